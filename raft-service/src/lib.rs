@@ -89,6 +89,7 @@ mod app;
 pub mod backends;
 mod boxed;
 mod by_name;
+mod checked_file;
 mod cli;
 pub mod config;
 mod deprecated;

@@ -40,6 +40,7 @@ mod fence;
 mod history;
 mod host_admin;
 mod host_state;
+mod known_members;
 mod last_backups;
 mod locate;
 mod metrics;
@@ -60,6 +61,8 @@ pub use access::Admission;
 pub use access::{Access, AccessConfig, Certificates, CurrentAccess, NeedsTls, Right, Tokens};
 pub use fence::Fence;
 pub use host_admin::HostAdmin;
+#[doc(hidden)]
+pub use known_members::{KnownMembers, LastMembers};
 #[doc(hidden)]
 pub use older_peers::OlderPeers;
 pub use options::AdminOptions;

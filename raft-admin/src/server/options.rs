@@ -9,6 +9,7 @@ use raft_transport_stream::tls::Credentials;
 
 use super::access::Access;
 use super::fence::Fence;
+use super::known_members::KnownMembers;
 use super::older_peers::OlderPeers;
 use crate::api::MigrationFailures;
 use crate::autopilot::Autopilot;
@@ -37,6 +38,7 @@ pub struct AdminOptions {
     pub(super) transport: Option<Weak<dyn Transport>>,
     pub(super) fence: Fence,
     pub(super) older_peers: OlderPeers,
+    pub(super) known_members: Option<KnownMembers>,
     pub(super) state_bytes: Option<StateBytes>,
     pub(super) rebalance_every: Option<std::time::Duration>,
     #[cfg(feature = "metrics")]
@@ -66,6 +68,7 @@ impl AdminOptions {
             transport: None,
             fence: Fence::default(),
             older_peers: OlderPeers::default(),
+            known_members: None,
             state_bytes: None,
             rebalance_every: None,
             #[cfg(feature = "metrics")]
@@ -120,6 +123,14 @@ impl AdminOptions {
     #[must_use]
     pub fn older_peers(mut self, peers: OlderPeers) -> Self {
         self.older_peers = peers;
+        self
+    }
+
+    /// The API begins with these members, and records their changes here. Only `raft-service` of the same version may call this.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn known_members(mut self, members: KnownMembers) -> Self {
+        self.known_members = Some(members);
         self
     }
 

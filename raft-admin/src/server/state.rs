@@ -8,13 +8,14 @@ use std::time::Duration;
 use raft_cluster::internal::health::Backups;
 use raft_core::id::GroupId;
 use raft_core::internal::stamps::stamper_of;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::endpoint::Endpoint;
 use super::environment::OverHttp;
 use super::events::RecentEvents;
 use super::history::History;
+use super::known_members::KnownMembers;
 use super::options::AdminOptions;
 use super::recoveries::Recoveries;
 use crate::api::{About, NodeView};
@@ -31,6 +32,9 @@ pub(crate) struct Admin {
     pub(super) history: History,
     pub(super) backups: watch::Sender<BackupMeter>,
     pub(super) recoveries: Arc<Recoveries>,
+    pub(super) known_members: KnownMembers,
+    /// Notified when the membership of a lone node changes.
+    pub(super) membership_changed: Arc<Notify>,
     /// Those of a lone node. A host remembers none beyond a request.
     pub(super) surveys: Option<Arc<Surveys>>,
     /// Whether this is a lone node that asks to be added to its group.
@@ -119,6 +123,8 @@ impl Admin {
             history: History::default(),
             backups: watch::Sender::new(backups),
             recoveries: Arc::new(Recoveries::new(is_lone.then(|| options.fence.clone()))),
+            known_members: options.known_members.clone().unwrap_or_default(),
+            membership_changed: Arc::default(),
             surveys: is_lone.then(Arc::default),
             joins: is_lone && options.joins_at.is_some(),
             awaits_migrations: AtomicBool::new(

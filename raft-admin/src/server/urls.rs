@@ -61,6 +61,8 @@ impl Entry {
 
 /// The number of URLs that a node remembers. No group is as large.
 const KNOWN_MAX: usize = 1000;
+/// The time of a URL that is only recalled, so that any announcement replaces it.
+const RECALLED: u64 = 0;
 
 impl Urls {
     pub(super) fn new(own: NodeId, url: Option<String>, others: Vec<String>) -> Self {
@@ -86,6 +88,22 @@ impl Urls {
 
     pub(super) fn url(&self, node: u64) -> Option<String> {
         self.known().get(&node).map(|entry| entry.url.clone())
+    }
+
+    /// Whether the node has announced its URL, to this process or to one that has passed it on.
+    pub(super) fn is_announced(&self, node: u64) -> bool {
+        let known = self.known();
+        known.get(&node).is_some_and(|it| it.since != RECALLED)
+    }
+
+    /// Uses a URL that the node once had, unless one is known.
+    pub(super) fn recall(&self, node: u64, url: String, is_host: bool) {
+        let entry = Entry {
+            url,
+            since: RECALLED,
+            is_host,
+        };
+        self.learn([(node, entry)].into_map());
     }
 
     /// The URL at which a host or a lone node serves a group.
@@ -206,5 +224,18 @@ mod tests {
         assert_eq!(urls.url(1).unwrap(), "http://a/raft");
         assert_eq!(urls.url(2).unwrap(), "http://c");
         assert_eq!(urls.nodes(), [1, 2]);
+    }
+
+    #[test]
+    fn a_recalled_url_counts_only_until_one_is_announced() {
+        let urls = Urls::new(NodeId::new(1), Some("http://a".into()), vec![]);
+        urls.recall(2, "http://old".into(), false);
+        assert_eq!(urls.url(2).unwrap(), "http://old");
+        assert!(!urls.is_announced(2));
+
+        urls.learn([(2, entry("http://new", 7))].into());
+        urls.recall(2, "http://old".into(), false);
+        assert_eq!(urls.url(2).unwrap(), "http://new");
+        assert!(urls.is_announced(2));
     }
 }

@@ -46,8 +46,8 @@ pub struct ServerConfig {
     pub recovery_epoch: u64,
     /// Whether a node that finds its data corrupt repairs itself. It moves the corrupt files to `damaged-1`
     /// (then `-2`, `-3`) in its directory, gets all data from the others, and then is a voter again.
-    /// Otherwise the server ends, and reports what is corrupt. With fewer than three peers it always ends,
-    /// because the remaining nodes do not form a quorum.
+    /// Otherwise the server ends, and reports what is corrupt. It always ends if the other voters of the
+    /// cluster's current membership do not form a quorum.
     #[serde(default = "yes", skip_serializing_if = "is_yes")]
     pub self_repair: bool,
     /// The limits for the connections of clients.
@@ -144,7 +144,8 @@ impl ServerConfig {
         self.raft.can_mount_transport() && self.raft.listen == self.http
     }
 
-    /// Whether the node repairs corrupt data by itself.
+    /// Whether the node repairs corrupt data by itself, as far as the file tells. Once the node has run in its cluster, the membership
+    /// decides instead of `peers` and `join`.
     pub fn repairs_itself(&self) -> bool {
         self.self_repair && (self.peers.len() > 2 || !self.join.is_empty())
     }

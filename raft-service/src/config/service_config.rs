@@ -245,7 +245,7 @@ impl ServiceConfig {
         }
     }
 
-    /// Whether the node repairs corrupt data by itself.
+    /// As [`ServerConfig::repairs_itself`], also for a file with `founders`.
     pub fn repairs_itself(&self) -> bool {
         match self.founders.as_deref() {
             None | Some([]) => self.server.repairs_itself(),

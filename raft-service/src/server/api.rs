@@ -1,5 +1,6 @@
 //! The HTTP API of a node or host: the application's routes, and the admin API.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use axum::Router;
@@ -14,6 +15,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::guard::{Hashing, guard_host};
+use super::members_file::MembersFile;
 use super::process::connections_max;
 use super::tuning::Tuning;
 use crate::config::ServiceConfig;
@@ -34,6 +36,7 @@ pub(super) struct Api {
     limits: watch::Sender<HttpLimits>,
     pub(super) peers: PeerRoute,
     older_peers: OlderPeers,
+    pub(super) members: Arc<MembersFile>,
     /// Known once the application is open.
     engine: OnceLock<Engine>,
 }
@@ -51,6 +54,9 @@ impl Api {
         let files_per_client = if parts.routing.is_some() { 2 } else { 1 };
         limits.send_replace(limits_of(config, None, files_per_client));
 
+        let directory = config.raft.directory.as_path();
+        let members = MembersFile::open(parts.is_durable(config).then_some(directory));
+
         Self {
             credentials,
             is_https: config.https,
@@ -59,6 +65,7 @@ impl Api {
             limits,
             peers,
             older_peers: OlderPeers::default(),
+            members,
             engine: OnceLock::new(),
         }
     }
@@ -102,7 +109,9 @@ impl Api {
             .transport(transport);
         // Only a node that was given no initial members asks.
         let options = options.join(config.joins_at());
-        let options = (parts.admin)(options).older_peers(self.older_peers.clone());
+        let options = (parts.admin)(options)
+            .older_peers(self.older_peers.clone())
+            .known_members(self.members.known.clone());
         let admin = router(replica.node().clone(), options);
         let access = self.access_to_routes(parts, config);
         let permission = Arc::clone(&parts.permission);
@@ -125,7 +134,8 @@ impl Api {
         // Last, because the application may return entirely new options.
         let options = (parts.admin)(options)
             .directory(directory)
-            .older_peers(self.older_peers.clone());
+            .older_peers(self.older_peers.clone())
+            .known_members(self.members.known.clone());
         let admin = HostAdmin::new(host.clone(), options);
         Replicas::new(host, admin, listed(config), parts.sessions)
     }
@@ -153,6 +163,19 @@ impl Api {
     pub(super) fn add_for_peers(&self, routes: Router, added: Router) -> Router {
         let access = Access::Current(self.access.clone());
         routes.nest("/raft", access.guard(added, Right::Operate))
+    }
+
+    /// The URLs for clients of the other nodes, from the configuration and from the stored members.
+    pub(super) fn other_urls(&self, config: &ServiceConfig) -> BTreeSet<String> {
+        let members = self.members.known.borrow();
+        let stored = members
+            .urls
+            .values()
+            .filter_map(|url| url.strip_suffix("/raft"));
+        config
+            .other_urls()
+            .chain(stored.map(str::to_owned))
+            .collect()
     }
 
     /// A client for the APIs of the other nodes.

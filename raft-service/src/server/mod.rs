@@ -9,6 +9,7 @@ mod full_disk;
 mod guard;
 mod instance;
 mod known_addresses;
+mod members_file;
 mod process;
 mod reload;
 mod repair;

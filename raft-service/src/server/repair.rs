@@ -10,6 +10,7 @@ use raft_core::internal::stores::without_remedy;
 use raft_core::store::StoreError;
 use tokio::time::{Instant, sleep};
 
+use super::members_file::stored_members;
 use crate::config::ServiceConfig;
 use crate::service::Parts;
 
@@ -100,6 +101,27 @@ impl From<OpenError> for End {
     }
 }
 
+/// Whether the node gives up corrupt data, which it does only if the other voters form a quorum. The configuration counts until the
+/// node has stored its members. Blocks.
+pub(super) fn repairs_itself(config: &ServiceConfig) -> bool {
+    let Some(members) = stored_members(&config.raft.directory) else {
+        return config.repairs_itself();
+    };
+
+    let has_quorum = |voters: &Vec<u64>| {
+        let others = voters.iter().filter(|id| **id != config.id);
+        2 * others.count() > voters.len()
+    };
+    config.self_repair && members.voter_sets.iter().all(has_quorum)
+}
+
+/// Whether the configuration or the stored members name a different node. Blocks.
+fn has_peer(config: &ServiceConfig) -> bool {
+    let members = stored_members(&config.raft.directory).unwrap_or_default();
+    let mut voters = members.voter_sets.iter().flatten();
+    config.repairs_itself() || config.peers.len() > 1 || voters.any(|id| *id != config.id)
+}
+
 /// A repair of the stores if they are corrupt and the node repairs itself, and otherwise the failure.
 pub(super) fn corrupt_stores_or(
     parts: &Parts,
@@ -107,7 +129,7 @@ pub(super) fn corrupt_stores_or(
     is_corrupt: bool,
     failure: Failure,
 ) -> End {
-    match is_corrupt && parts.stores.is_none() && config.repairs_itself() {
+    match is_corrupt && parts.stores.is_none() && repairs_itself(config) {
         true => End::CorruptStores(failure.to_string()),
         false => End::Failed(failure),
     }
@@ -119,7 +141,7 @@ pub(super) fn corrupt_state_or(
     repair: StateRepair,
     failure: Failure,
 ) -> End {
-    if config.repairs_itself() || (config.self_repair && config.peers.len() > 1) {
+    if config.self_repair && has_peer(config) {
         End::CorruptState(repair)
     } else {
         End::Failed(failure)

@@ -239,7 +239,9 @@ impl<'a> Runtime<'a> {
 
         // Before the port is bound, or nodes that start together would wait for each other's answers.
         let mut history = history(parts, config)?;
-        history.ask_peers(&api.client(config)).await;
+        history
+            .ask_peers(&api.client(config), api.other_urls(config))
+            .await;
         let port = lasting.front.open(config).await?;
 
         let start = Start {
@@ -274,6 +276,7 @@ impl<'a> Runtime<'a> {
             api: api.clone(),
         };
         let loading = lasting.handles.as_ref().and_then(|it| it.link().loading());
+        let members = Arc::clone(&api.members);
         let mut cause = Cause::Stop;
         let stop = async {
             tokio::select! {
@@ -281,6 +284,7 @@ impl<'a> Runtime<'a> {
                 () = told_to_stop => {}
                 () = Box::pin(reload.at_each(&mut lasting.reloads)) => {} // It never ends.
                 () = Box::pin(watch_builds(&instance, &builds, loading.as_deref())) => {} // Nor does this.
+                () = Box::pin(members.keep_saved()) => {} // Nor this.
             }
         };
 
@@ -307,6 +311,7 @@ impl<'a> Runtime<'a> {
             .await;
         }
         builds.save().await;
+        members.save().await;
         if let Some(exchange) = exchange {
             exchange.close().await;
         }

@@ -17,7 +17,7 @@ use super::build_file::{BuildFile, identify};
 use super::first_start::UnusedDirectory;
 use super::instance::Instance;
 use super::known_addresses::difference;
-use super::repair::{End, corrupt_state_or, corrupt_stores_or};
+use super::repair::{End, corrupt_state_or, corrupt_stores_or, repairs_itself};
 use super::stored_states;
 use super::transport::{Opened, SharedPort};
 use super::tuning::Tuning;
@@ -153,7 +153,7 @@ impl Start<'_> {
         let store = config.raft.store_config();
         let opened = match &self.parts.host_store {
             Some(open) => return store.open_unnamed_host(|| Ok(open(config)?)),
-            None if config.repairs_itself() => store.open_or_rebuild_host(),
+            None if repairs_itself(config) => store.open_or_rebuild_host(),
             None => store.open_host(),
         };
         Ok(opened.or_fail(|| format!("node {}", config.id))?)

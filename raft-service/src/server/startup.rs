@@ -9,6 +9,7 @@ use raft_backends::StoreConfig;
 use raft_core::id::ClusterId;
 
 use super::process::raise_limit;
+use super::repair::repairs_itself;
 use crate::config::{ServiceConfig, is_of_this_machine};
 use crate::service::Parts;
 use crate::shape::History;
@@ -27,7 +28,7 @@ pub(super) fn history<'a>(
     parts: &Parts,
     config: &'a ServiceConfig,
 ) -> Result<History<'a>, Failure> {
-    let mut history = History::load(config, parts.is_durable(config))?;
+    let mut history = History::load(config, parts.is_durable(config), repairs_itself(config))?;
     history.is_for_dev = parts.dev_config.is_some();
 
     if let Some(shape) = &parts.shape {

@@ -8,6 +8,7 @@ mod corrupt_state;
 mod embedded;
 mod faulty_programs;
 mod forwarding;
+mod grown;
 #[cfg(feature = "grpc")]
 mod grpc_calls;
 mod like_a_lone_service;

@@ -3,7 +3,6 @@
 //! Its first line is `raft-shape`, the format version, and the XXH3 of the version and the rest. The rest is JSON.
 
 use std::fs;
-use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use raft_admin::failure::{Failure, OrFail};
@@ -11,17 +10,10 @@ use raft_cluster::internal::erased::IntoTree as _;
 use raft_core::id::NodeId;
 use raft_core::store::publish;
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::program::{Program, to_json};
 use super::record::{Profile, Record};
-
-#[derive(Debug)]
-pub(super) enum LoadError {
-    Io(io::Error),
-    Corrupt,
-    NewerFormat(u64),
-}
+use crate::checked_file::{self, LoadError};
 
 #[derive(Serialize, Deserialize)]
 struct Content {
@@ -30,6 +22,7 @@ struct Content {
     peers: Vec<(Vec<NodeId>, Program)>,
 }
 
+const KIND: &str = "raft-shape";
 const FORMAT: u64 = 1;
 
 pub(super) fn path_in(directory: &Path) -> PathBuf {
@@ -38,13 +31,8 @@ pub(super) fn path_in(directory: &Path) -> PathBuf {
 
 /// `None` if there is no such file.
 pub(super) fn load(path: &Path) -> Result<Option<Record>, LoadError> {
-    match fs::read(path) {
-        Ok(bytes) => decode(&bytes).map(Some),
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
-            Ok(None)
-        }
-        Err(error) => Err(LoadError::Io(error)),
-    }
+    let bytes = checked_file::read(path)?;
+    bytes.as_deref().map(decode).transpose()
 }
 
 /// Replaces the file atomically and durably. Blocks.
@@ -67,36 +55,17 @@ fn encode(record: &Record) -> Vec<u8> {
 
     let own = record.own.clone();
     let json = to_json(&Content { own, peers });
-    [header(FORMAT, &json).as_bytes(), b"\n", &json].concat()
+    checked_file::encode(KIND, FORMAT, &json)
 }
 
 fn decode(bytes: &[u8]) -> Result<Record, LoadError> {
-    let (format, json) = verify(bytes).ok_or(LoadError::Corrupt)?;
-    if format > FORMAT {
-        return Err(LoadError::NewerFormat(format));
-    }
-
-    let Content { own, peers } =
-        serde_json::from_slice(json.as_bytes()).map_err(|_| LoadError::Corrupt)?;
+    let json = checked_file::decode(KIND, FORMAT, bytes)?;
+    let Content { own, peers } = serde_json::from_slice(json).map_err(|_| LoadError::Corrupt)?;
     let peers = peers
         .iter()
         .flat_map(|(ids, program)| ids.iter().map(|id| (*id, program.clone())))
         .into_map();
     Ok(Record { own, peers })
-}
-
-/// The format version and the JSON, if they match the checksum.
-fn verify(bytes: &[u8]) -> Option<(u64, &str)> {
-    let (first, json) = std::str::from_utf8(bytes).ok()?.split_once('\n')?;
-    let format = first.split(' ').nth(1)?.parse().ok()?;
-    (first == header(format, json.as_bytes())).then_some((format, json))
-}
-
-fn header(format: u64, json: &[u8]) -> String {
-    format!(
-        "raft-shape {format} {:016x}",
-        xxh3_64_with_seed(json, format)
-    )
 }
 
 #[cfg(test)]
@@ -130,10 +99,7 @@ mod tests {
             assert!(matches!(decode(&FORMAT_1[..at]), Err(LoadError::Corrupt)));
         }
 
-        let newer = header(2, b"[]") + "\n[]";
-        assert!(matches!(
-            decode(newer.as_bytes()),
-            Err(LoadError::NewerFormat(2))
-        ));
+        let newer = checked_file::encode(KIND, 2, b"[]");
+        assert!(matches!(decode(&newer), Err(LoadError::NewerFormat(2))));
     }
 }

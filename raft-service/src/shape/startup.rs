@@ -2,6 +2,7 @@
 //!
 //! A node without a record asks its peers over HTTP, because by the time that its transport runs, it also applies entries.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,10 +21,11 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::file::{self, LoadError};
+use super::file;
 use super::program::{Program, Shape, to_json};
 use super::record::{Profile, Record};
 use super::sampled::Sampled;
+use crate::checked_file::LoadError;
 use crate::config::ServiceConfig;
 
 /// The shapes with which the cluster's data was written, as far as a node knows them before its start.
@@ -57,7 +59,11 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 impl<'a> History<'a> {
     /// Reads the record in the data directory, if the node `is_durable`. Writes nothing.
-    pub(crate) fn load(config: &'a ServiceConfig, is_durable: bool) -> Result<Self, Failure> {
+    pub(crate) fn load(
+        config: &'a ServiceConfig,
+        is_durable: bool,
+        repairs_itself: bool,
+    ) -> Result<Self, Failure> {
         let path = file::path_in(&config.raft.directory);
         let name = path.display();
         let loaded = if is_durable {
@@ -68,7 +74,7 @@ impl<'a> History<'a> {
 
         let stored = match loaded {
             Ok(stored) => stored,
-            Err(LoadError::Corrupt) if config.repairs_itself() => {
+            Err(LoadError::Corrupt) if repairs_itself => {
                 tracing::warn!(
                     "{name} is corrupt: the node compares its commands with those of its peers instead"
                 );
@@ -101,16 +107,15 @@ impl<'a> History<'a> {
         })
     }
 
-    /// Asks the peers in the configuration, unless the node has compared with one before and lacks no samples. None of them
+    /// Asks the peers at these URLs for clients, unless the node has compared with one before and lacks no samples. None of them
     /// needs to answer.
-    pub(crate) async fn ask_peers(&mut self, client: &HttpClient) {
+    pub(crate) async fn ask_peers(&mut self, client: &HttpClient, urls: BTreeSet<String>) {
         if self.has_compared() && !self.may_lack_samples() {
             return;
         }
 
-        let mut questions: JoinSet<_> = self
-            .config
-            .other_urls()
+        let mut questions: JoinSet<_> = urls
+            .into_iter()
             .map(|url| timeout(ANSWER_WITHIN, ask(client.clone(), url)))
             .collect();
         while let Some(ended) = questions.join_next().await {

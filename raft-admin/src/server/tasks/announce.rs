@@ -16,6 +16,7 @@ use raft_core::membership::Peer;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
+use super::known_members::recall;
 use super::recovered;
 use crate::api::Problem;
 use crate::erased::{IntoTree as _, join_all};
@@ -243,10 +244,12 @@ pub(super) async fn run(admin: Weak<Admin>) {
         last_error = error;
         let is_settled = round.is_complete && admin.urls.nodes() == before;
         let news = Arc::clone(&admin.recoveries.news);
+        let changed = Arc::clone(&admin.membership_changed);
         drop(admin);
         tokio::select! {
             () = sleep(if is_settled { ANNOUNCE_EVERY } else { SEARCH_EVERY }) => {}
             () = news.notified() => {}
+            () = changed.notified() => {}
         }
     }
 }
@@ -254,12 +257,15 @@ pub(super) async fn run(admin: Weak<Admin>) {
 /// `None` if the node has stopped.
 async fn round_of_lone_node(api: &Api) -> Option<Round> {
     let was_new = api.is_new().await;
+    let membership = api.node.status().await.ok()?.raft.membership;
+    recall(api, membership.members().keys().map(|id| id.get()));
+
     let (_, errors) = announce_once(Announcer::Replica(api)).await;
     let own = api.report().await.ok()?;
     let has_urls = own
         .members
         .iter()
-        .all(|member| api.urls.url(member.id).is_some());
+        .all(|member| api.urls.is_announced(member.id));
     let is_current = api.recoveries.newest_epoch(&own) <= own.recovery_epoch;
     Some(Round {
         errors,
@@ -270,10 +276,11 @@ async fn round_of_lone_node(api: &Api) -> Option<Round> {
 /// `None` if the host has stopped.
 async fn round_of_host(admin: &Arc<Admin>, host: &Host) -> Option<Round> {
     let status = host.status().await.ok()?;
+    recall(admin, status.peers.iter().map(|peer| peer.id.get()));
     recovered::find_own(admin, host).await;
     announce_to_lone_nodes(admin, host, &status.peers).await;
     let (_, errors) = announce_once(Announcer::Host(admin)).await;
-    let has_url = |peer: &PeerHost| admin.urls.url(peer.id.get()).is_some();
+    let has_url = |peer: &PeerHost| admin.urls.is_announced(peer.id.get());
     // Without a group, no peer shows that a configured host is still missing.
     let has_urls =
         status.peers.iter().all(has_url) && (errors.is_empty() || !status.peers.is_empty());

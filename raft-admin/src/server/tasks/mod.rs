@@ -6,6 +6,7 @@ mod autopilot;
 mod backup;
 pub(super) mod host;
 pub(super) mod join;
+mod known_members;
 pub(super) mod membership;
 pub(super) mod migrate;
 mod recovered;
@@ -22,6 +23,7 @@ use crate::autopilot::Mode;
 /// Starts the tasks that both a lone node and a host have.
 pub(super) fn start(admin: &Arc<Admin>, options: &AdminOptions) {
     admin.spawn("announcements", admin, announce::run);
+    admin.spawn("members", admin, known_members::run);
     admin.spawn("history", admin, record_history);
     if options.autopilot.mode != Mode::Off {
         let settings = options.autopilot.clone();
