@@ -11,6 +11,8 @@ const RARE_FAILURES: &str = "reference/rare-failures.md";
 const CONFIGURE: Step = ("operate/deploy.md", "Configure the nodes");
 const START_NODES: Step = ("operate/deploy.md", "Bootstrap a cluster");
 const START_HOSTS: Step = ("operate/deploy.md", "Bootstrap a cluster of hosts");
+const GROW: Step = ("operate/deploy.md", "Grow a cluster from one node");
+const REPAIR: Step = ("operate/repair.md", "Repair a node");
 
 const ROUTINE: &[Step] = &[
     CONFIGURE,
@@ -21,7 +23,7 @@ const ROUTINE: &[Step] = &[
     ("operate/monitor.md", "Report a bug"),
     ("operate/deploy.md", "Change a setting"),
     ("operate/repair.md", "After a mismatch"),
-    ("operate/repair.md", "Repair a node"),
+    REPAIR,
     ("operate/upgrade.md", "Rolling upgrade"),
     ("operate/resize.md", "Add a node"),
     ("operate/resize.md", "Replace or remove a node"),
@@ -74,7 +76,7 @@ const ROUTINE_OF_HOSTS: &[Step] = &[
     ("operate/groups.md", "Work on many groups"),
     ("operate/groups.md", "Destroy a group"),
     ("operate/repair.md", "After a mismatch"),
-    ("operate/repair.md", "Repair a node"),
+    REPAIR,
     ("operate/repair.md", "Discard a replica"),
     (RARE_FAILURES, "Replicas that are set aside"),
     ("operate/upgrade.md", "Rolling upgrade of hosts"),
@@ -142,6 +144,11 @@ fn run(steps: &[Step], more: &str) -> String {
     succeeds(&bash(place.path(), &script).output().unwrap())
 }
 
+/// The repair of a lost disk, for the node or host with which a cluster has begun.
+fn repair_of_the_first() -> String {
+    commands(&[REPAIR]).replace('3', "1")
+}
+
 const GET_COLOR: &str = "kv get color --config 1.toml\n";
 
 /// The results of `kv get color` in an output.
@@ -181,6 +188,7 @@ fn every_section_with_commands_is_run() {
         ROUTINE_OF_HOSTS,
         LOST_ZONE,
         RECOVERY_OF_HOSTS,
+        &[GROW],
         TESTED_ELSEWHERE,
     ]
     .concat();
@@ -254,6 +262,44 @@ fn a_scheduled_backup_brings_the_key_back_after_the_loss_of_every_machine() {
 #[test]
 fn each_recovery_keeps_the_last_write_that_a_survivor_has() {
     let output = run(RECOVERY, "");
+    assert_eq!(colors(&output), ["green", "blue"], "{output}");
+}
+
+#[test]
+fn a_grown_cluster_repairs_the_lost_disks_of_its_first_node_and_of_one_that_has_joined() {
+    // As a script does that bootstraps at each start.
+    let bootstrap = r#"start 1
+    raftctl bootstrap --nodes "${RAFT_NODES%%,*}" 2>&1 || true"#;
+    let first = repair_of_the_first().replace("start 1", bootstrap);
+
+    let output = run(&[CONFIGURE, GROW, REPAIR], &(first + GET_COLOR));
+    assert_eq!(colors(&output), ["green"], "{output}");
+    mentions(&output, &["the group exists already"]);
+}
+
+#[test]
+fn a_grown_cluster_replaces_its_first_machine_after_a_power_cut() {
+    let power_cut = "for id in 1 2 3; do
+      until [ $(grep -so /raft data/$id/raft-members | wc -l) = 2 ]; do sleep 1; done
+    done
+    for id in 1 2 3; do crash $id; done
+    start 2; start 3
+    raftctl wait available --within 5m
+    ";
+    // Only the leader can add the new node, so its request has to pass a follower.
+    let replace = commands(&[("operate/resize.md", "Replace or remove a node")])
+        .replace("crash 2", "raftctl transfer 2")
+        .replace("127.0.0.1:8001", "127.0.0.1:8003")
+        .replace("remove 2", "remove 1");
+    let check = "raftctl wait --tolerance 1 --within 5m; kv get color --config 5.toml";
+
+    let output = run(&[CONFIGURE, GROW], &[power_cut, &replace, check].concat());
+    assert_eq!(colors(&output), ["green"], "{output}");
+}
+
+#[test]
+fn a_grown_cluster_recovers_from_a_lost_quorum() {
+    let output = run(&[&[CONFIGURE, GROW], &RECOVERY[2..]].concat(), "");
     assert_eq!(colors(&output), ["green", "blue"], "{output}");
 }
 
@@ -331,6 +377,42 @@ mod on_sqlite {
     #[test]
     fn a_recovery_keeps_the_tenants_after_the_loss_of_two_zones() {
         let output = run(RECOVERY_OF_HOSTS, GET_BALANCES);
+        assert_eq!(balances(&output), ["4200", "4200"], "{output}");
+    }
+
+    /// Runs `more` on the hosts of [`START_HOSTS`], of which the first has begun alone and the others have joined.
+    fn on_grown_hosts(more: &str) -> String {
+        let together = r#"for id in 1 2 3; do configure $id "$peers" "placement.zone = 'zone-$id'"; start $id; done"#;
+        let in_turn = r#"configure 1 "$(echo "$peers" | head -1)" "placement.zone = 'zone-1'"
+        start 1
+        raftctl wait --within 5m
+        for id in 2 3; do
+          configure $id 'join = ["127.0.0.1:8001"]' "placement.zone = 'zone-$id'"
+          start $id
+          raftctl hosts add $id
+        done"#;
+
+        let start = commands(&[START_HOSTS]);
+        assert!(start.contains(together), "{start}");
+        let start = start.replace(together, in_turn);
+        run(&[CONFIGURE], &[&start, more, GET_BALANCES].concat())
+    }
+
+    #[test]
+    fn grown_hosts_repair_the_lost_disks_of_the_first_and_of_one_that_has_joined() {
+        let output = on_grown_hosts(&(commands(&[REPAIR]) + &repair_of_the_first()));
+        assert_eq!(balances(&output), ["4200", "4200"], "{output}");
+    }
+
+    #[test]
+    fn grown_hosts_replace_the_zone_of_the_first() {
+        let output = on_grown_hosts(&commands(&LOST_ZONE[2..]));
+        assert_eq!(balances(&output), ["4200", "4200"], "{output}");
+    }
+
+    #[test]
+    fn grown_hosts_recover_from_the_loss_of_two_zones() {
+        let output = on_grown_hosts(&commands(&RECOVERY_OF_HOSTS[2..]));
         assert_eq!(balances(&output), ["4200", "4200"], "{output}");
     }
 
