@@ -167,7 +167,7 @@ async fn with_purged_log(free: u64) -> (Cluster, Node) {
     // The snapshot at the bootstrap is a whole one, if it fits. A later entry replaces it by a placeholder.
     let purged = async || {
         for change in [add_learner(9), raft_test_support::remove(9)] {
-            soon(node.change_membership(change)).await.unwrap();
+            node.change_membership(change).await.unwrap();
         }
         node.status().await.unwrap().raft.purged
     };
