@@ -209,7 +209,10 @@ async fn groups_return_to_the_databases_of_a_host(server: Arc<dyn Server>) {
     let mut cluster = TestCluster::start(3, &build).await.unwrap();
     let groups = cluster.groups::<Rows>(1).unwrap();
     let group = groups.get_or_create("tenant").await.unwrap();
-    let name = format!("node3_group{}", group.node().await.unwrap().group().get());
+    let name = format!(
+        "node3_group{}",
+        group.node().await.unwrap().identity().group.get()
+    );
     let has = async |rows: &[u64]| {
         server.create(&name).unwrap();
         until(async || server.rows(&name).unwrap(), |it| it == rows).await

@@ -241,6 +241,7 @@ mod tests {
             names: vec![name.to_owned()],
             node: node_of.map(|_| NodeId::new(1)),
             cluster: node_of.map(ClusterId::from_name),
+            holds_secret: false,
         };
         Some(certificate.into_extension())
     }
