@@ -16,7 +16,6 @@ mod node;
 mod recover;
 mod round_trips;
 mod snapshot_files;
-mod tidy;
 mod wire;
 
 // The fixtures find these in `crate`, as they do in the library.

@@ -20,7 +20,7 @@ pub(crate) fn check(source: &Source) -> Vec<String> {
 /// The forbidden parts of this line, each with the remedy. `is_paused` says that the file's tests pause the clock.
 fn forbidden<'a>(path: &str, line: &Line, is_paused: bool) -> impl Iterator<Item = &'a str> {
     let code = line.code.as_str();
-    let in_tidy = path.starts_with("raft-core/tests/it/tidy/");
+    let in_tidy = path.starts_with("tests/tidy/");
     let rules = [
         (
             unfinished(&line.text) && !in_tidy,

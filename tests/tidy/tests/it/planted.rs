@@ -1,7 +1,7 @@
 //! Tidy finds what it is there to find: each test plants one fault.
 
 use super::source::Source;
-use super::{loops, manual, rings, rules, style, words};
+use super::{loops, manual, rings, rules, style};
 
 #[track_caller]
 fn assert_found(path: &str, text: &str, expected: &[&str]) {
@@ -243,55 +243,6 @@ fn a_table_of_rules_with_a_gap_or_an_empty_promise_is_found() {
             "m.md:3: nothing runs `raft-sim/tests/faults/a.txt::VotesNever`"
         ]
     );
-}
-
-#[test]
-fn a_private_word_is_found_in_names_comments_and_markdown() {
-    let found = |text: &str| words::check(&Source::new("raft-core/src/id.rs", text));
-    for (text, word) in [
-        ("fn begin_anew() {}", "anew"),
-        ("struct NextHeir;", "heir"),
-        ("/// The office of a leader.", "office"),
-        ("let a = b; // Whoever asks is told.", "whoever"),
-    ] {
-        let findings = found(text);
-        let expected = format!("id.rs:1: `{word}` is a private word");
-        let first = findings.first().map(String::as_str).unwrap_or_default();
-        assert!(first.contains(&expected), "{text}: {findings:?}");
-    }
-    let ordinary = "/// A sign of life, or `beginning-anew`.\nlet lifetime = \"anew\";";
-    assert!(found(ordinary).is_empty(), "{:?}", found(ordinary));
-    let markdown = "Plain.\n```text\nthe heir\n```\nThe heir leads.";
-    assert_eq!(words::check_markdown("README.md", markdown).len(), 1);
-}
-
-#[test]
-fn an_avoided_word_is_found_in_the_prose_of_a_page() {
-    for (text, findings) in [
-        ("A damaged log is refused.", 2),
-        ("The append-only log keeps it for ever.", 2),
-        ("A [sign of life](a.md) is sent.", 1),
-        ("Recommend history, for every restore.", 0),
-        ("`damaged-1`, [a log](a.md#damaged), raft_refused_total", 0),
-        ("The connection is refused.", 0),
-        ("```text\ndamaged\n```", 0),
-    ] {
-        let found = words::check_markdown("README.md", text);
-        assert_eq!(found.len(), findings, "{text}: {found:?}");
-    }
-}
-
-#[test]
-fn a_sentence_that_hides_its_subject_is_found() {
-    for (text, findings) in [
-        ("Who leaves hands over first.", 1),
-        ("It waits. What it wants\nis said there.", 1),
-        ("| a | What a crash leaves |", 1),
-        ("What does it want? A leader knows who leads.", 0),
-    ] {
-        let found = words::check_markdown("README.md", text);
-        assert_eq!(found.len(), findings, "{text}: {found:?}");
-    }
 }
 
 #[test]

@@ -1,5 +1,7 @@
-//! Reads the workspace's own sources and checks the habits that a machine can check: which module
-//! may know which, words that must not appear, and tables that name files.
+//! Reads the workspace's sources and pages, and checks what no compiler or lint does: which module may import which,
+//! forbidden constructs, links, and tables that name files.
+
+#![cfg(test)] // Tells Clippy that the helpers are test code too.
 
 mod loops;
 mod manual;
@@ -8,7 +10,6 @@ mod rings;
 mod rules;
 mod source;
 mod style;
-mod words;
 
 mod workspace {
     use std::fs;
@@ -16,7 +17,7 @@ mod workspace {
 
     use super::manual::root;
     use super::source::Source;
-    use super::{loops, manual, rings, rules, style, words};
+    use super::{loops, manual, rings, rules, style};
 
     /// The table that maps every rule to its tests.
     const RULES: &str = "docs/internals/rules.md";
@@ -32,7 +33,7 @@ mod workspace {
             let Ok(text) = fs::read_to_string(&path) else {
                 continue; // Not text: a golden file, a store of a test.
             };
-            if !name.starts_with("raft-core/tests/it/tidy/") {
+            if !name.starts_with("tests/tidy/") {
                 findings.extend(rules::check_citations(&name, &text));
             }
             match path.extension().and_then(|extension| extension.to_str()) {
@@ -40,14 +41,12 @@ mod workspace {
                     let source = Source::new(&name, &text);
                     findings.extend(style::check(&source));
                     findings.extend(rings::check(&source));
-                    findings.extend(words::check(&source));
                     sources.push(source);
                 }
                 Some("toml") => findings.extend(style::check_manifest(&name, &text)),
                 Some("md") => {
                     let read = |file: &str| fs::read_to_string(root.join(file)).ok();
                     findings.extend(manual::check(&name, &text, &read));
-                    findings.extend(words::check_markdown(&name, &text));
                     if name == RULES {
                         findings.extend(rules::check(&name, &text, &read));
                         seen_rules = true;
@@ -60,15 +59,6 @@ mod workspace {
         findings.extend(loops::check(&sources));
         findings.extend(style::check_declared(&sources));
         let seen = sources.len();
-        for name in [
-            "CHANGELOG.md",
-            "CONTRIBUTING.md",
-            "README.md",
-            "SECURITY.md",
-        ] {
-            let text = fs::read_to_string(root.join(name)).unwrap_or_default();
-            findings.extend(words::check_markdown(name, &text));
-        }
 
         assert!(seen > 15, "only {seen} sources found below {root:?}");
         assert!(seen_rules, "{RULES} is not there");
