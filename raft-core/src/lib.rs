@@ -18,12 +18,20 @@
 //! /// The replicated state: the sum of all proposed numbers.
 //! struct Sum(u64);
 //!
+//! /// Commands are stored in the log: add new variants at the end, and never change old ones.
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! enum Command {
+//!     Add(u64),
+//! }
+//!
 //! impl TypedStateMachine for Sum {
-//!     type Command = u64;
+//!     type Command = Command;
 //!     type Response = u64;
 //!
-//!     fn apply(&mut self, _: EntryMeta, number: u64) -> u64 {
-//!         self.0 += number;
+//!     fn apply(&mut self, _: EntryMeta, command: Command) -> u64 {
+//!         match command {
+//!             Command::Add(number) => self.0 = self.0.wrapping_add(number),
+//!         }
 //!         self.0
 //!     }
 //!
@@ -53,15 +61,27 @@
 //!     let leader = nodes.iter().find(|node| Some(node.id()) == elected).ok_or("no leader")?;
 //!
 //!     // Returns when a quorum has stored the command, and the leader has applied it.
-//!     let (_entry, sum) = leader.propose(&42).await?;
+//!     let (_entry, sum) = leader.propose(&Command::Add(42)).await?;
 //!     assert_eq!(sum, 42);
 //!     Ok(())
 //! }
 //! ```
 //!
-//! A real service takes its [`Stores`] from `raft-store-wal`, `raft-store-redb` or `raft-store-rocksdb`, and its
-//! [`Transport`] from `raft-transport-tcp`, `raft-transport-quic` or `raft-transport-grpc`. Both are values, not type parameters, so a
-//! configuration file can select them.
+//! # Stores and transports
+//!
+//! A node reaches its disk, its network and your state through five traits. This crate implements the first four in [`memory`], for
+//! tests. A real service takes them from these crates:
+//!
+//! | trait | purpose | implemented by |
+//! |---|---|---|
+//! | [`LogStore`](store::LogStore) | stores the log | `raft-store-wal`, `raft-store-redb`, `raft-store-rocksdb` |
+//! | [`StableStore`](store::StableStore) | stores the term, the vote and the node's identity | the same three |
+//! | [`SnapshotStore`](store::SnapshotStore) | stores snapshots | this crate's [`FileSnapshotStore`](store::FileSnapshotStore), which those three use |
+//! | [`Transport`] | carries messages and snapshots | `raft-transport-tcp`, `raft-transport-quic`, `raft-transport-grpc` |
+//! | [`StateMachine`] | applies committed commands | your program, or `raft-sqlite` |
+//!
+//! [`Stores`] holds the first three. Stores and transports are values, not type parameters, so a configuration file can select them.
+//! The crate `raft-conformance` tests an implementation against the contracts of these traits.
 //!
 //! # Where to look
 //!
@@ -100,6 +120,7 @@ pub mod host;
 pub mod id;
 #[doc(hidden)]
 pub mod internal;
+#[cfg_attr(not(api_check), doc(hidden))]
 pub mod manual;
 pub mod membership;
 pub mod memory;

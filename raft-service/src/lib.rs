@@ -7,18 +7,26 @@
 //! #[derive(Default, serde::Serialize, serde::Deserialize)]
 //! struct Tickets(u64);
 //!
+//! /// Commands are stored in the log: add new variants at the end, and never change old ones.
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! enum Command {
+//!     Draw,
+//! }
+//!
 //! impl Replicated for Tickets {
-//!     type Command = ();
+//!     type Command = Command;
 //!     type Response = u64;
 //!
-//!     fn apply(&mut self, _: EntryMeta, (): ()) -> u64 {
-//!         self.0 += 1;
+//!     fn apply(&mut self, _: EntryMeta, command: Command) -> u64 {
+//!         match command {
+//!             Command::Draw => self.0 += 1,
+//!         }
 //!         self.0
 //!     }
 //! }
 //!
 //! async fn draw(tickets: State<Group<Tickets>>) -> Result<Json<u64>, Problem> {
-//!     Ok(Json(tickets.execute(()).await?))
+//!     Ok(Json(tickets.execute(Command::Draw).await?))
 //! }
 //!
 //! #[tokio::main]
@@ -136,6 +144,10 @@ pub use raft_admin::Raftctl;
 pub use raft_admin::failure::{Failure, OrFail};
 pub use raft_admin::server::{Access, AdminOptions, Problem, Right, Tokens};
 pub use raft_admin::signals::stop_signal;
+/// The crate of the protocol, in the version that this one uses. The name `raft-core` on crates.io belongs to a different
+/// project, so use this path instead of a dependency.
+#[doc(no_inline)]
+pub use raft_core;
 pub use raft_core::host::GroupInfo;
 pub use raft_core::id::{GroupId, LogIndex};
 pub use raft_core::time::ClusterTime;

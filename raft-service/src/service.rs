@@ -105,15 +105,17 @@ impl Service {
     /// use raft_service::{EntryMeta, Groups, Problem, Replicated, Service};
     /// # #[derive(Default, serde::Serialize, serde::Deserialize)]
     /// # struct Tickets(u64);
+    /// # #[derive(serde::Serialize, serde::Deserialize)]
+    /// # enum Command { Draw }
     /// # impl Replicated for Tickets {
-    /// #     type Command = ();
+    /// #     type Command = Command;
     /// #     type Response = u64;
-    /// #     fn apply(&mut self, _: EntryMeta, (): ()) -> u64 { self.0 += 1; self.0 }
+    /// #     fn apply(&mut self, _: EntryMeta, _: Command) -> u64 { self.0 += 1; self.0 }
     /// # }
     ///
     /// async fn draw(queues: State<Groups<Tickets>>, Path(name): Path<String>) -> Result<Json<u64>, Problem> {
     ///     let queue = queues.get_or_create(&name).await?;
-    ///     Ok(Json(queue.execute(()).await?))
+    ///     Ok(Json(queue.execute(Command::Draw).await?))
     /// }
     ///
     /// #[tokio::main]
@@ -203,6 +205,8 @@ impl<A> Service<A> {
     /// name, the node does not repair itself, and the offline commands cannot open its data.
     ///
     /// The start fails if these stores are empty while the data directory has the data of a different store.
+    #[cfg_attr(not(api_check), doc(hidden))]
+    #[deprecated(note = "use `backends::register_store`, and select the store with `raft.store`")]
     pub fn stores(
         mut self,
         open: impl Fn(&ServiceConfig) -> Result<Stores, Failure> + Send + Sync + 'static,
@@ -211,7 +215,9 @@ impl<A> Service<A> {
         self
     }
 
-    /// As [`Service::stores`], for a [host](Service::many_groups).
+    /// As `Service::stores`, for a [host](Service::many_groups).
+    #[cfg_attr(not(api_check), doc(hidden))]
+    #[deprecated(note = "use `backends::register_store`, and select the store with `raft.store`")]
     pub fn host_store(
         mut self,
         open: impl Fn(&ServiceConfig) -> Result<Box<dyn HostStore>, Failure> + Send + Sync + 'static,
@@ -222,11 +228,23 @@ impl<A> Service<A> {
 
     /// Binds a transport of your own instead of `raft.transport`. Files without `[raft.tls]` still need
     /// `transport = "tcp"`. Prefer to [register](crate::backends::register_transport) it, so that a file can name it.
+    #[cfg_attr(not(api_check), doc(hidden))]
+    #[deprecated(
+        note = "use `backends::register_transport`, and select the transport with `raft.transport`"
+    )]
     pub fn transport(
         mut self,
         bind: impl Fn(&ServiceConfig) -> Result<Box<dyn Transport>, Failure> + Send + Sync + 'static,
     ) -> Self {
         self.parts.transport = Some(Box::new(bind));
+        self
+    }
+
+    /// Sends Raft's messages through `network`, whatever the configuration says.
+    pub(crate) fn in_network(mut self, network: Network) -> Self {
+        self.parts.transport = Some(Box::new(move |config| {
+            Ok(Box::new(network.transport(config.id)))
+        }));
         self
     }
 

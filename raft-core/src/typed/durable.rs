@@ -60,14 +60,21 @@ use crate::state_machine::{
 ///
 /// struct Till(Database);
 ///
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// enum Command {
+///     PayIn(u64),
+/// }
+///
 /// impl DurableStateMachine for Till {
-///     type Command = u64;
+///     type Command = Command;
 ///     type Response = u64;
 ///
 ///     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError> {
 ///         let mut transaction = self.0.begin()?;
-///         let records = batch.run(|_, amount| {
-///             transaction.total += amount;
+///         let records = batch.run(|_, command| {
+///             match command {
+///                 Command::PayIn(amount) => transaction.total += amount,
+///             }
 ///             Ok(transaction.total)
 ///         })?;
 ///         for (key, value) in records {

@@ -31,16 +31,26 @@
 //!
 //! struct Till(i64);
 //!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! enum Command {
+//!     PayIn(i64),
+//! }
+//!
 //! impl TypedStateMachine for Till {
-//!     type Command = i64; // The amount that is paid in.
+//!     type Command = Command;
 //!     type Response = i64; // The new total.
-//!     fn apply(&mut self, _: EntryMeta, amount: i64) -> i64 {
-//!         self.0 += amount;
+//!
+//!     fn apply(&mut self, _: EntryMeta, command: Command) -> i64 {
+//!         match command {
+//!             Command::PayIn(amount) => self.0 += amount,
+//!         }
 //!         self.0
 //!     }
+//!
 //!     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
 //!         Ok(SnapshotView::of_bytes(self.0.to_le_bytes().to_vec()))
 //!     }
+//!
 //!     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
 //!         let mut held = [0; 8];
 //!         from.read_exact(&mut held)?;
@@ -60,10 +70,10 @@
 //!
 //! let within = Duration::from_secs(10);
 //! let session = node.open_session(SessionLimits::default(), within).await?;
-//! assert_eq!(session.execute(&30, within).await?, 30); // Paid in once, even if it was proposed again.
+//! assert_eq!(session.execute(&Command::PayIn(30), within).await?, 30); // Paid in once, even if it was proposed again.
 //! session.close(within).await?;
 //!
-//! let (_, held) = node.propose(&12).await?; // Without a session: if the answer is lost, the outcome is unknown.
+//! let (_, held) = node.propose(&Command::PayIn(12)).await?; // Without a session: if the answer is lost, the outcome is unknown.
 //! assert_eq!(held, 42);
 //! # Ok(())
 //! # }
@@ -82,6 +92,7 @@ mod session;
 pub use crate::deprecated::typed::*;
 pub use asynchronous::{Async, AsyncBatch, AsyncDurableStateMachine, AsyncStateMachine, block_on};
 pub use durable::{Batch, Durable, DurableError, DurableStateMachine};
+#[expect(deprecated, reason = "released programs import them from here")]
 pub use host::{TypedHost, TypedStateMachines};
 pub use node::{TypedCommands, TypedError, TypedNode};
 pub use records::Records;

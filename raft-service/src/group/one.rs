@@ -101,13 +101,19 @@ impl<M: TypedStateMachine, R: Send + Sync + 'static> Group<Machine<M, R>> {
     /// #[derive(Clone, Default)]
     /// struct Leases(Arc<RwLock<Arc<Ends>>>);
     ///
+    /// #[derive(serde::Serialize, serde::Deserialize)]
+    /// enum Command {
+    ///     Acquire { lock: String, lease: Duration },
+    /// }
+    ///
     /// impl TypedStateMachine for Leases {
-    ///     /// The lock, and the duration of the lease.
-    ///     type Command = (String, Duration);
+    ///     type Command = Command;
     ///     /// The fencing token, or `None` if the lock is held.
     ///     type Response = Option<u64>;
     ///
-    ///     fn apply(&mut self, entry: EntryMeta, (lock, lease): Self::Command) -> Option<u64> {
+    ///     fn apply(&mut self, entry: EntryMeta, command: Command) -> Option<u64> {
+    ///         let Command::Acquire { lock, lease } = command;
+    ///
     ///         let mut ends = self.0.write().unwrap();
     ///         if ends.get(&lock).is_some_and(|end| *end > entry.time) {
     ///             return None;

@@ -76,7 +76,7 @@ use self::state_type::Encoding;
 /// | an `IpAddr` or a 128-bit integer within `tag`, `untagged` or `flatten` | Store it as a `String`. |
 /// | `apply` makes a value that `try_from` or `deserialize_with` rejects | Accept the value there. |
 pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
-    /// The commands. They are stored in the log: add variants to an enum at its end, and never change or remove one.
+    /// The commands. Use an enum, even for one command. They are stored in the log: add variants at the end, and never change or remove one.
     /// [`ByName`](crate::ByName) allows the serde features that need names, and optional fields that you add later.
     type Command: Serialize + DeserializeOwned + Send;
     /// The responses, which [`Group::execute`](crate::Group::execute) returns.
@@ -225,11 +225,17 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// #[derive(Clone, Default, Serialize, Deserialize)]
     /// struct Documents(BTreeMap<u64, Arc<str>>);
     ///
+    /// #[derive(Serialize, Deserialize)]
+    /// enum Command {
+    ///     Put { id: u64, text: String },
+    /// }
+    ///
     /// impl Replicated for Documents {
-    ///     type Command = (u64, String);
+    ///     type Command = Command;
     ///     type Response = ();
     ///
-    ///     fn apply(&mut self, _: EntryMeta, (id, text): Self::Command) {
+    ///     fn apply(&mut self, _: EntryMeta, command: Command) {
+    ///         let Command::Put { id, text } = command;
     ///         self.0.insert(id, text.into());
     ///     }
     ///

@@ -42,12 +42,19 @@ use super::state_type::{Decoded, Encoding, StateType};
 ///     codec: StateCodec<BTreeSet<String>>,
 /// }
 ///
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// enum Command {
+///     Take(String),
+/// }
+///
 /// impl AsyncStateMachine for Names {
-///     type Command = String;
+///     type Command = Command;
 ///     type Response = bool;
 ///
-///     async fn apply(&mut self, _: EntryMeta, name: String) -> bool {
-///         self.taken.write().await.insert(name)
+///     async fn apply(&mut self, _: EntryMeta, command: Command) -> bool {
+///         match command {
+///             Command::Take(name) => self.taken.write().await.insert(name),
+///         }
 ///     }
 ///
 ///     async fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {

@@ -57,18 +57,25 @@ impl<A: DeserializeOwned + Send + Sync + 'static> Service<A> {
     /// #[derive(Default, serde::Serialize, serde::Deserialize)]
     /// struct Tickets(u64);
     ///
+    /// #[derive(serde::Serialize, serde::Deserialize)]
+    /// enum Command {
+    ///     Draw,
+    /// }
+    ///
     /// impl Replicated for Tickets {
-    ///     type Command = ();
+    ///     type Command = Command;
     ///     type Response = u64;
     ///
-    ///     fn apply(&mut self, _: EntryMeta, (): ()) -> u64 {
-    ///         self.0 += 1;
+    ///     fn apply(&mut self, _: EntryMeta, command: Command) -> u64 {
+    ///         match command {
+    ///             Command::Draw => self.0 += 1,
+    ///         }
     ///         self.0
     ///     }
     /// }
     ///
     /// async fn draw(tickets: State<Group<Tickets>>, key: IdempotencyKey) -> Result<Json<u64>, Problem> {
-    ///     Ok(Json(tickets.execute_keyed(key, ()).await?))
+    ///     Ok(Json(tickets.execute_keyed(key, Command::Draw).await?))
     /// }
     ///
     /// #[tokio::main]

@@ -37,13 +37,20 @@ use crate::typed::{EntryMeta, TypedStateMachine, decode_committed};
 /// #[derive(Default)]
 /// struct Sum(Arc<RwLock<u64>>);
 ///
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// enum Command {
+///     Add(u64),
+/// }
+///
 /// impl AsyncStateMachine for Sum {
-///     type Command = u64;
+///     type Command = Command;
 ///     type Response = u64;
 ///
-///     async fn apply(&mut self, _: EntryMeta, number: u64) -> u64 {
+///     async fn apply(&mut self, _: EntryMeta, command: Command) -> u64 {
 ///         let mut sum = self.0.write().await;
-///         *sum = sum.wrapping_add(number);
+///         match command {
+///             Command::Add(number) => *sum = sum.wrapping_add(number),
+///         }
 ///         *sum
 ///     }
 ///
@@ -65,7 +72,7 @@ use crate::typed::{EntryMeta, TypedStateMachine, decode_committed};
 /// #     .start()
 /// #     .await?;
 /// # node.found().await?;
-/// # assert_eq!(node.propose(&7).await?.1, 7);
+/// # assert_eq!(node.propose(&Command::Add(7)).await?.1, 7);
 /// # Ok(node.shutdown().await?)
 /// # }
 /// ```

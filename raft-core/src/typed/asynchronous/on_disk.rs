@@ -47,13 +47,22 @@ use crate::typed::records::Records;
 ///
 /// struct Till(Database);
 ///
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// enum Command {
+///     PayIn(u64),
+/// }
+///
 /// impl AsyncDurableStateMachine for Till {
-///     type Command = u64;
+///     type Command = Command;
 ///     type Response = u64;
 ///
 ///     async fn apply(&mut self, batch: AsyncBatch<'_, Self>) -> Result<(), DurableError> {
 ///         let mut transaction = self.0.begin().await?;
-///         let records = batch.run_async(async |_, amount| Ok(transaction.add(amount).await?)).await?;
+///         let records = batch
+///             .run_async(async |_, command| match command {
+///                 Command::PayIn(amount) => Ok(transaction.add(amount).await?),
+///             })
+///             .await?;
 ///         for (key, value) in records {
 ///             transaction.put_or_delete(key, value).await?;
 ///         }
