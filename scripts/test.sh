@@ -3,16 +3,16 @@
 # Installs nothing. Uses cargo-nextest if it is installed.
 #
 # With arguments it runs `cargo test` with them, and compiles incrementally: scripts/test.sh -p raft-core elections
-# With RAFT_ALL_FEATURES=1, as in the gate, it also tests RocksDB and S3, and installs what RocksDB needs.
+# With RAFT_ALL_FEATURES=1, as in the gate, it also tests RocksDB, S3 and fjall, and installs what RocksDB needs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-# Every feature of a package that does not build RocksDB. Cargo refuses features of packages that are not selected.
+# The features of a package, without those that only the gate tests. Cargo refuses features of packages that are not selected.
 features_of() {
   case "$1" in
-    raft-examples) echo "$1/redb,$1/quic,$1/grpc,$1/sqlite,$1/fjall," ;;
+    raft-examples) echo "$1/redb,$1/quic,$1/grpc,$1/sqlite," ;;
     raft-kv | raft-service | raft-backends) echo "$1/redb,$1/quic,$1/grpc," ;;
     raft-admin) echo "$1/metrics,$1/http2," ;;
     raft-transport-stream) echo "$1/tcp,$1/tls," ;;
@@ -36,7 +36,7 @@ for argument in "$@"; do
   previous="$argument"
 done
 options=(--locked)
-left_out="Left out: RocksDB, which .ci/run tests, and the long checks of scripts/long.sh."
+left_out="Left out: RocksDB, S3 and the sample store on fjall, which .ci/run tests, and the long checks of scripts/long.sh."
 if [ -n "${RAFT_ALL_FEATURES:-}" ]; then
   need_rocksdb
   left_out="Left out: the long checks of scripts/long.sh."
