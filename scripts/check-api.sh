@@ -50,7 +50,7 @@ describe_release() {
     cd "$scratch/sources"
     # Under the same version, Cargo would take the released crates for those of the working tree.
     version="$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)"
-    renamed="s/version = \"$version\"/version = \"0.0.0-r$commit\"/"
+    renamed="s/version = \"=\{0,1\}$version\"/version = \"0.0.0-r$commit\"/"
     sed -i.old -e "/^version = /$renamed" -e "/path = /$renamed" Cargo.toml
     cargo update --quiet --workspace
     describe "$scratch/released"
