@@ -3,19 +3,23 @@
 //! It uses bincode's fixed-width little-endian form, which other codecs can also produce, so bincode can be
 //! replaced without changing a format. Payloads are not encoded here. Encoders and decoders have the same
 //! limit, so an encoded value is never too large to be read back. Every decoder must consume all of its
-//! input, and returns an error for invalid bytes. A type that is decoded here must not contain itself,
-//! because there is no limit for the depth.
+//! input, and returns an error for invalid bytes. Decoders have no limit for the depth, so that
+//! old entries replay. A control value must therefore not contain itself. A typed command may, and is rejected
+//! before it is proposed if it could overflow a replica's stack.
 
+pub(crate) mod stack;
 pub(crate) mod variant_sum;
 
 use std::cell::Cell;
 
 use bincode::config::{Configuration, Fixint, LittleEndian};
+use bincode::de::read::{BorrowReader, Reader, SliceReader};
 use bytes::{BufMut, BytesMut};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, DeserializeSeed};
 
-use self::variant_sum::variant_sum;
+use self::stack::StackLimited;
+use self::variant_sum::{shallow_variant_sum, variant_sum};
 
 /// The size of the largest encoded control value: 1 MiB.
 pub const CONTROL_BYTES_MAX: usize = 1 << 20;
@@ -219,6 +223,14 @@ pub fn encode_command<T: Serialize + DeserializeOwned>(
     command: &T,
     may_be_large: bool,
 ) -> Result<Vec<u8>, CodecError> {
+    let sum = match shallow_variant_sum(command) {
+        Some(sum) => Some(sum),
+        None => {
+            check_stack(command)?;
+            variant_sum(command)
+        }
+    };
+
     let bytes = encode_within("command", command, LARGE_BYTES_MAX)?;
     if bytes.len() > CONTROL_BYTES_MAX && !may_be_large {
         let text = format!(
@@ -231,10 +243,51 @@ pub fn encode_command<T: Serialize + DeserializeOwned>(
     }
 
     match decode_large::<T>("command", &bytes).map_err(Box::new) {
-        Ok(decoded) if variant_sum(&decoded) == variant_sum(command) => Ok(bytes),
+        Ok(decoded) if variant_sum(&decoded) == sum => Ok(bytes),
         Ok(decoded) if is_normal_form(&decoded) => Ok(bytes),
         Ok(_) => Err(CodecError::MisreadCommand),
         Err(source) => Err(CodecError::UnsupportedCommand { source }),
+    }
+}
+
+/// Encodes and decodes a deeply nested command on a limited stack. Any other error is left to the caller, which meets it again.
+#[cold]
+fn check_stack<T: Serialize + DeserializeOwned>(command: &T) -> Result<(), CodecError> {
+    use bincode::BorrowDecode;
+    use bincode::serde::BorrowCompat;
+
+    let mut writer = StackLimited::new(Vec::new());
+    let _ = bincode::serde::encode_into_std_write(command, &mut writer, layout());
+
+    let excess = writer.excess().or_else(|| {
+        let reader = StackLimited::new(SliceReader::new(&writer.inner));
+        let layout = UNLIMITED.with_limit::<LARGE_BYTES_MAX>();
+        let mut decoder = bincode::de::DecoderImpl::new(reader, layout, ());
+        let _ = BorrowCompat::<T>::borrow_decode(&mut decoder);
+        bincode::de::Decoder::reader(&mut decoder).excess()
+    });
+
+    match excess {
+        Some(reason) => {
+            let source = bincode::error::EncodeError::Other(reason);
+            Err(unencodable("command", source))
+        }
+        None => Ok(()),
+    }
+}
+
+impl Reader for StackLimited<SliceReader<'_>> {
+    fn read(&mut self, bytes: &mut [u8]) -> Result<(), bincode::error::DecodeError> {
+        if !self.admits_caller() {
+            return Err(bincode::error::DecodeError::LimitExceeded);
+        }
+        self.inner.read(bytes)
+    }
+}
+
+impl<'a> BorrowReader<'a> for StackLimited<SliceReader<'a>> {
+    fn take_bytes(&mut self, length: usize) -> Result<&'a [u8], bincode::error::DecodeError> {
+        self.inner.take_bytes(length)
     }
 }
 
@@ -452,6 +505,50 @@ mod tests {
         }
 
         encode_command(&Command::Former(7), false).unwrap();
+    }
+
+    #[derive(Serialize, serde::Deserialize)]
+    enum Filter<Room> {
+        All(Room),
+        Not(Box<Self>),
+    }
+
+    /// Whether a filter of this depth is proposed. If so, it is also decoded as a replica does it.
+    fn is_proposed<Room: Default + Serialize + DeserializeOwned>(depth: usize) -> bool {
+        let all = Filter::All(Room::default());
+        let mut filter = (0..depth).fold(all, |inner, _| Filter::Not(Box::new(inner)));
+        let encoded = encode_command(&filter, true);
+
+        // Dropping it whole would recurse too.
+        while let Filter::Not(inner) = filter {
+            filter = *inner;
+        }
+
+        match encoded {
+            Ok(bytes) => decode_large::<Filter<Room>>("command", &bytes).is_ok(),
+            Err(error) => {
+                assert!(error.to_string().contains("nested too deeply"), "{error}");
+                false
+            }
+        }
+    }
+
+    #[test]
+    fn a_command_of_any_depth_is_rejected_or_fits_into_the_stack_of_a_thread() {
+        fn deepest<Room: Default + Serialize + DeserializeOwned>() -> usize {
+            let depths = std::iter::successors(Some(8), |depth| Some(depth * 3 / 2));
+            let proposed = depths
+                .take_while(|depth| *depth < 200_000)
+                .filter(|depth| is_proposed::<Room>(*depth));
+            proposed.last().unwrap()
+        }
+
+        let thread = std::thread::Builder::new().stack_size(2 << 20);
+        let run = || (deepest::<()>(), deepest::<[[u8; 32]; 16]>());
+        let (small, large) = thread.spawn(run).unwrap().join().unwrap();
+
+        assert!((500..100_000).contains(&small), "{small}");
+        assert!(large < small, "{large}");
     }
 
     #[test]

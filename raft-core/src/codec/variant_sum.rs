@@ -7,22 +7,49 @@ use serde::ser::{self, Serialize, Serializer};
 /// The name of the newtype by which `raft_service::ByName` makes itself known to this crate's serializers and deserializers.
 pub const BY_NAME: &str = "$raft::ByName";
 
-struct Sum(u64);
+/// No stack is in danger at this depth.
+const SHALLOW_LEVELS_MAX: usize = 32;
+
+struct Sum {
+    total: u64,
+    levels_left: usize,
+}
 
 type Added = Result<(), Error>;
 
 /// `None` if the value cannot be serialized. Variants that are stored by name do not count.
 pub(super) fn variant_sum(value: &impl Serialize) -> Option<u64> {
-    let mut sum = Sum(0);
+    sum_within(value, usize::MAX)
+}
+
+/// As [`variant_sum`], and also `None` if the value is nested deeply.
+pub(super) fn shallow_variant_sum(value: &impl Serialize) -> Option<u64> {
+    sum_within(value, SHALLOW_LEVELS_MAX)
+}
+
+fn sum_within(value: &impl Serialize, levels_max: usize) -> Option<u64> {
+    let mut sum = Sum {
+        total: 0,
+        levels_left: levels_max,
+    };
     value.serialize(&mut sum).ok()?;
-    Some(sum.0)
+    Some(sum.total)
 }
 
 impl Sum {
     #[inline]
     fn add(&mut self, index: u32) -> &mut Self {
-        self.0 = self.0.wrapping_add(index.into());
+        self.total = self.total.wrapping_add(index.into());
         self
+    }
+
+    #[inline]
+    fn descend<T: Serialize + ?Sized>(&mut self, value: &T) -> Added {
+        let levels_left = self.levels_left;
+        self.levels_left = levels_left.checked_sub(1).ok_or(Error)?;
+        let added = value.serialize(&mut *self);
+        self.levels_left = levels_left;
+        added
     }
 }
 
@@ -90,7 +117,7 @@ impl Serializer for &mut Sum {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Added {
-        value.serialize(self)
+        self.descend(value)
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(
@@ -101,7 +128,7 @@ impl Serializer for &mut Sum {
         if name == BY_NAME {
             return Ok(());
         }
-        value.serialize(self)
+        self.descend(value)
     }
 
     #[inline]
@@ -116,7 +143,7 @@ impl Serializer for &mut Sum {
         _: &str,
         value: &T,
     ) -> Added {
-        value.serialize(self.add(index))
+        self.add(index).descend(value)
     }
 
     #[inline]
@@ -155,7 +182,7 @@ macro_rules! compounds {
             type Error = Error;
 
             $(fn $method<T: Serialize + ?Sized>(&mut self, $(_: $name,)? value: &T) -> Added {
-                value.serialize(&mut **self)
+                self.descend(value)
             })*
 
             ignore! { end(), }

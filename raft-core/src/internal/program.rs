@@ -8,6 +8,7 @@ use crate::node::Node;
 use crate::node::requests::request::Request;
 use crate::state_machine::CommandVersions;
 
+pub use crate::codec::stack::StackLimited;
 pub use crate::codec::variant_sum::BY_NAME;
 pub use crate::machine_error::not_understood;
 pub use crate::node::program::{Admission, HookSlot, LastVersions, ProgramHooks};

@@ -23,7 +23,7 @@ use std::io::Read;
 use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
 
-use raft_core::internal::program::{BY_NAME, try_made_up};
+use raft_core::internal::program::{BY_NAME, StackLimited, try_made_up};
 use raft_core::internal::states::is_decoding_response;
 use serde::de::{self, DeserializeOwned, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
@@ -164,11 +164,15 @@ impl<'de, T: Serialize + DeserializeOwned> Visitor<'de> for Reader<T> {
 
 /// Serde reads tagged enums and flattened structs as if they were for people, so an `IpAddr` or a `Uuid` must be written that way.
 fn encode<T: Serialize>(value: &T, mut out: Vec<u8>) -> Result<Vec<u8>, String> {
-    let mut serializer = rmp_serde::Serializer::new(&mut out)
+    let mut serializer = rmp_serde::Serializer::new(StackLimited::new(&mut out))
         .with_struct_map()
         .with_human_readable();
 
-    value.serialize(&mut serializer).map_err(text_of)?;
+    let written = value.serialize(&mut serializer);
+    if let Some(reason) = serializer.get_ref().excess() {
+        return Err(text_of(reason));
+    }
+    written.map_err(text_of)?;
     Ok(out)
 }
 

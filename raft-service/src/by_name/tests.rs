@@ -101,6 +101,19 @@ fn the_depth_is_limited() {
     assert!(error.contains("128 levels"), "{error}");
 }
 
+#[test]
+fn a_value_that_would_overflow_the_stack_is_not_encoded() {
+    let mut value = ByName((0..200_000).fold(Value::Null, |inner, _| Value::Array(vec![inner])));
+
+    let error = raft_core::codec::encode_command(&value, true).unwrap_err();
+    assert!(error.to_string().contains("nested too deeply"), "{error}");
+
+    // Dropping it whole would recurse too.
+    while let Some(inner) = value.as_array_mut().and_then(Vec::pop) {
+        value = ByName(inner);
+    }
+}
+
 macro_rules! types {
     ($($item:item)*) => { $(#[derive(Debug, PartialEq, Serialize, Deserialize)] $item)* };
 }
