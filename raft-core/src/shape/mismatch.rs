@@ -103,6 +103,10 @@ impl Mismatch {
             _ => &[],
         }
     }
+
+    fn is_in_variant(&self) -> bool {
+        self.path.contains("::")
+    }
 }
 
 impl fmt::Display for Mismatch {
@@ -150,10 +154,16 @@ impl fmt::Display for Mismatch {
                 f,
                 "{path} was value {from}, and is value {to} now. Put the fields back in their order"
             ),
-            Edit::Changed { from, to } => write!(
+            Edit::Changed { from, to } if self.is_in_variant() => write!(
                 f,
                 "{path} was {from}, and is {to} now. Keep the former type, and add a variant with the new one at the end \
                  of the enum"
+            ),
+            Edit::Changed { from, to } => write!(
+                f,
+                "{path} was {from}, and is {to} now. Only an enum can grow, so keep the former type. To change it, run \
+                 `raftctl backup` with the former program, start this one as a new cluster on empty data directories, and \
+                 run `raftctl restore` there"
             ),
         }
     }

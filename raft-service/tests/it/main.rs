@@ -12,6 +12,7 @@ mod edits;
 mod held_back;
 mod outside_database;
 mod overload;
+mod plain_command;
 mod state_codec;
 mod suites;
 mod test_cluster;
