@@ -223,7 +223,7 @@ impl ServerConfig {
         rule.map_err(|error| error.to_string())
     }
 
-    /// Whoever can read the tokens on such a network can forge Raft's messages anyway.
+    /// Anyone who can read the tokens on such a network can forge Raft's messages anyway.
     fn may_send_tokens_in_plain_text(&self) -> bool {
         let has_names = !self.access.writers.is_empty() || !self.access.operators.is_empty();
         let transport = self.raft.transport_provider();

@@ -91,7 +91,7 @@ impl TlsConfig {
         }
     }
 
-    /// Uses the cluster's secret in this file in place of certificates. Whoever has the secret can act as any node.
+    /// Uses the cluster's secret in this file in place of certificates. Any holder of the secret can act as any node.
     ///
     /// A secret has at least 32 ASCII characters, and must be random: `head -c 32 /dev/urandom | base64` makes one. White space
     /// around it is ignored. The file is checked when it is [loaded](super::Credentials::load), and reloaded as certificates are.

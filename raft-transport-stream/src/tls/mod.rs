@@ -17,7 +17,7 @@
 //! this library alone, and the default provider of the process is neither used nor set.
 //!
 //! **One secret** can take the place of all files ([`TlsConfig::from_secret_file`]). Each node derives the same CA from
-//! it, and issues its own certificate in memory. Nothing expires, and everything else here applies. Whoever has the
+//! it, and issues its own certificate in memory. Nothing expires, and everything else here applies. Any holder of the
 //! secret has that CA, and so can act as any node.
 //!
 //! **Certificates** can be issued by any CA. With `openssl`, for node 1 of a cluster whose name in

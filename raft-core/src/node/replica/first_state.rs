@@ -144,11 +144,21 @@ impl Replica {
     }
 
     fn adopt_database(&mut self) {
-        log!(
-            self,
-            info,
-            "no member has a state, so the group begins with this node's database"
-        );
+        if self.raft.membership_in_force().0.index <= BOOTSTRAP {
+            log!(
+                self,
+                info,
+                "no member has a state, so the group begins with this node's database"
+            );
+        } else {
+            log!(
+                self,
+                warn,
+                "no voter has a state, so the group begins with this node's database. Rows that only a former member had \
+                 before the group's first start are missing: restore a backup if there were any"
+            );
+        }
+
         self.remedies().asks_at = None;
         if self.snapshotting.begin_unasked() {
             self.latency.snapshot_begun(self.now);
