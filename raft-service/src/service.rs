@@ -12,7 +12,7 @@ use raft_core::id::GroupId;
 use raft_core::internal::cluster::BuildId;
 use raft_core::sessions::SessionLimits;
 use raft_core::store::HostStore;
-use raft_core::{Stores, Transport};
+use raft_core::{Network, Stores, Transport};
 
 use crate::app::App;
 use crate::config::{Members, NoSettings, ServiceConfig};

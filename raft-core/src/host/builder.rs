@@ -23,7 +23,7 @@ use crate::transport::{HostIdentity, Transport};
 
 /// Builds a host. Settings without a good default are arguments of [`Host::builder`].
 ///
-/// `H` is the handle that [`HostBuilder::start`] returns: a [`Host`], or a [`TypedHost`](crate::typed::TypedHost).
+/// `H` is the handle that [`HostBuilder::start`] returns, normally a [`Host`].
 #[must_use = "a builder does nothing before `start`"]
 pub struct HostBuilder<H = Host> {
     identity: HostIdentity,

@@ -4,16 +4,21 @@
 //! ```
 //! # use std::io::Read;
 //! # use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedAdapter, TypedStateMachine};
-//! use raft_core::host::GroupInfo;
+//! use raft_core::host::{GroupInfo, Host};
 //! use raft_core::id::GroupId;
 //! use raft_core::memory::MemoryHostStores;
-//! use raft_core::typed::TypedHost;
-//! use raft_core::{Membership, Network};
+//! use raft_core::typed::decode_response;
+//! use raft_core::{Membership, Network, codec};
+//!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! enum Command {
+//!     Add(u64),
+//! }
 //! # struct Sum(u64);
 //! # impl TypedStateMachine for Sum {
-//! #     type Command = u64;
+//! #     type Command = Command;
 //! #     type Response = u64;
-//! #     fn apply(&mut self, _: EntryMeta, number: u64) -> u64 { self.0 += number; self.0 }
+//! #     fn apply(&mut self, _: EntryMeta, Command::Add(number): Command) -> u64 { self.0 += number; self.0 }
 //! #     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> { Ok(SnapshotView::of_bytes(self.0.to_string())) }
 //! #     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
 //! #         self.0 = std::io::read_to_string(from)?.parse().map_err(StateMachineError::new)?;
@@ -27,13 +32,13 @@
 //! for id in [1, 2, 3] {
 //!     let machines = |_: &GroupInfo| Ok(TypedAdapter(Sum(0)));
 //!     let store = MemoryHostStores::new().open();
-//!     hosts.push(TypedHost::builder(id, store, network.transport(id), machines).start().await?);
+//!     hosts.push(Host::builder(id, store, network.transport(id), machines).start().await?);
 //! }
 //! // Create a group on one host. The other members create their replicas themselves.
 //! let members = Membership::of_voters([(1, "a"), (2, "b"), (3, "c")])?;
 //! let orders = hosts[0].create(GroupId::new(7), members).label("orders").await?;
-//! let (_entry, sum) = orders.propose(&42).await?;
-//! assert_eq!(sum, 42);
+//! let applied = orders.propose(codec::encode("command", &Command::Add(42))?).await?;
+//! assert_eq!(decode_response::<u64>(&applied.response)?, 42);
 //! # Ok(())
 //! # }
 //! ```

@@ -1,5 +1,7 @@
 //! A host whose groups all have the same typed state machine.
 
+#![expect(deprecated, reason = "the deprecated items use each other")]
+
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::Deref;
@@ -13,12 +15,18 @@ use crate::store::HostStore;
 use crate::transport::Transport;
 
 /// A host whose state machines are each an `S`. It returns [`TypedNode`]s; everything else is [`Host`]'s own.
+#[cfg_attr(not(api_check), doc(hidden))]
+#[deprecated(
+    note = "use `raft_service::Groups`, or a `Host` as in the example of `raft_core::host`"
+)]
 pub struct TypedHost<S> {
     host: Host,
     machine: PhantomData<fn() -> S>,
 }
 
 /// As [`StateMachines`], for machines of one type. Any `Fn(&GroupInfo) -> Result<S, StateMachineError>` implements it.
+#[cfg_attr(not(api_check), doc(hidden))]
+#[deprecated(note = "use `raft_service::Groups`, or `host::StateMachines`")]
 pub trait TypedStateMachines: Send + Sync + 'static {
     /// The machine of each group.
     type Machine: TypedCommands;

@@ -106,9 +106,7 @@ impl Cluster {
     /// Starts a host on the network in memory.
     async fn start(&self, id: usize) -> Server {
         let network = self.network.clone();
-        let in_memory = move |service: Service| {
-            service.transport(move |config| Ok(Box::new(network.transport(config.id))))
-        };
+        let in_memory = move |service: Service| service.in_network(network);
         self.start_with(id, in_memory).await
     }
 

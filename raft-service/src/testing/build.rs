@@ -59,8 +59,6 @@ where
     // The nodes have no certificates, so a different rule would keep them from calling each other.
     service.parts.access = None;
 
-    let service = service
-        .build_id(&build.to_string())
-        .transport(move |config| Ok(Box::new(network.transport(config.id))));
+    let service = service.build_id(&build.to_string()).in_network(network);
     Box::pin(service.start(file))
 }

@@ -42,7 +42,7 @@ use crate::server::Embedded;
 /// ```
 ///
 /// Each node has a temporary data directory, and serves plain HTTP on 127.0.0.1 without authentication. Raft's messages travel in
-/// memory. So the cluster replaces the [configuration](crate::Service::configuration), the [transport](crate::Service::transport)
+/// memory. So the cluster replaces the [configuration](crate::Service::configuration), the transport
 /// and the [access rule](crate::Service::access) of the service, and ignores its environment variables. It needs the feature `tcp`
 /// or `tls`, a feature for a store, and a clock that is not paused.
 /// The election timeout is 1 s, and every stop is orderly.

@@ -7,7 +7,7 @@ use raft_core::membership::Membership;
 use raft_core::memory::{MemoryHostStores, Network};
 use raft_core::message::Body;
 use raft_core::state_machine::{SnapshotView, StateMachineError};
-use raft_core::typed::{EntryMeta, TypedAdapter, TypedHost, TypedStateMachine};
+use raft_core::typed::{EntryMeta, TypedAdapter, TypedStateMachine};
 use raft_test_support::{
     Disk, Hosts, TIMEOUT, add_learner, add_voter, assert_matches, assert_says, fails, group, id,
     members, remove, snapshot_of, succeeds, write,
@@ -288,10 +288,11 @@ impl TypedStateMachine for Sum {
 }
 
 #[tokio::test(start_paused = true)]
+#[expect(deprecated, reason = "released programs use it")]
 async fn a_typed_host_returns_typed_nodes_and_tells_each_machine_its_label() {
     let machines = |info: &GroupInfo| Ok(TypedAdapter(Sum(info.label.parse().unwrap())));
     let (store, transport) = (MemoryHostStores::new().open(), Network::new().transport(1));
-    let builder = TypedHost::builder(1, store, transport, machines);
+    let builder = raft_core::typed::TypedHost::builder(1, store, transport, machines);
     let host = succeeds(builder.runtime(Handle::current()).start()).await;
     let node = succeeds(host.create(group(1), members(1)).label("100").into_future()).await;
     assert_eq!(succeeds(node.propose(&1)).await.1, 101);

@@ -43,7 +43,7 @@ async fn start<S: TypedState>(cluster: &Cluster, group: Group<S>) -> (Applicatio
     let group = group.with_timeout(DEADLINE);
     let service = Service::one_group("test-queue", group.clone(), Router::new());
     let network = cluster.network.clone();
-    let service = service.transport(move |config| Ok(Box::new(network.transport(config.id))));
+    let service = service.in_network(network);
     let is_new = !cluster.place.path().join("data-1").exists();
     let application = cluster.embed(1, service).await;
 

@@ -102,6 +102,7 @@ impl Nodes {
         self.stop(id).await;
 
         let network = self.network.clone();
+        #[expect(deprecated, reason = "the released calls must keep working")]
         let service = service.transport(move |_| Ok(Box::new(network.transport(id))));
         let service = service.start(self.configure(id)).await?;
 

@@ -13,7 +13,7 @@ use raft_core::node::{BackupMeta, Node, NodeBuilder, StartError};
 use raft_core::state_machine::{StateMachine, StateMachineError};
 use raft_core::store::Stores;
 use raft_core::transport::Transport;
-use raft_core::typed::{TypedCommands, TypedHost, TypedNode};
+use raft_core::typed::{TypedCommands, TypedNode};
 use tokio::runtime::Handle;
 
 use crate::clock::is_paused;
@@ -143,6 +143,10 @@ impl ReplicaBuilder {
 }
 
 impl Launch {
+    #[expect(
+        deprecated,
+        reason = "only `TypedHost` returns the typed node of a host"
+    )]
     pub(super) async fn start_typed<S: TypedCommands>(
         self,
         transport: impl Transport,
@@ -155,7 +159,8 @@ impl Launch {
         self.hosts.stop(self.id).await;
         let machine = Mutex::new(Some(machine));
         let machines = move |_: &GroupInfo| take_machine(&machine);
-        let builder = TypedHost::builder(self.id, self.disk.open(), transport, machines);
+        let builder =
+            raft_core::typed::TypedHost::builder(self.id, self.disk.open(), transport, machines);
         let host = succeeds(self.for_host(builder).start()).await;
         self.hosts.insert(&host);
         self.create_if_alone(&host).await;

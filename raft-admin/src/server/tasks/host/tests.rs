@@ -7,14 +7,17 @@ use std::path::{Path, PathBuf};
 
 use futures_util::future::try_join_all;
 use raft_core::change::MembershipChange;
+use raft_core::codec;
 use raft_core::config::Config;
-use raft_core::host::{GroupInfo, GroupQuery, Host};
+use raft_core::host::{GroupInfo, GroupQuery, Host, StateMachines};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryHostStores, Network};
-use raft_core::typed::{TypedHost, TypedStateMachines};
+use raft_core::typed::decode_response;
 use raft_core::units::HumanDuration;
-use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedAdapter, TypedStateMachine};
+use raft_core::{
+    EntryMeta, SnapshotView, StateMachine, StateMachineError, TypedAdapter, TypedStateMachine,
+};
 use tempfile::{TempDir, tempdir};
 use tokio::runtime::Handle;
 use tokio::time::{interval, timeout};
@@ -63,11 +66,9 @@ impl TypedStateMachine for Sum {
 /// Needs no thread, for which simulated time would not wait.
 struct Machines;
 
-impl TypedStateMachines for Machines {
-    type Machine = TypedAdapter<Sum>;
-
-    fn open(&self, _: &GroupInfo) -> Result<Self::Machine, StateMachineError> {
-        Ok(TypedAdapter(Sum(0)))
+impl StateMachines for Machines {
+    fn open(&self, _: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
+        Ok(Box::new(TypedAdapter(Sum(0))))
     }
 
     fn may_block(&self) -> bool {
@@ -75,21 +76,19 @@ impl TypedStateMachines for Machines {
     }
 }
 
-type Sums = TypedHost<TypedAdapter<Sum>>;
-
 /// For tests in real time: no stall of the machine lasts for an election timeout.
-async fn start(hosts: u64, groups: u64) -> (Network, Vec<Sums>) {
+async fn start(hosts: u64, groups: u64) -> (Network, Vec<Host>) {
     let mut config = Config::default();
     (config.election_timeout, config.disk_stall_timeout) = (DEADLINE / 4, DEADLINE);
     start_with(hosts, groups, config).await
 }
 
 /// Hosts with ids from 1. Host 1 has created the groups from 0, with the first three hosts as voters.
-async fn start_with(hosts: u64, groups: u64, config: Config) -> (Network, Vec<Sums>) {
+async fn start_with(hosts: u64, groups: u64, config: Config) -> (Network, Vec<Host>) {
     let (network, mut all) = (Network::new(), Vec::new());
     for id in 1..=hosts {
         let store = MemoryHostStores::new().open();
-        let builder = TypedHost::builder(id, store, network.transport(id), Machines);
+        let builder = Host::builder(id, store, network.transport(id), Machines);
         let builder = builder.config(config.clone()).runtime(Handle::current());
         all.push(builder.start().await.unwrap());
     }
@@ -112,13 +111,14 @@ async fn until(mut condition: impl AsyncFnMut() -> bool) {
     timeout(DEADLINE, waiting).await.unwrap();
 }
 
-async fn add(host: &Sums, group: u64, number: u64) -> u64 {
+async fn add(host: &Host, group: u64, number: u64) -> u64 {
     let node = host.node(GroupId::new(group)).unwrap();
-    node.propose(&number).await.unwrap().1
+    let command = codec::encode("command", &number).unwrap();
+    decode_response(&node.propose(command).await.unwrap().response).unwrap()
 }
 
 /// Four hosts. Host 4 is a learner in the groups below `spares`.
-async fn with_spares(spares: u64) -> (Network, Vec<Sums>) {
+async fn with_spares(spares: u64) -> (Network, Vec<Host>) {
     let (network, hosts) = start_with(4, GROUPS, Config::default()).await;
     for group in (0..spares).map(GroupId::new) {
         let change = MembershipChange::new().add_learner(4, "host-4:1");
@@ -139,7 +139,7 @@ fn pilots(mode: Mode) -> [Sweep; 2] {
 }
 
 /// The looks of hosts 1 and 2 during this many seconds.
-async fn looks(hosts: &[Sums], pilots: &mut [Sweep; 2], seconds: u64) -> Vec<String> {
+async fn looks(hosts: &[Host], pilots: &mut [Sweep; 2], seconds: u64) -> Vec<String> {
     let mut news = Vec::new();
     for _ in 0..seconds / LOOK_EVERY.as_secs() {
         let mut seen = Vec::new();
@@ -162,7 +162,7 @@ async fn looks(hosts: &[Sums], pilots: &mut [Sweep; 2], seconds: u64) -> Vec<Str
 }
 
 /// Waits until the leader of every group, which is host 1, counts host 3 as silent.
-async fn until_silent(hosts: &[Sums]) {
+async fn until_silent(hosts: &[Host]) {
     for group in (0..GROUPS).map(GroupId::new) {
         let leader = hosts[0].node(group).unwrap();
         until(async || {
@@ -252,7 +252,7 @@ async fn a_host_that_rebalances_at_an_interval_gives_leaderships_away() {
     let (_network, hosts) = start_with(3, 12, Config::default()).await;
     assert_eq!(hosts[0].status().await.unwrap().groups.leader, 12);
     let options = AdminOptions::new(Access::Loopback).rebalance_every(Duration::ZERO);
-    let _api = host_router(Host::clone(&hosts[0]), options);
+    let _api = host_router(hosts[0].clone(), options);
     until(async || hosts[0].status().await.unwrap().groups.leader < 12).await;
 }
 
@@ -357,7 +357,7 @@ async fn groups_whose_backups_keep_failing_starve_no_others() {
         fs::write(blocked(group), "not a directory").unwrap();
     }
     let mut schedule = schedule(&place);
-    let replicas = Replicas::Hosted(Host::clone(&hosts[0]));
+    let replicas = Replicas::Hosted(hosts[0].clone());
     let first = schedule.round(&replicas, || EVERY).await.unwrap();
     assert_eq!((first.written, first.failed), (0, 256));
     assert!(first.failure.unwrap().contains(": cannot write "));
