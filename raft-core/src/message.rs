@@ -18,7 +18,7 @@ pub struct Message {
     pub group: GroupId,
     /// The sender.
     pub from: NodeId,
-    /// The incarnation of the sender. A node whose disk was wiped has a new one ([rule 25](crate::manual::rules)).
+    /// The incarnation of the sender. A node whose disk was wiped has a new one (rule 25).
     pub incarnation: Incarnation,
     /// The bootstrap id of the group that the sender's data belongs to; `None` while it has no data.
     pub founding: Option<FoundingId>,
@@ -147,7 +147,7 @@ pub enum Body {
         /// `previous.index` nor of a greater term than `previous.term`.
         hint: LogId,
     },
-    /// The leader is alive. Never waits for a disk ([rule 7](crate::manual::rules)).
+    /// The leader is alive. Never waits for a disk (rule 7).
     Heartbeat {
         /// The round.
         round: Round,
@@ -245,7 +245,7 @@ pub enum Body {
 
 impl Body {
     /// Whether the message travels on the lane for heartbeats and votes, which no large message may use
-    /// ([rule 7](crate::manual::rules)).
+    /// (rule 7).
     ///
     /// An append without entries is small, and still travels on the lane for entries: it asks how many of
     /// them have arrived, and must not overtake them.

@@ -54,7 +54,7 @@ use crate::message::Message;
 /// empty address is reached if it has connected to this node.
 ///
 /// **Lanes.** Messages whose body [is control](crate::message::Body::is_control) never queue behind
-/// entries, and neither kind queues behind a snapshot ([rule 7](crate::manual::rules)).
+/// entries, and neither kind queues behind a snapshot (rule 7).
 #[doc(alias("RaftNetwork", "RaftNetworkFactory"))]
 pub trait Transport: Send + Sync + 'static {
     /// Begins to listen, and to deliver into `inbox`.

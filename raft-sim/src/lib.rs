@@ -55,6 +55,7 @@ mod workload;
 mod world;
 
 /// How to test a state machine in the simulator: see `docs/build/testing.md` in the repository.
+#[cfg_attr(not(api_check), doc(hidden))]
 pub mod simulate_your_own_machine {}
 
 pub use deprecated::*;

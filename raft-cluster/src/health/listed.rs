@@ -62,7 +62,7 @@ impl Listed {
     }
 
     /// Whether the host `id` is of no use to the group at present, because the replicas on the hosts `stopped` do not run:
-    /// its own is among them, or they leave no quorum. Such a group must not hold up the program that fixes it ([rule 265](raft_core::manual::rules)).
+    /// its own is among them, or they leave no quorum. Such a group must not hold up the program that fixes it (rule 265).
     pub fn loses_nothing_without(&self, id: u64, stopped: &[u64]) -> bool {
         let (lost, left): (Vec<_>, Vec<_>) = self
             .report

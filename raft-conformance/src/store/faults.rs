@@ -28,7 +28,7 @@ macro_rules! fault_conformance {
     };
 }
 
-/// When it is synced again, the device reports success although the data is lost ([rule 4](raft_core::manual::rules)).
+/// When it is synced again, the device reports success although the data is lost (rule 4).
 pub fn a_failed_sync_is_final_until_the_store_is_opened_again(backend: &mut dyn FaultyBackend) {
     let (mut stores, mut history) = used(backend);
     let step = Step::Append { term: 2, count: 3 };

@@ -66,7 +66,7 @@ pub fn a_sender_that_restarts_is_heard_again(backend: &mut dyn TransportBackend)
     })
 }
 
-/// The node has to know that messages may be lost ([rule 116](raft_core::manual::rules)).
+/// The node has to know that messages may be lost (rule 116).
 pub fn a_lost_connection_is_told(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
         let mut one = net.end(1);
@@ -78,7 +78,7 @@ pub fn a_lost_connection_is_told(backend: &mut dyn TransportBackend) -> Verdict 
     })
 }
 
-/// Both addresses answer, but only the new one is used ([rule 129](raft_core::manual::rules)).
+/// Both addresses answer, but only the new one is used (rule 129).
 pub fn a_changed_address_is_used_and_the_old_one_is_left(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
@@ -104,7 +104,7 @@ pub fn a_changed_address_is_used_and_the_old_one_is_left(
     })
 }
 
-/// Messages to the absent peer may be lost ([rule 153](raft_core::manual::rules)). If the transport uses ports or Unix sockets, many further peers hang.
+/// Messages to the absent peer may be lost (rule 153). If the transport uses ports or Unix sockets, many further peers hang.
 pub fn an_absent_peer_holds_up_no_other_and_is_reached_when_it_comes(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {

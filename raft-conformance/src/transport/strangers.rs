@@ -1,4 +1,4 @@
-//! Properties of nodes that do not belong together: they never hear each other ([rules 27 and 28](raft_core::manual::rules)).
+//! Properties of nodes that do not belong together: they never hear each other (rules 27 and 28).
 
 use raft_core::Identity;
 use raft_core::id::{ClusterId, GroupId, NodeId, RecoveryEpoch};

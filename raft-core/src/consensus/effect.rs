@@ -16,7 +16,7 @@ use crate::message::{ForwardId, Message, ReadId};
 use crate::snapshot::SnapshotMeta;
 
 /// An output of [`super::Raft::step`]. Each may be executed the moment it is returned, because the core keeps
-/// back every message that must wait for the disk ([rule 1](crate::manual::rules)).
+/// back every message that must wait for the disk (rule 1).
 #[derive(Clone, Debug)]
 #[doc(alias = "Ready")]
 pub enum Effect {

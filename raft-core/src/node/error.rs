@@ -26,7 +26,7 @@ pub enum StopReason {
     /// Continuing would have lost data.
     #[error("the node stopped to protect its data: {0}")]
     Fault(Fault),
-    /// A store failed. Whether the failed operation took effect is unknown ([rule 4](crate::manual::rules)).
+    /// A store failed. Whether the failed operation took effect is unknown (rule 4).
     #[error("the node stopped because its store failed: {0}")]
     Store(Arc<StoreError>),
     /// The state machine failed or panicked.
@@ -89,7 +89,7 @@ pub enum FoundError {
     InvalidMembership(String),
 }
 
-/// Whether a failed write may still take effect ([rule 6](crate::manual::rules)).
+/// Whether a failed write may still take effect (rule 6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The command is in no log and never will be. It is safe to propose it again.

@@ -42,7 +42,7 @@ use crate::transport::Transport;
 /// last handle is dropped. A replica in a [`Host`](crate::host::Host) also runs without handles of its own.
 ///
 /// Every method may be called on any thread and any executor. Every future resolves: with a result, with an
-/// error that says whether anything may have changed, or with the reason why the node stopped ([rule 6](crate::manual::rules)).
+/// error that says whether anything may have changed, or with the reason why the node stopped (rule 6).
 #[derive(Clone)]
 #[doc(alias("NodeHost", "server", "replica"))]
 pub struct Node {

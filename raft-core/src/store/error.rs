@@ -6,7 +6,7 @@ use crate::id::LogIndex;
 use crate::remedy::{KEEP_DIRECTORY, ON_A_HOST};
 
 /// The reason why a store could not do what it was asked. Final for the node: it stops, and never retries
-/// ([rule 4](crate::manual::rules)).
+/// (rule 4).
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {

@@ -61,7 +61,7 @@ pub trait HostStore: Send + 'static {
     /// Makes every earlier `put`, `erase` and staged write durable. Readers see the staged entries from then on.
     ///
     /// # Errors
-    /// [`StoreError::Io`]. A failed commit is never repeated ([rule 4](crate::manual::rules)).
+    /// [`StoreError::Io`]. A failed commit is never repeated (rule 4).
     #[doc(alias = "fsync")]
     fn commit(&mut self) -> Result<(), StoreError>;
 

@@ -80,7 +80,7 @@ pub trait LogStore: Send + 'static {
     ///
     /// # Errors
     /// [`StoreError::Io`]; the caller stops the node. A failed sync is never repeated: the system may have
-    /// dropped the unwritten pages, and a second sync would report success ([rule 4](crate::manual::rules)).
+    /// dropped the unwritten pages, and a second sync would report success (rule 4).
     #[doc(alias = "fsync")]
     fn sync(&mut self) -> Result<(), StoreError>;
 

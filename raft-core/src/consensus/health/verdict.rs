@@ -180,7 +180,7 @@ pub fn commits<Id: Copy>(
         && spare_voters(voter_sets, |id| stores(evidence(id))).is_some()
 }
 
-/// Whether the leader answers clients, or can hand over to one of the `voters` that does ([rule 310](crate::manual::rules)).
+/// Whether the leader answers clients, or can hand over to one of the `voters` that does (rule 310).
 pub fn serves(leader: Evidence, mut voters: impl Iterator<Item = Evidence>) -> bool {
     // Such a leader may have no snapshot to send, and a voter whose state has failed a check takes no leadership.
     let takes_over =

@@ -45,7 +45,7 @@ impl LogWriter {
         Self { log, stable }
     }
 
-    /// Makes a batch of writes durable, in order. After an error nothing is repeated ([rule 4](crate::manual::rules)).
+    /// Makes a batch of writes durable, in order. After an error nothing is repeated (rule 4).
     ///
     /// # Errors
     /// The error of the store. The node must stop.
