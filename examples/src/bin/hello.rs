@@ -5,8 +5,8 @@
 
 use std::error::Error;
 
-use raft_core::sessions::Sessions;
-use raft_core::{Membership, MemoryStores, Network, Node, TypedAdapter};
+use raft_service::raft_core::sessions::Sessions;
+use raft_service::raft_core::{Membership, MemoryStores, Network, Node, TypedAdapter};
 use raft_service::{EntryMeta, Group, InMemory, Replicated};
 use serde::{Deserialize, Serialize};
 
@@ -16,13 +16,21 @@ struct Counter {
     value: u64,
 }
 
+/// Commands are stored in the log: add new variants at the end, and never change old ones.
+#[derive(Serialize, Deserialize)]
+enum Command {
+    Add(u64),
+}
+
 impl Replicated for Counter {
-    type Command = u64;
+    type Command = Command;
     type Response = u64;
 
     /// Every node applies the same commands in the same order, so this must be deterministic.
-    fn apply(&mut self, _: EntryMeta, amount: u64) -> u64 {
-        self.value = self.value.wrapping_add(amount);
+    fn apply(&mut self, _: EntryMeta, command: Command) -> u64 {
+        match command {
+            Command::Add(amount) => self.value = self.value.wrapping_add(amount),
+        }
         self.value
     }
 }
@@ -52,7 +60,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // Any node takes commands: it waits for the election, and forwards them to the leader.
     for amount in [1, 2, 39] {
-        let sum = one.execute(amount).await?;
+        let sum = one.execute(Command::Add(amount)).await?;
         println!("added {amount}: the sum is {sum}");
     }
 
