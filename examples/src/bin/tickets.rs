@@ -25,26 +25,19 @@ struct Queue {
     drawn: u64,
 }
 
-/// Commands are stored in the log: add new variants at the end, and never change old ones.
-#[derive(Serialize, Deserialize)]
-enum Command {
-    Draw,
-}
-
 impl Replicated for Queue {
-    type Command = Command;
+    // Stored data fixes this type. Begin your own program with an enum, which can get further commands.
+    type Command = ();
     type Response = u64;
 
-    fn apply(&mut self, _: EntryMeta, command: Command) -> u64 {
-        match command {
-            Command::Draw => self.drawn = self.drawn.wrapping_add(1),
-        }
+    fn apply(&mut self, _: EntryMeta, (): ()) -> u64 {
+        self.drawn = self.drawn.wrapping_add(1);
         self.drawn
     }
 }
 
 async fn draw(queue: State<Group<Queue>>) -> Result<Json<u64>, Problem> {
-    Ok(Json(queue.execute(Command::Draw).await?))
+    Ok(Json(queue.execute(()).await?))
 }
 
 async fn draw_from(
