@@ -26,7 +26,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// raft_service::Shape::of::<Command, Response>().check_file("tests/commands.shape").unwrap();
 /// ```
 ///
-/// `docs/build/changing-commands.md` in the repository lists the usual edits with their results.
+/// `docs/reference/edits.md` in the repository lists the usual edits with their results.
 ///
 /// | application | compared at the start | compared by `check` |
 /// |---|---|---|

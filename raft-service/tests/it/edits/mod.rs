@@ -1,4 +1,4 @@
-//! Ordinary edits of a service that has data, each with the result that `docs/build/changing-commands.md` lists.
+//! Ordinary edits of a service that has data, each with the result that `docs/reference/edits.md` lists.
 
 mod apply;
 mod by_name;
@@ -86,7 +86,7 @@ async fn a_rollback_drops_a_value_only_with_the_line_that_its_rejection_prints()
 
 #[test]
 fn the_manual_lists_each_edit_with_its_result() {
-    let page = std::fs::read_to_string("../docs/build/changing-commands.md").unwrap();
+    let page = std::fs::read_to_string("../docs/reference/edits.md").unwrap();
 
     let edits = [
         commands::edits(),
