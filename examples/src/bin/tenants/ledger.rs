@@ -32,8 +32,7 @@ pub(crate) fn options() -> Options {
         Migrations::from_named([("1_ledger", SCHEMA)]).expect("each name has its own number");
 
     let mut options = Options::new("tenants");
-    // A new application does not need this call, which is for the logs and hosts of release 0.1.3.
-    options.migrations = migrations.formerly_in_apply(1);
+    options.migrations = migrations;
     options
 }
 

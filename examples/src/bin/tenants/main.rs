@@ -56,22 +56,29 @@ async fn main() -> ExitCode {
     let log = Log::start(LogFormat::Text);
     let result = match cli {
         Cli::Demo(options) => demo::run(&options).await,
-        Cli::Dev(options) => service(ledger::options()).dev(options).await,
+        Cli::Dev(options) => service(compatible_options()).dev(options).await,
         Cli::Serve {
             config,
             stop_with_parent,
             extra_migrations,
         } => {
-            let options = extra_migrations.map_or_else(ledger::options, with_extra_migrations);
+            let options = extra_migrations.map_or_else(compatible_options, with_extra_migrations);
             let stop = end_of_parent(stop_with_parent);
             service(options).serve(&config, stop).await
         }
         Cli::Check { config } => {
-            let checked = service(ledger::options()).check(&config);
+            let checked = service(compatible_options()).check(&config);
             checked.map(|()| say(format_args!("{} is valid", config.display())))
         }
     };
     log.finish("tenants", result.map(|()| ExitCode::SUCCESS))
+}
+
+/// This program also opens the data of its release 0.1.3, whose `apply` created the tables. A new application has no such data.
+fn compatible_options() -> Options {
+    let mut options = ledger::options();
+    options.migrations = options.migrations.formerly_in_apply(1);
+    options
 }
 
 fn with_extra_migrations(count: u16) -> Options {
