@@ -16,7 +16,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   features     builds with only some features have no warnings; for a change of a manifest or of a cfg(feature)
   api          the public API is compatible with every release
   plain        the README's test command as a user runs it, without RocksDB, S3 and fjall
-  packages     the crates can be packaged, and used outside the checkout
+  packages     the crates can be packaged for crates.io, and the guide's service runs from the packages and from a clone
   image        the Dockerfile's build command works on the files that Docker gets
   diagnostics  the compiler's errors name the traits of the manual
   platforms    the minimum Rust version, macOS and Windows
@@ -75,7 +75,8 @@ step_plain() {
 
 step_packages() {
   scripts/check-packages.sh
-  run_tests --run-ignored all -E 'test(the_guide_builds_and_runs_a_service_outside_the_checkout)'
+  RAFT_PACKAGES="$(cd "$CARGO_TARGET_DIR/packages" && pwd)" \
+    run_tests --run-ignored all -E 'test(/^getting_started::the_guide_builds_and_runs_a_service_/)'
 }
 
 step_image() {

@@ -79,18 +79,37 @@ fn a_remote_operator_needs_only_the_secret_of_the_guide() {
     assert!(!said.contains(secret.trim()));
 }
 
-#[test]
-#[ignore = "starts cargo: scripts/long.sh packages"]
-fn the_guide_builds_and_runs_a_service_outside_the_checkout() {
+/// Runs the whole guide on a program that it builds. `create` replaces the guide's first block, which creates the project.
+fn build_and_run(create: &str) {
     let place = tempfile::tempdir().unwrap();
     let mut commands = blocks("sh");
 
-    let create = commands.remove(0).replace("/path/to/clone", "$RAFT");
     let program = blocks("rust,no_run").concat();
     let save = format!("cat > src/main.rs <<'END'\n{program}\nEND");
     let is_own_program = r#"test "$(command -v counter)" = "$PWD/bin/counter""#;
-    commands.splice(..0, [create.as_str(), save.as_str()]);
+    commands.splice(..1, [create, save.as_str()]);
     commands.push(is_own_program);
 
     assert_counts(&run_page(place.path(), &commands));
+}
+
+#[test]
+#[ignore = "starts cargo: scripts/long.sh packages"]
+fn the_guide_builds_and_runs_a_service_outside_the_checkout() {
+    build_and_run(&blocks("sh")[0].replace("/path/to/clone", "$RAFT"));
+}
+
+/// `RAFT_PACKAGES` is the target directory of `scripts/check-packages.sh`, which leaves the renamed packages there.
+#[test]
+#[ignore = "starts cargo: scripts/long.sh packages"]
+fn the_guide_builds_and_runs_a_service_from_the_packages() {
+    let from_clone = r#"path = "$RAFT/raft-service""#;
+    let from_registry = concat!("version = \"=", env!("CARGO_PKG_VERSION"), "\"");
+    let create = blocks("sh")[0];
+    assert!(create.contains(from_clone), "{create}");
+
+    let use_packages = r#"export CARGO_TARGET_DIR="$RAFT_PACKAGES"
+        cat "$RAFT_PACKAGES/patch.toml" >> Cargo.toml"#;
+    let create = create.replace(from_clone, from_registry);
+    build_and_run(&format!("{create}\n{use_packages}"));
 }
