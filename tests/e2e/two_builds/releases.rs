@@ -103,6 +103,8 @@ impl Release {
         let version = lines.find_map(|line| line.strip_prefix("version = "));
         let version = version.expect("the workspace has a version");
         let own_version = format!("\"0.0.0-r{}\"", self.commit);
+        let pinned = version.replacen('"', "\"=", 1);
+        let text = text.replace(&pinned, version);
         fs::write(manifest, text.replace(version, &own_version)).unwrap();
     }
 }
