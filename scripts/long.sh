@@ -77,6 +77,7 @@ step_packages() {
   scripts/check-packages.sh
   RAFT_PACKAGES="$(cd "$CARGO_TARGET_DIR/packages" && pwd)" \
     run_tests --run-ignored all -E 'test(/^getting_started::the_guide_builds_and_runs_a_service_/)'
+  run_tests --run-ignored all -E 'test(the_readme_builds_a_service_and_tests_its_store_outside_the_checkout)'
 }
 
 step_image() {
