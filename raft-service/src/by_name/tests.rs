@@ -105,7 +105,7 @@ fn the_depth_is_limited() {
 fn a_value_that_would_overflow_the_stack_is_not_encoded() {
     let mut value = ByName((0..200_000).fold(Value::Null, |inner, _| Value::Array(vec![inner])));
 
-    let error = raft_core::codec::encode_command(&value, true).unwrap_err();
+    let error = codec::encode_command(&value, true).unwrap_err();
     assert!(error.to_string().contains("nested too deeply"), "{error}");
 
     // Dropping it whole would recurse too.

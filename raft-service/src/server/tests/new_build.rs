@@ -137,10 +137,15 @@ async fn a_stop_takes_no_snapshot_of_a_state_on_disk() {
     let (one, _two) = tokio::join!(start(1), start(2));
     groups[0].execute(7).await.unwrap();
     assert_eq!(groups[0].read(|path| CounterFile::count(path)).await, Ok(7));
+    let node = groups[0].node().await.unwrap();
+    let applied = node.status().await.unwrap().raft.applied;
+    drop(node);
 
     one.stop().await;
     let _one = start(1).await;
 
     let node = groups[0].node().await.unwrap();
-    assert_eq!(node.status().await.unwrap().raft.snapshot, None);
+    // The group has taken one at its start, before the command.
+    let snapshot = node.status().await.unwrap().raft.snapshot;
+    assert!(snapshot.is_none_or(|it| it.index < applied), "{snapshot:?}");
 }

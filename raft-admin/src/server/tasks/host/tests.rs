@@ -13,7 +13,6 @@ use raft_core::host::{GroupInfo, GroupQuery, Host, StateMachines};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryHostStores, Network};
-use raft_core::typed::decode_response;
 use raft_core::units::HumanDuration;
 use raft_core::{
     EntryMeta, SnapshotView, StateMachine, StateMachineError, TypedAdapter, TypedStateMachine,
@@ -114,7 +113,7 @@ async fn until(mut condition: impl AsyncFnMut() -> bool) {
 async fn add(host: &Host, group: u64, number: u64) -> u64 {
     let node = host.node(GroupId::new(group)).unwrap();
     let command = codec::encode("command", &number).unwrap();
-    decode_response(&node.propose(command).await.unwrap().response).unwrap()
+    codec::decode("response", &node.propose(command).await.unwrap().response).unwrap()
 }
 
 /// Four hosts. Host 4 is a learner in the groups below `spares`.
