@@ -54,6 +54,7 @@
 //! bytes of snapshots are read and written on threads that may block.
 
 mod auth_failure;
+mod auth_warnings;
 mod config;
 mod connection;
 mod context;

@@ -14,6 +14,7 @@ use tokio::task::unconstrained;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::auth_failure::HandshakeFailed;
+use crate::auth_warnings::AuthWarnings;
 use crate::config::SNAPSHOT_CHUNK_BYTES_LIMIT;
 use crate::connection::handshake;
 use crate::connection::{Connection, LinkError};
@@ -33,6 +34,7 @@ pub(crate) struct IncomingStreams {
     waiting_room: Arc<Semaphore>,
     /// The newest connection of each peer and lane. Dropping the sender ends the older one.
     current: Mutex<BTreeMap<(Caller, Lane), oneshot::Sender<()>>>,
+    auth_warnings: AuthWarnings,
 }
 
 /// Further connections over the limit are closed without a reason.
@@ -49,6 +51,7 @@ impl IncomingStreams {
             permits: Arc::new(ConnectionLimit::new(&context.config)),
             waiting_room: Arc::new(Semaphore::new(WAITING_ROOM)),
             current: Mutex::default(),
+            auth_warnings: AuthWarnings::default(),
             context,
         }
     }
@@ -402,7 +405,13 @@ impl IncomingStreams {
             RefusalReason::WrongGroup => self.context.is_host,
             _ => false,
         });
-        if (refused && error.other_epoch().is_none() && !is_expected) || auth_failure {
+        let is_news = if auth_failure {
+            self.auth_warnings.is_due(error.to_string(), Instant::now())
+        } else {
+            refused && error.other_epoch().is_none() && !is_expected
+        };
+
+        if is_news {
             tracing::warn!(%node, peer, %from, ?lane, "refused an incoming connection: {error}");
         } else {
             tracing::debug!(%node, peer, %from, ?lane, "an incoming connection closed: {error}");
