@@ -363,7 +363,9 @@ fn check_loopback(proof: &Proof) -> Result<(), Problem> {
             "the HTTP server does not pass on the client's address: serve the routes with Embedded::http_server, or \
              with axum's into_make_service_with_connect_info::<SocketAddr>()"
         }
-        (false, _) => "without authentication, this API accepts only requests from its own machine",
+        (false, _) => {
+            "without authentication, this API accepts only requests from its own machine to 127.0.0.1"
+        }
     };
     Err(Problem::new(StatusCode::FORBIDDEN, "not_local", &text))
 }

@@ -107,7 +107,8 @@ fn trouble_of(
     let fault = verdict.fault(id)?;
     let report = view.and_then(|view| view.report.as_ref());
     if let Some(obstacle) = report.and_then(foreign_disk) {
-        let remedy = start_afresh(view?, "stop it, move its directory aside, and start it");
+        let if_lone = format!("stop node {id}, move its directory aside, and start it");
+        let remedy = start_afresh(view?, &if_lone);
         return Some(format!(
             "node {id}: {obstacle}. If the leader has the right data, {remedy}"
         ));

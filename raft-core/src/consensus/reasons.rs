@@ -98,7 +98,7 @@ impl fmt::Display for Obstacle {
             Self::FoundsAlone => write!(
                 f,
                 "the stores are empty and the initial membership names this node alone: if the group is new, \
-                 bootstrap it (Node::found, or the program's `found` command); if it existed, bring its data back, \
+                 bootstrap it (`raftctl bootstrap`, or Node::found); if it existed, bring its data back, \
                  because a new group would start empty"
             ),
             Self::GroupExists { member } => write!(

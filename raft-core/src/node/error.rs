@@ -74,8 +74,8 @@ pub enum FoundError {
     Exists,
     /// The initial membership has other voters too.
     #[error(
-        "this node is not the only initial voter ({membership}): the group bootstraps automatically when all of \
-         them are running"
+        "this node is not the only initial voter ({membership}): several initial voters bootstrap automatically when all of \
+         them are running, and any other node joins an existing group"
     )]
     NotAlone {
         /// The membership in force.

@@ -139,7 +139,9 @@ pub(super) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure>
 
 pub(super) async fn found(session: &Session<'_>) -> Result<(), Failure> {
     session.command::<()>("/found", &()).await?;
-    session.tell(&(), &"the group is bootstrapped")
+    let text = "the group is bootstrapped. When others have joined, add `join` to this node's configuration too: it then cannot \
+                begin a second group on a new disk";
+    session.tell(&(), &text)
 }
 
 pub(super) async fn snapshot(session: &Session<'_>) -> Result<(), Failure> {

@@ -40,7 +40,10 @@ impl Node {
 
         let voters = raft.membership.voters();
         if voters.len() != 1 || !voters.contains(&self.id()) {
-            let membership = raft.membership.to_string();
+            let membership = match voters.len() {
+                0 => "it has no initial membership".to_owned(),
+                _ => raft.membership.to_string(),
+            };
             return Err(FoundError::NotAlone { membership });
         }
 

@@ -305,7 +305,10 @@ impl ClientProof {
             return None;
         }
         if let Some(file) = &self.key {
-            return Some(("--key without --cert", TlsConfig::from_secret_file(file)));
+            return Some((
+                "--key as the cluster's secret (a private key needs --cert)",
+                TlsConfig::from_secret_file(file),
+            ));
         }
 
         let text = std::env::var_os(SECRET_VARIABLE).filter(|text| !text.is_empty())?;
@@ -869,7 +872,7 @@ async fn read_problem(node: &str, answer: Response) -> Problem {
         // A service answers a path that it does not have with no more than the status.
         Ok(body) if body.message != StatusCode::NOT_FOUND.to_string() => {
             let hint = if status == StatusCode::UNAUTHORIZED {
-                " (see --token, or --cert and --key)"
+                " (see --token, --key for the cluster's secret, or --cert and --key)"
             } else {
                 ""
             };
