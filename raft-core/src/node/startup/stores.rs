@@ -161,12 +161,7 @@ pub(crate) fn recover(
     let stable = stores.stable;
     let former = FormerIncarnations::load(stable.as_ref())?;
 
-    let ownership = machine.restore_check();
-    let ownership = ownership.and_then(|check| check.capabilities.ownership);
-    if let Some(ownership) = &ownership {
-        let began_empty = former.as_ref().is_some_and(|it| it.stores_were_empty);
-        ownership.bind(identity, began_empty);
-    }
+    let ownership = bind_ownership(machine.as_ref(), identity, former.as_ref());
 
     let mut lacks_state = machine.is_stand_in();
     if let Some(applied) = machine.last_applied()
@@ -230,14 +225,7 @@ pub(crate) fn recover(
     let base_end = base.as_ref().map(|it| it.id().index);
     applier.spool_into(&snapshots, spooled.zip(base_end));
     let command_versions = applier.learn_versions().map_err(StartError::StateMachine)?;
-    if let Some(tracker) = &builds {
-        applier.build = Some(tracker.build());
-        applier.wait_at_unknown_entries();
-    }
-    begin_with(&mut applier, state, kept.or(ahead), builds.as_deref())?;
-    if let Some(tracker) = &mut builds {
-        tracker.begin(applier.is_on_disk().map_err(StartError::StateMachine)?);
-    }
+    begin_tracked(&mut applier, state, kept.or(ahead), builds.as_deref_mut())?;
 
     if bounds.purged != stored.purged {
         tracing::info!(base = %bounds.purged, "the log continues after the snapshot");
@@ -265,6 +253,37 @@ pub(crate) fn recover(
         command_versions,
         builds,
     })
+}
+
+/// Tells a user's database which replica it belongs to. `None` for any other machine.
+fn bind_ownership(
+    machine: &dyn StateMachine,
+    identity: Identity,
+    former: Option<&FormerIncarnations>,
+) -> Option<Arc<Ownership>> {
+    let ownership = machine.restore_check()?.capabilities.ownership?;
+    let began_empty = former.is_some_and(|it| it.stores_were_empty);
+    ownership.bind(identity, began_empty);
+    Some(ownership)
+}
+
+/// As [`begin_with`], and tells the tracker of builds.
+fn begin_tracked(
+    applier: &mut Applier,
+    state: Option<&SnapshotMeta>,
+    kept: Option<LogId>,
+    mut tracker: Option<&mut BuildTracker>,
+) -> Result<(), StartError> {
+    if let Some(tracker) = &tracker {
+        applier.build = Some(tracker.build());
+        applier.wait_at_unknown_entries();
+    }
+
+    begin_with(applier, state, kept, tracker.as_deref())?;
+    if let Some(tracker) = &mut tracker {
+        tracker.begin(applier.is_on_disk().map_err(StartError::StateMachine)?);
+    }
+    Ok(())
 }
 
 /// A machine that does not fit the log may have the database of a different replica. That is the better explanation.

@@ -17,6 +17,9 @@ async fn start(cluster: &Cluster, machine: Box<dyn StateMachine>) -> Node {
     let node = cluster.start_machine(1, machine).await;
     found_if_new(&node).await;
     leads(&node).await;
+
+    // The first snapshot of a database needs the lock that the tests take.
+    succeeds(node.read_barrier(ReadMode::Linearizable)).await;
     node
 }
 

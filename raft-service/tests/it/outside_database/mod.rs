@@ -57,11 +57,12 @@ impl Server for InMemory {
     }
 
     fn rows(&self, name: &str) -> Result<Vec<u64>, DurableError> {
-        Ok(self.0.lock().unwrap()[name].rows.clone())
+        Ok(self.0.lock().unwrap().get(name).unwrap().rows.clone())
     }
 
     fn records(&self, name: &str) -> Result<Vec<(u64, Vec<u8>)>, DurableError> {
-        Ok(Vec::from_iter(self.0.lock().unwrap()[name].records.clone()))
+        let databases = self.0.lock().unwrap();
+        Ok(Vec::from_iter(databases.get(name).unwrap().records.clone()))
     }
 
     fn commit(&self, name: &str, transaction: Transaction) -> Result<(), DurableError> {
