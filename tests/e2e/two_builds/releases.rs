@@ -7,6 +7,8 @@ use std::process::{Command, Stdio};
 
 /// Names a directory with programs that are built already, such as `d76ded8/kv`.
 const PREBUILT: &str = "RELEASED_PROGRAMS";
+/// Has the short hash of the only release to upgrade from.
+const ONLY: &str = "FROM_RELEASE";
 /// The programs, with their sources in the crate `raft-examples`. A release has at most one source of each.
 const PROGRAMS: [(&str, &str); 5] = [
     ("kv", "src/bin/kv.rs"),
@@ -24,7 +26,11 @@ pub(super) struct Release {
 impl Release {
     pub(super) fn all() -> impl Iterator<Item = Self> {
         let commits = include_str!("../../../scripts/released").lines();
-        commits.map(|commit| Self { commit })
+        let only = std::env::var(ONLY).unwrap_or_default();
+        let chosen: Vec<_> = commits.filter(|it| it.starts_with(&only)).collect();
+        assert!(!chosen.is_empty(), "{ONLY} is not in scripts/released");
+
+        chosen.into_iter().map(|commit| Self { commit })
     }
 
     #[cfg(feature = "wal")]
