@@ -11,21 +11,33 @@ use crate::processes::Processes;
 #[ignore = "starts cargo; scripts/long.sh runs it"]
 async fn the_lock_service_is_upgraded_node_by_node_and_its_tokens_rise() {
     for release in Release::all() {
-        upgrade_from(&release.program("locks")).await;
+        upgrade_from(&release.program("locks"), "tls", Processes::raft_address).await;
     }
 }
 
-async fn upgrade_from(released: &Path) {
+#[cfg(feature = "grpc")]
+#[tokio::test]
+#[ignore = "starts cargo; scripts/long.sh runs it"]
+async fn the_lock_service_is_upgraded_on_one_port() {
+    for release in Release::with_grpc() {
+        upgrade_from(&release.program("locks"), "grpc", Processes::http_address).await;
+    }
+}
+
+/// The address at which a node's transport listens.
+type Address = fn(&Processes, u64) -> String;
+
+async fn upgrade_from(released: &Path, transport: &str, address: Address) {
     let nodes = with_certificates().await;
     for id in 1..=3 {
-        start(&nodes, id, released);
+        start(&nodes, id, released, transport, address);
     }
     let mut token = token_of(&acquire(&nodes, 1, "ann").await);
 
     let mut oldest_first = [1, 2, 3];
     for upgraded in 1..=3 {
         nodes.kill(upgraded);
-        start(&nodes, upgraded, Path::new(LOCKS));
+        start(&nodes, upgraded, Path::new(LOCKS), transport, address);
         oldest_first.rotate_left(1);
 
         // Twice, so that each node also follows the commands of the last one.
@@ -46,10 +58,10 @@ async fn pass_on(nodes: &Processes, id: u64, token: u64) -> u64 {
 }
 
 /// Starts a node from a file in the form that every release reads.
-fn start(nodes: &Processes, id: u64, program: &Path) {
+fn start(nodes: &Processes, id: u64, program: &Path, transport: &str, address: Address) {
     let http = nodes.http_address(id);
-    let raft = nodes.raft_address(id);
-    let founders = [1, 2, 3].map(|founder| nodes.raft_address(founder));
+    let raft = address(nodes, id);
+    let founders = [1, 2, 3].map(|founder| address(nodes, founder));
     let config = format!(
         "cluster = 'test'
          id = {id}
@@ -57,7 +69,7 @@ fn start(nodes: &Processes, id: u64, program: &Path) {
          founders = {founders:?}
          [raft]
          store = 'wal'
-         transport = 'tls'
+         transport = '{transport}'
          listen = '{raft}'
          directory = '{id}'
          [raft.tls]

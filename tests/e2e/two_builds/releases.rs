@@ -43,6 +43,12 @@ impl Release {
         Self::with_hosts().filter(|release| release.name() != "d76ded8")
     }
 
+    #[cfg(all(feature = "wal", feature = "grpc"))]
+    pub(super) fn with_grpc() -> impl Iterator<Item = Self> {
+        let earlier = ["ffeac9a", "d76ded8", "ac5156f", "0635bc6", "66fb2c3"];
+        Self::all().filter(move |release| !earlier.contains(&release.name()))
+    }
+
     /// A program of this release, built beside that of this build.
     pub(super) fn program(&self, program: &str) -> PathBuf {
         println!("{program} of release {}", self.name());
@@ -128,6 +134,8 @@ fn build(program: &str, sources: &Path, target: &Path) -> PathBuf {
         cargo.args(["--package", "raft-examples"]);
         cargo.args(cfg!(feature = "redb").then_some("--features=redb"));
         cargo.args(cfg!(feature = "quic").then_some("--features=quic"));
+        let has_grpc = sources.join("raft-transport-grpc").exists();
+        cargo.args((cfg!(feature = "grpc") && has_grpc).then_some("--features=grpc"));
         cargo.args(
             program
                 .starts_with("tenants")
