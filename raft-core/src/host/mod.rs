@@ -7,7 +7,6 @@
 //! use raft_core::host::{GroupInfo, Host};
 //! use raft_core::id::GroupId;
 //! use raft_core::memory::MemoryHostStores;
-//! use raft_core::typed::decode_response;
 //! use raft_core::{Membership, Network, codec};
 //!
 //! #[derive(serde::Serialize, serde::Deserialize)]
@@ -38,7 +37,7 @@
 //! let members = Membership::of_voters([(1, "a"), (2, "b"), (3, "c")])?;
 //! let orders = hosts[0].create(GroupId::new(7), members).label("orders").await?;
 //! let applied = orders.propose(codec::encode("command", &Command::Add(42))?).await?;
-//! assert_eq!(decode_response::<u64>(&applied.response)?, 42);
+//! assert_eq!(codec::decode::<u64>("response", &applied.response)?, 42);
 //! # Ok(())
 //! # }
 //! ```
