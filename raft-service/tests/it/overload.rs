@@ -40,9 +40,7 @@ async fn a_peak_right_after_the_start_is_served_and_leaves_no_backlog() {
     let seconds = soon(offer(&[(12, 200), (5, 10)], execute)).await;
 
     assert!(successes(&seconds[4..12]) >= 8 * 16, "{seconds:?}");
-    // In the first second after the peak, its last callers still compete for the machine.
-    assert!(successes(&seconds[12..13]) >= 5, "{seconds:?}");
-    assert_eq!(successes(&seconds[13..]), 40, "{seconds:?}");
+    assert_eq!(successes(&seconds[12..]), 50, "{seconds:?}");
 }
 
 #[cluster_test(start_paused = true)]
