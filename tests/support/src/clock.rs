@@ -9,7 +9,8 @@
 )]
 
 use std::cell::{Cell, RefCell};
-use std::fs;
+use std::fs::{self, File};
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -21,6 +22,9 @@ const STEP: Duration = Duration::from_millis(100);
 /// Bounds the wait for a thread that never blocks, which may belong to a different test.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 const LOOK_INTERVAL: Duration = Duration::from_micros(50);
+
+/// A thread's `stat` file begins with `ID (NAME) STATE`. The ID has at most 7 digits, and the name 15 bytes.
+const STAT_HEAD_BYTES: usize = 32;
 
 thread_local! {
     static PACER: RefCell<Option<JoinHandle<()>>> = const { RefCell::new(None) };
@@ -86,9 +90,15 @@ fn threads() -> impl Iterator<Item = PathBuf> {
 
 /// The id and the name of a thread that runs, waits for a core, or waits for the disk.
 fn name_if_working(thread: &Path) -> Option<String> {
-    let stat = fs::read_to_string(thread.join("stat")).ok()?;
-    let (name, state) = stat.rsplit_once(") ")?;
-    state.starts_with(['R', 'D']).then(|| name.to_owned())
+    // A test looks thousands of times a second, and reading the whole file takes several more system calls.
+    let mut head = [0; STAT_HEAD_BYTES];
+    let mut stat = File::open(thread.join("stat")).ok()?;
+    let length = stat.read(&mut head).ok()?;
+
+    let head = String::from_utf8_lossy(head.get(..length)?);
+    let (name, state) = head.rsplit_once(')')?;
+    let works = state.starts_with(" R") || state.starts_with(" D");
+    works.then(|| name.to_owned())
 }
 
 #[cfg(target_os = "linux")]
