@@ -15,7 +15,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   peers        the benchmark of other Raft libraries compiles
   features     builds with only some features have no warnings; for a change of a manifest or of a cfg(feature)
   api          the public API is compatible with every release
-  plain        the README's test command as a user runs it, without RocksDB, S3 and fjall
+  plain        the README's test command as a user runs it, without the slowest tests, RocksDB, S3 and fjall
   packages     the crates can be packaged for crates.io, and the guide's service runs from the packages and from a clone
   image        the Dockerfile's build command works on the files that Docker gets
   diagnostics  the compiler's errors name the traits of the manual

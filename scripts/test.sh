@@ -1,13 +1,23 @@
 #!/usr/bin/env bash
 # Runs the tests of every crate except raft-store-rocksdb, documentation examples included, with fixed seeds.
-# Installs nothing. Uses cargo-nextest if it is installed.
+# Leaves the slowest tests to the gate. Installs nothing. Uses cargo-nextest if it is installed.
 #
-# With arguments it runs `cargo test` with them, and compiles incrementally: scripts/test.sh -p raft-core elections
-# With RAFT_ALL_FEATURES=1, as in the gate, it also tests RocksDB, S3 and fjall, and installs what RocksDB needs.
+# With arguments it runs `cargo test` with them, slow tests included, and compiles incrementally: scripts/test.sh -p raft-core elections
+# With RAFT_ALL_FEATURES=1, as in the gate, it adds the slowest tests, RocksDB, S3 and fjall, and installs what RocksDB needs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
+
+# Parts of the names of the slowest tests.
+slowest=(
+  # Long procedures with real processes.
+  operating:: tenants:: shards:: bench:: own_backends:: released:: released_data:: releases::
+  # Clusters of many hosts.
+  whole_cluster:: simulation::cluster:: simulation::large_state::
+  # Thousands of repetitions.
+  year:: thousands_of_reconnects broken_stores::disk::
+)
 
 # The features of a package, without those that only the gate tests. Cargo refuses features of packages that are not selected.
 features_of() {
@@ -54,6 +64,11 @@ else
 fi
 
 skipped=(${separator:+"$separator"} --skip ::long::)
+if [ $# = 0 ] && [ -z "${RAFT_ALL_FEATURES:-}${RAFT_LONG:-}" ]; then
+  for name in "${slowest[@]}"; do skipped+=(--skip "$name"); done
+  export RAFT_SINGLE_VARIANT=1
+  left_out+=$'\nLeft out: the slowest tests, and the second variant (lone or hosted) of each cluster test. .ci/run has them too.'
+fi
 if ! command -v chromedriver >/dev/null; then
   skipped+=(--skip in_a_browser::)
   left_out+=$'\nLeft out: the tests in a browser, because chromedriver is missing'
@@ -102,10 +117,10 @@ else
   if command -v cargo-nextest >/dev/null; then
     finish cargo nextest run "${options[@]}" "${skipped[@]}"
   else
-    # Cargo runs one test binary at a time, and leaves cores idle at the end of each. So three sets of about equal length
-    # run side by side: `programs`, the binaries named `it`, and the rest.
+    # Cargo runs one test binary at a time, and leaves cores idle at the end of each. So three sets run side by side:
+    # `programs`, the binaries named `it`, and the rest.
     RUST_TEST_THREADS=$((RUST_TEST_THREADS / 3 + 2))
-    beside cargo test "${options[@]}" --no-fail-fast --test 'p*'
+    beside cargo test "${options[@]}" --no-fail-fast --test 'p*' "${skipped[@]}"
     beside cargo test "${options[@]}" --no-fail-fast --lib --bins --test '[!pi]*' "${skipped[@]}"
     finish cargo test "${options[@]}" --no-fail-fast --test 'i*' "${skipped[@]}"
   fi

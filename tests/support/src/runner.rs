@@ -16,6 +16,8 @@ use crate::variant::{Backend, Kind, Variant, sampled};
 
 /// Selects one variant for all tests.
 const SELECTED: &str = "RAFT_VARIANT";
+/// If this is set, each test runs on a single variant, which its name chooses.
+const SINGLE: &str = "RAFT_SINGLE_VARIANT";
 /// Tells a process to run its only test itself, on this variant.
 const IN_PROCESS: &str = "RAFT_VARIANT_IN_PROCESS";
 
@@ -84,6 +86,7 @@ impl ClusterTest {
         let mut variants = self.possible();
         match Variant::named_by(SELECTED) {
             Some(selected) => variants.retain(|it| *it == selected),
+            None if env::var_os(SINGLE).is_some() => variants = vec![self.chosen()],
             None => variants = sampled(self.sample(), variants),
         }
         let failures = Vec::from_iter(variants.iter().filter_map(|it| self.run_child(*it).err()));
@@ -100,11 +103,17 @@ impl ClusterTest {
             .collect()
     }
 
-    /// One variant of each kind. The test's name chooses the stores, of which at most one is real.
-    fn sample(&self) -> Vec<Variant> {
-        let mut variants = self.possible();
+    /// The variant that the test's name chooses.
+    fn chosen(&self) -> Variant {
+        let variants = self.possible();
         let hash = crc32c::crc32c(self.name.as_bytes()) as usize;
-        let chosen = variants[hash % variants.len()];
+        variants[hash % variants.len()]
+    }
+
+    /// The chosen variant, and the other kind in memory.
+    fn sample(&self) -> Vec<Variant> {
+        let chosen = self.chosen();
+        let mut variants = self.possible();
         variants.retain(|it| match it.kind == chosen.kind {
             true => it.backend == chosen.backend,
             false => it.backend == Backend::Memory,
