@@ -383,12 +383,25 @@ fn migrations_and_commands_open_no_connection_for_reads() {
 #[test]
 #[cfg(target_os = "linux")]
 fn a_migration_keeps_its_undo_data_beside_the_database() {
-    use std::fs;
     use std::path::Path;
+    use std::process::Command;
+    use std::{env, fs};
 
     use raft_sqlite::rusqlite::functions::FunctionFlags;
 
     use crate::fixture::FILL;
+
+    // SQLite has one directory for the whole process, which a migration of a different test could change.
+    const IS_ALONE: &str = "MIGRATION_IS_ALONE";
+    if env::var_os(IS_ALONE).is_none() {
+        let child = Command::new(env::current_exe().unwrap())
+            .arg("a_migration_keeps_its_undo_data_beside_the_database")
+            .env(IS_ALONE, "1")
+            .output()
+            .unwrap();
+        let output = String::from_utf8_lossy(&child.stdout);
+        return assert!(output.contains("ok. 1 passed"), "{output}");
+    }
 
     let mut options = program(&[
         "UPDATE t SET padding = randomblob(3000); CREATE TABLE seen AS SELECT open_files() AS names",
@@ -407,18 +420,10 @@ fn a_migration_keeps_its_undo_data_beside_the_database() {
     let mut member = restart(member, options);
     log.propose(&mut member, "SELECT 1").unwrap();
 
-    // The file may be beside the database of a different test of this process.
-    let databases = member
-        .place
-        .path()
-        .parent()
-        .unwrap()
-        .canonicalize()
-        .unwrap();
+    let directory = member.place.path().canonicalize().unwrap();
     let names = member.text("SELECT names FROM seen");
     let is_spilled = names.split('"').map(Path::new).any(|file| {
-        file.to_string_lossy().ends_with("(deleted)")
-            && file.parent().and_then(Path::parent) == Some(&databases)
+        file.to_string_lossy().ends_with("(deleted)") && file.parent() == Some(&directory)
     });
     assert!(is_spilled, "{names}");
 }
