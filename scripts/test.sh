@@ -12,11 +12,14 @@ cd "$(dirname "$0")/.."
 # Parts of the names of the slowest tests.
 slowest=(
   # Long procedures with real processes.
-  operating:: tenants:: shards:: bench:: own_backends:: released:: released_data:: releases::
+  operating:: deploy:: matrix:: links:: wrong_majority:: tenants:: shards:: sqlite::cluster:: bench:: own_backends::
+  released:: released_data:: releases::
   # Clusters of many hosts.
   whole_cluster:: simulation::cluster:: simulation::large_state::
-  # Thousands of repetitions.
-  year:: thousands_of_reconnects broken_stores::disk::
+  # Thousands of repetitions, or minutes of heartbeats on a paused clock.
+  year:: oracle:: thousands_of_reconnects broken_stores::disk:: round_trips:: corrupt_state::
+  # Further runs of a conformance suite on the same backend.
+  conformance::hosted:: conformance::mounted:: conformance::plaintext:: small_segments::
 )
 
 # The features of a package, without those that only the gate tests. Cargo refuses features of packages that are not selected.
