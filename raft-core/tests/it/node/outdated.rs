@@ -202,8 +202,8 @@ async fn a_member_waits_with_a_snapshot_that_it_cannot_use_and_keeps_its_vote() 
     cluster.book(3).begins_with(&cluster.book(1).lines()).await;
 }
 
-#[cluster_test(start_paused = true)]
-async fn a_program_that_is_too_old_for_the_log_replaces_no_voter() {
+/// Node 4 joins with a program that is too old for the log. The change must wait until that node is upgraded.
+async fn waits_for_the_upgrade_of_node_4(change: MembershipChange) {
     let mut cluster = cluster_of([Release::New; 3]).await;
     lead(&cluster, 1).await;
     succeeds(cluster.node(1).propose(VERSIONED)).await;
@@ -217,14 +217,25 @@ async fn a_program_that_is_too_old_for_the_log_replaces_no_voter() {
     };
     cluster.start_by(4, join(Release::Old)).await;
     let leader = cluster.node(1).clone();
-    let replacement = MembershipChange::new().add_voter(4, "memory:4").remove(3);
-    let mut change = Box::pin(leader.change_membership(replacement));
+    let mut change = Box::pin(leader.change_membership(change));
     assert!(timeout(Duration::from_secs(10), &mut change).await.is_err());
     assert_eq!(succeeds(leader.status()).await.outdated, [id(4)]);
 
     cluster.stop_node(4).await;
     cluster.start_by(4, join(Release::New)).await;
     soon(change).await.unwrap();
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_program_that_is_too_old_for_the_log_gets_no_vote() {
+    let addition = MembershipChange::new().add_voter(4, "memory:4");
+    waits_for_the_upgrade_of_node_4(addition).await;
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_program_that_is_too_old_for_the_log_replaces_no_voter() {
+    let replacement = MembershipChange::new().add_voter(4, "memory:4").remove(3);
+    waits_for_the_upgrade_of_node_4(replacement).await;
 }
 
 #[cluster_test(start_paused = true)]
