@@ -1,12 +1,12 @@
 //! Decides which waiting caller is served next (rule 399).
 //!
-//! Callers are served in the order of their arrival, until one of them gives up. That shows that the line is longer than its
-//! callers' timeout. In the order of arrival each would now be served just as it gives up, and so none would succeed. Therefore the
-//! line skips those that have used more than a third of that timeout. They are served when nobody else waits.
+//! Callers are served in the order of their arrival, until the line is longer than their timeout. In that order each would now be
+//! served just as it gives up, and so none would succeed. Therefore the line skips those that have used more than a third of that
+//! timeout. They are served when nobody else waits.
 //!
-//! Two exceptions protect patient callers, such as a bulk load:
-//! - A caller that has waited longer than all that gave up is served first.
-//! - The calls of one task keep their order, unless one of them gives up.
+//! The line learns the timeout from the most patient callers that give up. Two exceptions protect others, such as a bulk load:
+//! - A caller that has waited longer than those is served first.
+//! - The calls of one task keep their order, whoever gives up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,8 +22,10 @@ pub(crate) struct WaitingLine<T> {
     /// The callers that a later one from the same task must not overtake.
     ordered: BTreeSet<(Origin, Place)>,
     next_serial: u64,
+    /// The number of callers that it has served.
+    served: u64,
     /// `None` until a caller has given up.
-    timeouts: Option<Timeouts>,
+    timeout: Option<Timeout>,
 }
 
 /// Names a caller. Places are sorted by their arrival.
@@ -31,28 +33,54 @@ pub(crate) struct WaitingLine<T> {
 pub(crate) struct Place {
     pub(crate) since: Timestamp,
     serial: u64,
+    /// The number of callers that the line had served then.
+    served: u64,
 }
 
-/// The task that has made a call. All calls from outside of a task count as those of one.
-pub(crate) type Origin = Option<task::Id>;
+/// The calls of one origin keep their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Origin {
+    Task(task::Id),
+    /// All calls from outside of Tokio's tasks, because a different executor may move its task between threads.
+    NoTask,
+    /// A call that has no order with any other.
+    Unordered,
+}
 
-/// How long the callers have waited that gave up recently.
+/// How long the most patient callers have waited that gave up recently.
 #[derive(Clone, Copy, Debug)]
-struct Timeouts {
-    shortest: Duration,
-    longest: Duration,
+struct Timeout {
+    waited: Duration,
     last_seen: Timestamp,
+    /// The last time at which such a caller has left a line that was too long for it.
+    last_overlong: Timestamp,
 }
+
+/// Skipped callers give up even if the order of arrival would serve all in time. So a line that has not been too long for this many
+/// timeouts tries that order again. In a slight overload, each attempt wastes the work of about one timeout.
+const SKIPPING_TIMEOUTS_MAX: u32 = 4;
 
 /// The owner of a line may notice this late that a caller has left.
 pub(crate) const NOTICED_WITHIN: Duration = Duration::from_millis(50);
+
+impl Origin {
+    /// That of the code which calls this.
+    #[inline]
+    pub(crate) fn current() -> Self {
+        task::try_id().map_or(Self::NoTask, Self::Task)
+    }
+}
 
 impl Place {
     /// It is before all others.
     pub(crate) const FIRST: Self = Self::first_since(Timestamp::ZERO);
 
     const fn first_since(since: Timestamp) -> Self {
-        Self { since, serial: 0 }
+        Self {
+            since,
+            serial: 0,
+            served: 0,
+        }
     }
 }
 
@@ -77,11 +105,14 @@ impl<T> WaitingLine<T> {
         let place = Place {
             since: now,
             serial: self.next_serial,
+            served: self.served,
         };
         self.next_serial += 1;
 
         self.callers.insert(place, (origin, caller));
-        self.ordered.insert((origin, place));
+        if origin != Origin::Unordered {
+            self.ordered.insert((origin, place));
+        }
         place
     }
 
@@ -94,41 +125,56 @@ impl<T> WaitingLine<T> {
 
     /// Takes a caller that is served. `None` if it is not in the line.
     pub(crate) fn serve(&mut self, place: Place) -> Option<T> {
-        let (origin, caller) = self.callers.remove(&place)?;
-        self.ordered.remove(&(origin, place));
+        let caller = self.remove(place)?;
+        self.served += 1;
         Some(caller)
     }
 
     /// Takes a caller that has left, or whose deadline has passed. `None` if it is not in the line.
     pub(crate) fn give_up(&mut self, place: Place, now: Timestamp) -> Option<T> {
-        let (origin, caller) = self.callers.remove(&place)?;
-        self.note_departure(origin, place, now);
+        let is_overlong = self.callers.len() as u64 > self.served - place.served;
+        let caller = self.remove(place)?;
+        self.learn(now.since(place.since), is_overlong, now);
         Some(caller)
     }
 
-    /// Learns from a caller that has given up, in the line or after its turn.
-    pub(crate) fn note_departure(&mut self, origin: Origin, place: Place, now: Timestamp) {
-        while let Some(other) = self.first_ordered(origin) {
-            self.ordered.remove(&(origin, other));
+    /// Learns from a caller whose turn came so late that it has given up afterwards.
+    pub(crate) fn note_late_turn(&mut self, place: Place, now: Timestamp) {
+        self.learn(now.since(place.since), true, now);
+    }
+
+    fn remove(&mut self, place: Place) -> Option<T> {
+        let (origin, caller) = self.callers.remove(&place)?;
+        self.ordered.remove(&(origin, place));
+        Some(caller)
+    }
+
+    /// A caller has given up. `is_overlong` is whether more callers wait than the line has served while that one waited.
+    fn learn(&mut self, waited: Duration, is_overlong: bool, now: Timestamp) {
+        let known = self.recent_timeout(now);
+        if known.is_some_and(|known| known.waited > limit(waited)) {
+            return; // An impatient caller says nothing about the others.
         }
 
-        let waited = now.since(place.since);
-        let known = self.recent_timeouts(now);
-        self.timeouts = Some(Timeouts {
-            shortest: known.map_or(waited, |it| it.shortest.min(waited)),
-            longest: known.map_or(waited, |it| it.longest.max(waited)),
+        let last_overlong = is_overlong
+            .then_some(now)
+            .or(known.map(|known| known.last_overlong));
+        self.timeout = last_overlong.map(|last_overlong| Timeout {
+            waited: known.map_or(waited, |known| known.waited.max(waited)),
             last_seen: now,
+            last_overlong,
         });
     }
 
     fn preferred(&self, now: Timestamp) -> Option<(&Place, &(Origin, T))> {
         let oldest = self.callers.first_key_value()?;
         let waited = now.since(oldest.0.since);
-        let Some(timeouts) = self.recent_timeouts(now).filter(|it| waited <= it.limit()) else {
+        let timeout = self.recent_timeout(now).map(|timeout| timeout.waited);
+        let Some(timeout) = timeout.filter(|timeout| waited <= limit(*timeout)) else {
             return Some(oldest);
         };
 
-        let fresh = Place::first_since(now.before(timeouts.shortest / 3));
+        let fresh = Place::first_since(now.before(timeout / 3));
         let oldest_fresh = self.callers.range(fresh..).next();
         oldest_fresh.or_else(|| self.callers.last_key_value())
     }
@@ -139,17 +185,18 @@ impl<T> WaitingLine<T> {
     }
 
     /// While the line is too long, some caller gives up within each span of the callers' timeout.
-    fn recent_timeouts(&self, now: Timestamp) -> Option<Timeouts> {
-        self.timeouts
-            .filter(|it| now.since(it.last_seen) <= it.limit())
+    fn recent_timeout(&self, now: Timestamp) -> Option<Timeout> {
+        self.timeout.filter(|timeout| {
+            let span = limit(timeout.waited);
+            now.since(timeout.last_seen) <= span
+                && now.since(timeout.last_overlong) <= SKIPPING_TIMEOUTS_MAX * span
+        })
     }
 }
 
-impl Timeouts {
-    /// A caller that has waited longer is more patient than those that gave up.
-    fn limit(&self) -> Duration {
-        self.longest + self.longest / 4 + 2 * NOTICED_WITHIN
-    }
+/// A caller that has waited longer than this is more patient than one that gave up after `waited`.
+fn limit(waited: Duration) -> Duration {
+    waited + waited / 4 + 2 * NOTICED_WITHIN
 }
 
 impl<T> Default for WaitingLine<T> {
@@ -158,7 +205,8 @@ impl<T> Default for WaitingLine<T> {
             callers: BTreeMap::new(),
             ordered: BTreeSet::new(),
             next_serial: 0,
-            timeouts: None,
+            served: 0,
+            timeout: None,
         }
     }
 }
@@ -172,7 +220,7 @@ mod tests {
     }
 
     fn new_task() -> Origin {
-        Some(tokio::spawn(async {}).id())
+        Origin::Task(tokio::spawn(async {}).id())
     }
 
     /// Each caller is named by the time of its arrival, and has a task of its own.
@@ -226,16 +274,40 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_calls_of_a_task_keep_their_order_unless_one_of_them_gives_up() {
-        for (quitter, expected) in [(0, [1, 500, 1_900]), (1, [1_900, 500, 0])] {
-            let mut line = line_of(&[0]);
-            let task = new_task();
-            for arrival in [1, 500, 1_900] {
-                line.join(task, arrival, at(arrival));
-            }
+    async fn an_impatient_caller_changes_nothing_for_those_that_wait_longer() {
+        let mut line = line_of(&[0, 100, 2_100, 2_500, 2_950]);
+        give_up(&mut line, 0, 3_000);
+        give_up(&mut line, 2_950, 3_000);
+        assert_eq!(served(line, 3_000), [2_100, 2_500, 100]);
+    }
 
-            give_up(&mut line, quitter, 2_000);
-            assert_eq!(served(line, 2_000), expected);
+    #[tokio::test]
+    async fn a_caller_that_leaves_a_short_line_changes_nothing() {
+        let mut line = line_of(&[0, 1, 2, 3, 100, 2_900]);
+        for arrival in 1..=3 {
+            let (place, _) = line
+                .iter_from(Place::first_since(at(arrival)))
+                .next()
+                .unwrap();
+            line.serve(place);
+        }
+
+        give_up(&mut line, 0, 3_000);
+        assert_eq!(served(line, 3_000), [100, 2_900]);
+    }
+
+    #[tokio::test]
+    async fn the_calls_of_a_task_keep_their_order_whoever_gives_up() {
+        for origin in [new_task(), Origin::NoTask] {
+            for (quitter, expected) in [(0, [1, 500, 1_900]), (1, [500, 1_900, 0])] {
+                let mut line = line_of(&[0]);
+                for arrival in [1, 500, 1_900] {
+                    line.join(origin, arrival, at(arrival));
+                }
+
+                give_up(&mut line, quitter, 2_000);
+                assert_eq!(served(line, 2_000), expected);
+            }
         }
     }
 }

@@ -36,7 +36,7 @@ pub(super) struct Ticket<'a> {
     sequence: u64,
     /// Set for a caller that has waited in the line, until it has its answer. One that gives up frees its place at once, so all
     /// callers could pass the line just before their deadline, and none would give up within it.
-    waited: Option<(Origin, Place)>,
+    waited: Option<Place>,
 }
 
 /// A caller in the line, which gives up when this is dropped.
@@ -68,7 +68,7 @@ impl Window {
 
     /// Waits for a place.
     pub(super) async fn enter(&self) -> Ticket<'_> {
-        let origin = tokio::task::try_id();
+        let origin = Origin::current();
         let mut waiter = {
             let mut taken = self.taken();
             if let Some(sequence) = taken.take() {
@@ -88,7 +88,7 @@ impl Window {
         Ticket {
             window: self,
             sequence: sequence.expect("a caller leaves the line only with a sequence"),
-            waited: Some((origin, waiter.place)),
+            waited: Some(waiter.place),
         }
     }
 
@@ -170,10 +170,10 @@ impl Ticket<'_> {
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
-        if let Some((origin, place)) = self.waited {
+        if let Some(place) = self.waited {
             let now = self.window.now();
             let mut taken = self.window.taken();
-            taken.waiting.note_departure(origin, place, now);
+            taken.waiting.note_late_turn(place, now);
         }
         self.window.settle(self.sequence);
     }
@@ -196,6 +196,7 @@ impl Drop for Waiter<'_> {
 #[cfg(test)]
 mod tests {
     use std::pin::Pin;
+    use std::sync::Arc;
     use std::task::{Context, Waker};
 
     use super::*;
@@ -249,7 +250,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn after_a_caller_has_given_up_a_free_place_goes_to_one_with_time_left() {
-        let window = Window::new(1);
+        let window = Arc::new(Window::new(1));
         let first = window.enter().await;
         let mut quitter = Box::pin(window.enter());
         let mut old = Box::pin(window.enter());
@@ -257,12 +258,14 @@ mod tests {
 
         tokio::time::advance(std::time::Duration::from_secs(2)).await;
         drop(quitter);
-        let mut fresh = Box::pin(window.enter());
-        assert!(waits(&mut fresh));
+        // The calls of this task would keep their order.
+        let other_task = Arc::clone(&window);
+        let fresh = tokio::spawn(async move { other_task.enter().await.sequence() });
+        tokio::task::yield_now().await;
 
         drop(first);
         assert!(waits(&mut old));
-        assert_eq!(fresh.await.sequence(), Sequence(2));
+        assert_eq!(fresh.await.unwrap(), Sequence(2));
         assert_eq!(old.await.sequence(), Sequence(3));
     }
 }

@@ -41,6 +41,15 @@ pub async fn offer<F: Future<Output = bool> + Send + 'static>(
     phases: &[(u32, u32)],
     call: impl Fn(usize) -> F,
 ) -> Vec<Vec<Duration>> {
+    offer_with_timeouts(phases, |_| CLIENT_TIMEOUT, call).await
+}
+
+/// As [`offer`], for clients that leave after the time that `timeout_of` returns for their number.
+pub async fn offer_with_timeouts<F: Future<Output = bool> + Send + 'static>(
+    phases: &[(u32, u32)],
+    timeout_of: impl Fn(usize) -> Duration,
+    call: impl Fn(usize) -> F,
+) -> Vec<Vec<Duration>> {
     let rates = phases
         .iter()
         .flat_map(|(seconds, rate)| (0..*seconds).map(|_| *rate));
@@ -54,7 +63,7 @@ pub async fn offer<F: Future<Output = bool> + Send + 'static>(
         for tick in 1..=20 {
             sleep_until(arrival).await;
             while started < rate * tick / 20 {
-                let call = timeout(CLIENT_TIMEOUT, call(clients.len()));
+                let call = timeout(timeout_of(clients.len()), call(clients.len()));
                 clients.spawn(async move { (second, call.await, arrival.elapsed()) });
                 started += 1;
             }

@@ -72,7 +72,8 @@ impl Node {
     /// is never applied, and the error is [`ProposeError::Overloaded`].
     ///
     /// While callers give up like that, the node prefers commands whose callers still have time. A caller that waits longer than
-    /// those that gave up keeps its turn. The commands of one task keep their order, unless one of them is given up.
+    /// those that gave up keeps its turn. The commands of one task keep their order, whoever gives up, and so do all commands
+    /// from outside of Tokio's tasks. So give each independent caller a task of its own.
     ///
     /// # Errors
     /// [`ProposeError`]. Its [outcome](ProposeError::outcome) says whether the command may still be

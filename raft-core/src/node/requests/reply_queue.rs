@@ -111,7 +111,7 @@ impl<T> From<oneshot::Sender<T>> for ReplySender<T> {
         Self {
             caller,
             route: Route::Direct,
-            origin: None,
+            origin: Origin::Unordered,
         }
     }
 }
@@ -164,7 +164,7 @@ impl ReplyQueues {
     /// A channel for the answer to the task that calls this.
     pub(crate) fn channel<T>(&self) -> (ReplySender<T>, oneshot::Receiver<T>) {
         let (caller, answer) = oneshot::channel();
-        let origin = tokio::task::try_id();
+        let origin = Origin::current();
         let reply = ReplySender {
             caller,
             route: self.route_to_caller(origin),
@@ -192,7 +192,7 @@ impl ReplyQueues {
             return Route::SameRuntime;
         }
         // Outside of a task, the runtime may not be running.
-        if origin.is_none() || runtime.runtime_flavor() != RuntimeFlavor::CurrentThread {
+        if origin == Origin::NoTask || runtime.runtime_flavor() != RuntimeFlavor::CurrentThread {
             return Route::Direct;
         }
         let others = self.others.read().unwrap_or_else(PoisonError::into_inner);

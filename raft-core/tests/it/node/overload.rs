@@ -11,10 +11,11 @@ use raft_core::membership::Priority;
 use raft_core::node::{Node, Outcome, ProposeError, ProposeOptions, ReadMode};
 use raft_core::state_machine::Committed;
 use raft_test_support::{
-    CLIENT_TIMEOUT, Cluster, assert_matches, cluster_test, each_takes, offer, slow_machine, soon,
-    succeeds, successes,
+    CLIENT_TIMEOUT, Cluster, assert_matches, cluster_test, each_takes, offer, offer_with_timeouts,
+    slow_machine, soon, succeeds, successes,
 };
-use tokio::time::{Instant, sleep};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -60,20 +61,70 @@ async fn a_peak_is_served_at_the_pace_of_the_machine_and_leaves_no_backlog() {
     let (_cluster, nodes) = start(each_takes(50)).await;
     let term = nodes[0].leadership().term;
 
-    let phases = [(1, 10), (12, 200), (5, 10)];
-    let seconds = soon(offer(&phases, |number| write(&nodes[number % 3]))).await;
+    let phases = [(1, 10), (12, 200), (7, 10)];
+    let timeout_of = |number: usize| [3 * SECOND, 4 * SECOND][number % 2];
+    let call = |number: usize| write(&nodes[number % 3]);
+    let seconds = soon(offer_with_timeouts(&phases, timeout_of, call)).await;
 
     assert!(successes(&seconds[1..13]) >= 12 * 16, "{seconds:?}");
-    // In the first second after the peak, its last callers still compete for the machine.
-    assert!(successes(&seconds[13..14]) >= 5, "{seconds:?}");
-    assert_eq!(successes(&seconds[14..]), 40, "{seconds:?}");
-    let mut recovered = seconds[16..].iter().flatten();
+    assert_eq!(successes(&seconds[13..]), 70, "{seconds:?}");
+    let mut recovered = seconds[18..].iter().flatten();
     assert!(recovered.all(|it| *it < SECOND / 5), "{seconds:?}");
 
     let status = succeeds(nodes[0].status()).await;
     assert_eq!(status.raft.leadership.term, term);
     assert!(status.counters.proposals_refused > 600, "{status:?}");
-    assert!(status.raft.last.index.get() < 400, "{status:?}");
+    assert!(status.raft.last.index.get() < 440, "{status:?}");
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_command_that_is_given_up_does_not_reverse_the_others_of_its_task() {
+    let (_cluster, nodes) = start(each_takes(20)).await;
+
+    let unrelated = async {
+        sleep(SECOND / 10).await;
+        nodes[0].propose_within("line", SECOND).await
+    };
+    let bulk = load_in_bulk(&nodes[0], 150);
+    let (is_in_order, unrelated) = soon(async { tokio::join!(bulk, unrelated) }).await;
+
+    assert_matches!(unrelated, Err(ProposeError::Overloaded));
+    assert!(is_in_order);
+}
+
+/// Each worker waits for its reply, so the order of arrival serves all within their timeout.
+#[cluster_test(start_paused = true)]
+async fn patient_workers_recover_from_a_pause_also_beside_a_client_that_keeps_leaving() {
+    let cost = |batch: &[Committed]| {
+        let is_long = batch.iter().any(|entry| entry.command == "long");
+        u32::from(is_long) * 3 * SECOND + each_takes(50)(batch)
+    };
+    let (_cluster, nodes) = start(cost).await;
+    let recovered_at = Instant::now() + 22 * SECOND;
+    let end = recovered_at + 5 * SECOND;
+
+    let mut clients = JoinSet::new();
+    for _ in 0..24 {
+        let node = nodes[0].clone();
+        clients.spawn(async move {
+            let mut late_failures = 0;
+            while Instant::now() < end {
+                let has_failed = timeout(CLIENT_TIMEOUT, write(&node)).await != Ok(true);
+                late_failures += u32::from(has_failed && Instant::now() > recovered_at);
+            }
+            late_failures
+        });
+    }
+
+    let pause = async {
+        sleep(2 * SECOND).await;
+        nodes[0].propose("long").await
+    };
+    let monitor = offer_with_timeouts(&[(27, 2)], |_| SECOND / 20, |_| write(&nodes[0]));
+    let (paused, _) = soon(async { tokio::join!(pause, monitor) }).await;
+
+    paused.unwrap();
+    assert_eq!(soon(clients.join_all()).await, [0; 24]);
 }
 
 #[cluster_test(start_paused = true)]
