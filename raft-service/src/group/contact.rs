@@ -2,16 +2,22 @@
 //!
 //! It only looks at the heartbeats that arrive anyway, so an idle subscriber costs no message and wakes no idle group.
 
+use std::future::pending;
 use std::time::Duration;
 
 use raft_core::consensus::RoleName;
 use raft_core::node::Node;
-use tokio::time::{Instant, sleep_until};
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
 
 /// Watches the contact of one replica with its leader.
 pub(super) struct Contact {
     node: Node,
-    check_at: Instant,
+    /// Runs the timer, because the subscriber's thread may have no runtime. `None` if there is none, or if it has ended.
+    runtime: Option<Handle>,
+    /// Ends when the next check is due.
+    timer: Option<JoinHandle<()>>,
     /// Grows only with each check, so the time in which nobody has waited does not count.
     missing_for: Duration,
     timeout: Duration,
@@ -24,11 +30,12 @@ const ELECTION_TIMEOUTS_MIN: u32 = 10;
 
 impl Contact {
     /// `timeout` is that of the group's handle.
-    pub(super) fn new(node: Node, timeout: Duration) -> Self {
+    pub(super) fn new(node: Node, timeout: Duration, runtime: Option<Handle>) -> Self {
         let of_elections = ELECTION_TIMEOUTS_MIN * node.config().election_timeout;
         Self {
             node,
-            check_at: Instant::now() + CHECK_EVERY,
+            runtime,
+            timer: None,
             missing_for: Duration::ZERO,
             timeout: timeout.max(of_elections).max(TIMEOUT_MIN),
         }
@@ -37,15 +44,27 @@ impl Contact {
     /// Returns when the contact has been missing for too long. If the future is dropped, the next call goes on.
     pub(super) async fn lost(&mut self) {
         while self.missing_for < self.timeout {
-            sleep_until(self.check_at).await;
+            self.check_is_due().await;
             if self.gets_commands().await {
                 self.missing_for = Duration::ZERO;
             } else {
                 self.missing_for += CHECK_EVERY;
             }
-            self.check_at = Instant::now() + CHECK_EVERY;
         }
         self.missing_for = Duration::ZERO;
+    }
+
+    async fn check_is_due(&mut self) {
+        let Some(runtime) = &self.runtime else {
+            return pending().await;
+        };
+
+        let start = || runtime.spawn(async { sleep(CHECK_EVERY).await });
+        let ended = self.timer.get_or_insert_with(start).await;
+        self.timer = None;
+        if ended.is_err() {
+            self.runtime = None;
+        }
     }
 
     async fn gets_commands(&self) -> bool {

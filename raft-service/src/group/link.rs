@@ -3,7 +3,7 @@
 //! A handle exists before its service starts, and outlasts the restarts by which a node repairs itself.
 
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use axum::http::StatusCode;
 use raft_admin::failure::Failure;
@@ -12,6 +12,7 @@ use raft_admin::server::Problem;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::BuildId;
 use raft_core::internal::program::RealSamples;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -32,6 +33,8 @@ pub(crate) struct Link {
     pub(crate) handle_type: &'static str,
     pub(crate) engine: OnceLock<Engine>,
     stage: watch::Sender<Stage>,
+    /// The runtime of the service that has last set the stage.
+    runtime: Mutex<Option<Handle>>,
 }
 
 #[derive(Clone)]
@@ -73,6 +76,7 @@ impl Link {
             handle_type,
             engine: OnceLock::new(),
             stage: watch::Sender::new(Stage::Unused),
+            runtime: Mutex::default(),
         }
     }
 
@@ -143,7 +147,13 @@ impl Link {
         self.set(Stage::Host(Hosted { replicas, machines }));
     }
 
+    pub(super) fn runtime(&self) -> Option<Handle> {
+        let runtime = self.runtime.lock().unwrap_or_else(PoisonError::into_inner);
+        runtime.clone()
+    }
+
     fn set(&self, stage: Stage) {
+        *self.runtime.lock().unwrap_or_else(PoisonError::into_inner) = Handle::try_current().ok();
         if let Stage::Host(former) = self.stage.send_replace(stage) {
             former.machines.close_views();
         }

@@ -336,6 +336,7 @@ impl<S: TypedState> Group<S> {
     /// subscriber's position. For exactly-once delivery, store the index in the same transaction as the command's effect:
     ///
     /// ```
+    /// use raft_service::raft_core::node::SubscriptionError;
     /// use raft_service::{Group, LogIndex, TypedState};
     ///
     /// /// `delivered` is the index that the receiver has stored with the last command, or zero.
@@ -347,8 +348,12 @@ impl<S: TypedState> Group<S> {
     ///     let held_bytes_max = 1 << 30;
     ///     let mut subscription = group.subscribe(delivered.next(), held_bytes_max).await?;
     ///     loop {
-    ///         let (entry, command) = subscription.next().await?;
-    ///         deliver(entry.id.index, command).await;
+    ///         match subscription.next().await {
+    ///             Ok((entry, command)) => deliver(entry.id.index, command).await,
+    ///             // The subscription goes on when this node hears a leader again.
+    ///             Err(SubscriptionError::OutOfTouch) => eprintln!("the export waits for a leader"),
+    ///             Err(error) => return Err(error.into()),
+    ///         }
     ///     }
     /// }
     /// ```
@@ -365,16 +370,14 @@ impl<S: TypedState> Group<S> {
         held_bytes_max: u64,
     ) -> Result<Subscription<S::Command>, Problem> {
         let node = self.node().await?;
-        let lost_fields = self
-            .target
-            .link
-            .as_deref()
-            .map(Link::lost_fields)
-            .unwrap_or_default();
+        let link = self.target.link.as_deref();
+        let lost_fields = link.map(Link::lost_fields).unwrap_or_default();
+        let runtime = link.and_then(Link::runtime);
+        let runtime = runtime.or_else(|| tokio::runtime::Handle::try_current().ok());
 
         Ok(Subscription::new(
             node.subscribe(from, held_bytes_max),
-            Contact::new(node, self.target.timeout),
+            Contact::new(node, self.target.timeout, runtime),
             lost_fields,
         ))
     }

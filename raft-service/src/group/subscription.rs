@@ -37,7 +37,8 @@ impl<C: DeserializeOwned> Subscription<C> {
         }
     }
 
-    /// Waits for the next command, and returns it with its entry. If the future is dropped, no command is lost.
+    /// Waits for the next command, and returns it with its entry. If the future is dropped, no command is lost. The caller's
+    /// thread needs no runtime.
     ///
     /// # Errors
     /// [`SubscriptionError::OutOfTouch`] if the node has heard no leader for the handle's [timeout](crate::Group::with_timeout), and for

@@ -1,5 +1,6 @@
 //! A subscriber learns that it should move to a different node.
 
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use raft_core::change::MembershipChange;
@@ -8,6 +9,7 @@ use raft_core::sessions::Sessions;
 use raft_core::typed::TypedAdapter;
 use raft_service::{EntryMeta, Group, InMemory, LogIndex, Replicated, Subscription};
 use raft_test_support::{Cluster, assert_matches, cluster_test, soon, succeeds};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 #[derive(Default, serde::Serialize, serde::Deserialize)]
@@ -126,4 +128,25 @@ async fn a_subscriber_outlasts_an_idle_group_and_an_election() {
 
     succeeds(follower.execute(7)).await;
     assert_eq!(succeeds(at_follower.next()).await.1, 7);
+}
+
+#[cluster_test]
+async fn a_subscription_is_read_on_a_thread_without_a_runtime() {
+    let (_cluster, groups) = start().await;
+    let mut subscription = subscribe(at(&groups, 1)).await;
+
+    let (tell, is_waiting) = oneshot::channel();
+    let reader = std::thread::spawn(move || {
+        let mut next = Box::pin(subscription.next());
+        let mut context = Context::from_waker(Waker::noop());
+        tell.send(next.as_mut().poll(&mut context).is_pending())
+            .unwrap();
+        drop(next);
+        subscription
+    });
+    assert!(succeeds(is_waiting).await);
+
+    let mut subscription = reader.join().unwrap();
+    succeeds(at(&groups, 1).execute(7)).await;
+    assert_eq!(succeeds(subscription.next()).await.1, 7);
 }
