@@ -18,7 +18,8 @@ use crate::membership::{Goal, Member, Membership, Priority};
 ///
 /// A voter that can serve does not leave for members that cannot yet. The change waits, without a deadline, until the new voters
 /// and a majority of the goal have [caught up](crate::Node::caught_up). The removal of a dead voter does not wait for that.
-/// The last voter that can serve does not leave at all, for example while the others wait for an upgrade.
+/// The last voter that can serve does not leave at all, for example while the others wait for an upgrade. A change that leaves
+/// only voters without a state is rejected, even if the voter that leaves is dead.
 ///
 /// A change is rejected if the running voters could not commit after it. While a change waits for a new voter,
 /// the [membership](Membership::goal) shows its goal. It is aborted when it has made no progress for 1,000
@@ -29,6 +30,7 @@ pub struct MembershipChange {
     steps: Vec<Step>,
     unchanged_since: Option<LogId>,
     kind: Kind,
+    pub(crate) accepts_loss: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -85,6 +87,12 @@ pub enum ChangeError {
         /// The voters of the new membership that do not count.
         missing: BTreeSet<NodeId>,
     },
+    /// None of the voters that would remain is known to have the group's state, so one that leaves may have the only copy.
+    #[error(
+        "no remaining voter is known to have the group's state, so a voter that leaves may have the only copy: start that node, \
+         and wait until the others have caught up. To give its data up, remove it with `raftctl remove ID --accept-loss`"
+    )]
+    NoState,
     /// A different change is in progress.
     #[error(
         "a membership change is in progress, with {goal} as its goal: wait for it, or abort it"
@@ -195,6 +203,13 @@ impl MembershipChange {
     #[must_use]
     pub fn if_unchanged_since(mut self, at: LogId) -> Self {
         self.unchanged_since = Some(at);
+        self
+    }
+
+    /// Makes the change in spite of [`ChangeError::NoState`]. The remaining voters then begin with their own databases.
+    #[must_use]
+    pub fn accept_loss(mut self) -> Self {
+        self.accepts_loss = true;
         self
     }
 

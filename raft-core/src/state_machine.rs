@@ -15,6 +15,7 @@ mod capabilities;
 mod digest;
 pub(crate) mod meter;
 pub(crate) mod ownership;
+mod replaced;
 mod replay;
 pub(crate) mod stamp;
 mod view;

@@ -69,7 +69,7 @@ pub struct NodeReport {
     /// The incarnation that votes in place of this one, because an old disk was put back. `None` if this
     /// one votes.
     pub superseded_by: Option<u64>,
-    /// Why the group has no leader, and the remedy, as far as this node can tell.
+    /// Why the group has no leader, and the remedy, as far as this node can tell. In a leader's report: why the group cannot begin.
     pub obstacle: Option<String>,
     /// The goal of the membership change in progress. `None` if there is none.
     pub changing_to: Option<String>,
@@ -185,6 +185,7 @@ impl NodeReport {
             ..Self::of_core(status.identity, &status.raft)
         };
         // The released types have no room for a field.
+        report.obstacle = report.obstacle.or_else(|| status.start_obstacle.clone());
         for member in &mut report.members {
             if let Some(progress) = &mut member.progress
                 && let Some(state) = state_in_doubt(status, NodeId::new(member.id), progress)

@@ -277,6 +277,11 @@ impl Health {
         };
 
         let leader = verdict.leader;
+        // The usual remedies, to wait for a member or to replace it, would not help or would lose data.
+        if let Some(obstacle) = &leader.obstacle {
+            return Self::new(HealthState::Unavailable, 0, vec![printable::line(obstacle)]);
+        }
+
         let group_flag = group_flag(nodes);
         let of_members = leader.members.iter().filter_map(|member| {
             let view = nodes.iter().find(|node| node.id == member.id);
@@ -636,6 +641,16 @@ mod tests {
     fn an_empty_node_alone_does_not_suggest_an_election() {
         let text = health(&[NodeReport::default()]).to_string();
         assert!(text.contains("check that the nodes are running"), "{text}");
+    }
+
+    #[test]
+    fn a_group_that_cannot_begin_is_unavailable_and_gets_no_other_advice() {
+        let mut leads = leader([0, 0]);
+        leads.obstacle = Some("the databases differ".into());
+        let health = Health::of(&views_without_third(&[leads, follower(2)]));
+
+        assert_eq!(health.state, HealthState::Unavailable);
+        assert_eq!(health.troubles, ["the databases differ"]);
     }
 
     #[test]

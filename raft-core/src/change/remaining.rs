@@ -40,6 +40,7 @@ impl MembershipChange {
                 steps: steps.unwrap_or_else(|| self.steps.clone()),
                 unchanged_since: self.unchanged_since.or(Some(at)),
                 kind: super::Kind::Steps,
+                accepts_loss: self.accepts_loss,
             }),
         }
     }

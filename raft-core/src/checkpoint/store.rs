@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, Cursor, Read, Write};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -264,6 +265,10 @@ impl SnapshotStore for NodeSnapshots {
 
     fn stored_bytes(&self) -> Result<Option<u64>, StoreError> {
         self.store.stored_bytes()
+    }
+
+    fn data_directory(&self) -> Option<PathBuf> {
+        self.store.data_directory()
     }
 
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {

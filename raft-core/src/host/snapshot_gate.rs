@@ -3,6 +3,7 @@
 //! Snapshots that are still arriving may outlast the replica. They must neither keep its store and its state directory open nor
 //! write to them, because the group may be started again, or be deleted and created again.
 
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::{fmt, io};
 
@@ -114,6 +115,10 @@ impl SnapshotStore for SnapshotGate {
 
     fn stored_bytes(&self) -> Result<Option<u64>, StoreError> {
         pass(&self.0, SnapshotStore::stored_bytes)?
+    }
+
+    fn data_directory(&self) -> Option<PathBuf> {
+        pass(&self.0, SnapshotStore::data_directory).ok()?
     }
 
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {

@@ -1,12 +1,14 @@
 //! Snapshots and backups, for the service's states in memory and its values with names.
 
 use std::io::Read;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::sessions::{DurableSessions, Sessions};
 use crate::state_machine::{RestoreCheck, StateMachineError};
 use crate::store::ReadOnlySnapshots;
+
+pub use crate::state_machine::ownership::Standing;
 
 /// The same check, for a machine that rewrites backups. `convert` gets a whole backup with its sessions, before that is stored.
 /// It returns the bytes that take its place, or `None` to keep them.
@@ -18,11 +20,17 @@ pub fn with_conversion(
     check
 }
 
-/// If a smaller state replaces the machine's database while that has no records, its snapshot is first written to `file`, with a number
-/// as the extension.
-pub fn keep_replaced_database<M: DurableSessions>(machine: &Sessions<M>, file: PathBuf) {
-    if let Some(ownership) = machine.machine().ownership() {
-        ownership.keep_copy_in(file);
+/// Tells a user's database the data directory, which gets its copy before a snapshot replaces it. `standing` is only called for a
+/// database without records.
+pub fn place_database<M: DurableSessions>(
+    machine: &Sessions<M>,
+    data_directory: &Path,
+    standing: &dyn Fn() -> Standing,
+) {
+    let machine = machine.machine();
+    if let Some(ownership) = machine.ownership() {
+        let standing = machine.last_applied().is_none().then(standing);
+        ownership.place(data_directory.to_owned(), standing.unwrap_or_default());
     }
 }
 

@@ -58,6 +58,9 @@ pub struct Status {
     /// The reason why the state [does not load](crate::StateMachineError::unloadable) from its own snapshot, for people.
     /// `None` if that has not happened since the node started or last stored a snapshot.
     pub unloadable_snapshot: Option<String>,
+    /// If this node leads a group that cannot begin with the databases of its voters: the reason and the remedies, for people.
+    #[doc(hidden)]
+    pub start_obstacle: Option<String>,
     /// The [restore](super::Node::restore_backup) in which this node takes part. `None` if there is none.
     pub restore: Option<RestoreStatus>,
 }

@@ -186,6 +186,10 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
     ) -> Result<(), StateMachineError> {
         let (mut table, own) = saved::read_snapshot(from)?;
         table.end_after(meta.id().index);
+        if let Some(ownership) = &self.keeping.ownership {
+            ownership.keep_copy(&mut self.machine, meta.id().index)?;
+        }
+
         let mut from = own.bytes(from);
         (self.keeping.restore)(&mut self.machine, &own.meta(meta), &mut from, &table)?;
         self.meter.set(table.reading());

@@ -10,8 +10,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
+use super::StateMachine;
+use super::replaced::DatabaseCopy;
 use crate::hard_state::Identity;
-use crate::id::{ClusterId, FoundingId, GroupId, Incarnation, LogId, NodeId};
+use crate::id::{ClusterId, FoundingId, GroupId, Incarnation, LogId, LogIndex, NodeId};
 use crate::machine_error::StateMachineError;
 
 /// The default is that of a machine which stores no owner.
@@ -29,6 +31,34 @@ pub(crate) struct Owner {
     pub(crate) founding: Option<FoundingId>,
 }
 
+/// The known facts about the origin of a database without records. Members send it, so add variants only at the end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Standing {
+    /// It may be older than its replica.
+    #[default]
+    Unknown,
+    /// The replica's directory has no files. So the database is new, unless the machine keeps it elsewhere.
+    Blank,
+    /// The machine has just created its files, in a new directory.
+    Created,
+    /// The operator has named this node as the only initial voter.
+    Named,
+}
+
+/// The facts about a replica that its start knows.
+#[derive(Debug)]
+pub(crate) struct Binding {
+    pub(crate) replica: Identity,
+    /// Whether its stores began empty.
+    pub(crate) began_empty: bool,
+    pub(crate) is_hosted: bool,
+    /// Whether it is the only voter of the initial membership with which it was started.
+    pub(crate) is_named_alone: bool,
+    /// The directory of its stores, if they have one.
+    pub(crate) data_directory: Option<PathBuf>,
+}
+
 #[derive(Debug, Default)]
 struct Facts {
     /// Whether the records name their owner. Those that an earlier release began do not, so that it can still read them.
@@ -41,9 +71,17 @@ struct Facts {
     current: Option<Owner>,
     /// Whether the database is that of an earlier replica, and so counts as having no state.
     is_left_over: bool,
-    /// The file for a copy of a database that a smaller state replaces.
-    copy: Option<PathBuf>,
+    /// Never [`Standing::Named`].
+    standing: Standing,
+    is_named_alone: bool,
+    group: GroupId,
+    is_hosted: bool,
+    /// The directory that gets a copy of the database before a snapshot replaces it.
+    data_directory: Option<PathBuf>,
 }
+
+/// The entry of a group's first leader, if the log is whole. It records the bootstrap, and no command precedes it.
+pub(crate) const BOOTSTRAP: LogIndex = LogIndex::new(2);
 
 /// The remedy for a database that the node neither uses nor replaces.
 const NEW_DATABASE: &str = "Nothing in it has changed. Give this replica an empty database. To bootstrap a new group with this data \
@@ -61,14 +99,27 @@ impl Ownership {
         }))
     }
 
-    /// Makes this replica the owner from the next transaction on. `began_empty` is whether its stores did.
-    pub(crate) fn bind(&self, replica: Identity, began_empty: bool) {
+    /// Notes the facts that a service knows when it has opened the database.
+    pub(crate) fn place(&self, data_directory: PathBuf, standing: Standing) {
         let mut facts = self.facts();
+        facts.data_directory = Some(data_directory);
+        facts.standing = standing;
+    }
+
+    /// Makes this replica the owner from the next transaction on.
+    pub(crate) fn bind(&self, binding: Binding) {
+        let replica = binding.replica;
+        let mut facts = self.facts();
+        facts.group = replica.group;
+        facts.is_hosted = binding.is_hosted;
+        facts.data_directory = facts.data_directory.take().or(binding.data_directory);
+        facts.is_named_alone = binding.is_named_alone;
+
         if !facts.is_stored {
             return;
         }
 
-        facts.is_left_over = began_empty
+        facts.is_left_over = binding.began_empty
             && facts.found.is_some_and(|found| {
                 found.has_place_of(replica) && found.incarnation != replica.incarnation
             });
@@ -150,16 +201,57 @@ impl Ownership {
         facts.is_left_over = false;
     }
 
-    pub(crate) fn keep_copy_in(&self, file: PathBuf) {
-        self.facts().copy = Some(file);
+    pub(crate) fn standing(&self) -> Standing {
+        let facts = self.facts();
+        // The node that a group grew from may keep that configuration, and return with a new disk.
+        match facts.is_named_alone && facts.standing != Standing::Created {
+            true => Standing::Named,
+            false => facts.standing,
+        }
     }
 
-    pub(crate) fn file_for_copy(&self) -> Option<PathBuf> {
-        self.facts().copy.clone()
+    /// Keeps a copy of the machine's database if that lacks the group's records. A snapshot at `replaced_at` is about to replace
+    /// it. Blocks.
+    pub(crate) fn keep_copy(
+        &self,
+        machine: &mut dyn StateMachine,
+        replaced_at: LogIndex,
+    ) -> Result<(), StateMachineError> {
+        let has_position = machine.last_applied().is_some();
+        let facts = self.facts();
+        // An earlier replica that has applied no command has only rows from before the group, which it may never have sent.
+        let is_of_group = has_position || (facts.is_left_over && facts.found_at.index > BOOTSTRAP);
+        let Some(data_directory) = facts.data_directory.clone().filter(|_| !is_of_group) else {
+            return Ok(());
+        };
+
+        let copy = DatabaseCopy {
+            data_directory,
+            group: facts.group,
+            is_hosted: facts.is_hosted,
+            is_new: facts.standing.is_new(),
+        };
+        drop(facts);
+        copy.keep(machine.snapshot()?, replaced_at)
     }
 
     fn facts(&self) -> MutexGuard<'_, Facts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Standing {
+    /// A database counts for nothing beside one of a higher rank.
+    pub(crate) fn rank(self) -> u8 {
+        match self {
+            Self::Blank | Self::Created => 0,
+            Self::Unknown => 1,
+            Self::Named => 2,
+        }
+    }
+
+    fn is_new(self) -> bool {
+        self.rank() == 0
     }
 }
 

@@ -1,6 +1,7 @@
 //! The contract of a snapshot store.
 
 use std::io::{Cursor, Read, Seek, SeekFrom, Write};
+use std::path::PathBuf;
 
 use bytes::Bytes;
 
@@ -86,6 +87,12 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// [`StoreError`] of the medium.
     fn stored_bytes(&self) -> Result<Option<u64>, StoreError> {
         Ok(None)
+    }
+
+    /// The directory with the node's data, in which the node may keep copies of a database. `None` if there is none.
+    #[doc(hidden)]
+    fn data_directory(&self) -> Option<PathBuf> {
+        None
     }
 
     /// Removes old snapshots. Of those whose last entry is at `through` or before it, the newest `keep`

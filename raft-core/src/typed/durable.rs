@@ -11,7 +11,6 @@ use serde::de::DeserializeOwned;
 use super::node::TypedCommands;
 use super::panic::{naming_async_command, naming_command};
 use super::records::{Position, Records, StoredKeys};
-use super::replaced::keep_if_larger;
 use super::response::encode_response;
 use super::{EntryMeta, command_versions, decode_committed};
 use crate::checkpoint::StateDirectory;
@@ -107,8 +106,14 @@ use crate::state_machine::{
 /// # An existing database
 ///
 /// A database without records may have rows already. So a new replica never replays the log from its start: it waits for a snapshot
-/// of its leader, which replaces its database. A new group begins with the database of its initial voters. If their snapshots differ,
-/// the largest one is taken. Calls wait meanwhile. So [`snapshot`](Self::snapshot) must work on a database without records.
+/// of its leader, which replaces its database. A copy of that database is first made durable in the folder `replaced` of the data
+/// directory, and the node stops if that fails. So [`snapshot`](Self::snapshot) must work on a database without records. Stores
+/// that keep their snapshots in memory, or in a [`SnapshotStore`](crate::store::SnapshotStore) of your own, have no such folder.
+///
+/// A new group begins with the database of its initial voters. It does not begin if their [digests](Self::digest_view) differ, or
+/// without digests the sizes of their snapshots. Calls wait meanwhile, and the leader logs the reason. Copy the right database to the
+/// other nodes, or restart its node with an initial membership that names it alone. If all voters decline their snapshots and have
+/// no digest, nothing can be compared, and each keeps its database.
 ///
 /// The records name their cluster, group and node. A replica replaces the database that an earlier replica of its node and group
 /// has left. It stops at any other, and changes nothing in it.
@@ -361,12 +366,6 @@ impl<M: DurableStateMachine> DurableSessions for Durable<M> {
         from: &mut dyn Read,
         sessions: &[SessionRecord],
     ) -> Result<(), StateMachineError> {
-        if self.applied.is_none()
-            && let Some(file) = self.ownership.as_ref().and_then(|it| it.file_for_copy())
-        {
-            keep_if_larger(|| self.snapshot(), meta.size, &file)?;
-        }
-
         let position = self.position(meta.id());
         self.stored = StoredKeys::default();
         let records = self.stored.change(position, sessions.to_vec());

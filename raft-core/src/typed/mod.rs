@@ -85,7 +85,6 @@ mod host;
 pub(crate) mod node;
 pub(crate) mod panic;
 mod records;
-mod replaced;
 mod response;
 mod session;
 

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use raft_core::host::{GroupInfo, StateMachines};
 use raft_core::id::GroupId;
-use raft_core::internal::states::keep_replaced_database;
+use raft_core::internal::states::{Standing, place_database};
 use raft_core::sessions::Sessions;
 use raft_core::store::{file_bytes, sync_directory};
 use raft_core::typed::{Durable, DurableError, block_on};
@@ -81,8 +81,6 @@ enum KeptView {
 
 /// The folder in the data directory that has a folder for each group.
 pub(super) const STATES: &str = "states";
-/// The folder in the data directory that has the snapshots of databases which a group's state has replaced.
-const REPLACED: &str = "replaced";
 /// Without the check, every replica would reject a restored backup that has a dropped field.
 const NO_RESTORE_CHECK: &str =
     "the state machine has a StateCodec and no `restore_check`: return that of the codec";
@@ -95,6 +93,9 @@ impl Opening<'_> {
 
     /// Creates the directory for the files of this replica, durably, unless it exists. It is `states/ID` in the
     /// [data directory](Opening::data_directory). A host removes it when it deletes the replica.
+    ///
+    /// A database in a directory that this call has created counts as new, and gives way to that of any other initial voter. So move
+    /// an existing database there before the node starts, and not while you open it.
     ///
     /// # Errors
     /// [`StateMachineError`] with the path, if the disk fails.
@@ -128,9 +129,18 @@ impl Opening<'_> {
         self.data_directory.join(STATES)
     }
 
-    fn file_for_replaced(&self) -> PathBuf {
-        let name = format!("g{}", self.group.id.get());
-        self.data_directory.join(REPLACED).join(name)
+    /// The facts that the replica's directory shows about a database that has just been opened.
+    fn standing(&self) -> Standing {
+        let directory = directory_of(self.data_directory, self.group.id);
+        if !directory.is_dir() {
+            Standing::Unknown
+        } else if bytes_within(&directory) == 0 {
+            Standing::Blank
+        } else if self.has_created.load(Ordering::Relaxed) {
+            Standing::Created
+        } else {
+            Standing::Unknown
+        }
     }
 
     fn block_on(
@@ -192,7 +202,7 @@ impl Opener {
         let open: Arc<Open> = Arc::new(move |opening| {
             let (machine, reader) = open(opening).map_err(StateMachineError::new)?;
             let machine = Durable::open(machine)?;
-            keep_replaced_database(&machine, opening.file_for_replaced());
+            place_database(&machine, opening.data_directory, &|| opening.standing());
             Ok((Box::new(machine), Arc::new(reader)))
         });
         let shape = Shape::of_program::<M::Command, M::Response>(&[]);
@@ -229,7 +239,7 @@ impl Opener {
             opening.block_on(async {
                 let (machine, reader) = open(opening).await.map_err(StateMachineError::new)?;
                 let machine = Durable::open_async(machine).await?;
-                keep_replaced_database(&machine, opening.file_for_replaced());
+                place_database(&machine, opening.data_directory, &|| opening.standing());
                 Ok::<Opened, _>((Box::new(machine), Arc::new(reader)))
             })
         });
@@ -430,6 +440,32 @@ fn directory_of(data_directory: &Path, group: GroupId) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_database_that_is_created_with_its_directory_is_known_to_be_new() {
+        let place = tempfile::tempdir().unwrap();
+        let standing_after = |group: u64, open: fn(Opening<'_>)| {
+            let opening = Opening {
+                group: &GroupInfo::new(GroupId::new(group), ""),
+                data_directory: place.path(),
+                has_fsynced: &AtomicBool::new(false),
+                has_created: &AtomicBool::new(false),
+                runtime: None,
+            };
+            open(opening);
+            opening.standing()
+        };
+        let only_ask = |opening: Opening<'_>| drop(opening.directory().unwrap());
+        let write = |opening: Opening<'_>| {
+            fs::write(opening.directory().unwrap().join("rows"), "none").unwrap();
+        };
+
+        assert_eq!(standing_after(1, |_| ()), Standing::Unknown);
+        assert_eq!(standing_after(1, write), Standing::Created);
+        assert_eq!(standing_after(1, write), Standing::Unknown);
+        assert_eq!(standing_after(2, only_ask), Standing::Blank);
+        assert_eq!(standing_after(2, only_ask), Standing::Blank);
+    }
 
     #[test]
     fn a_failed_opening_removes_only_a_directory_that_it_has_created() {

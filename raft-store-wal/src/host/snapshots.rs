@@ -1,6 +1,7 @@
 //! The snapshot store of one group of a host. Small snapshots are records of the log, and larger ones are files.
 
 use std::io::{self, Write};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use raft_core::id::{GroupId, LogId, LogIndex};
@@ -110,6 +111,10 @@ impl SnapshotStore for Snapshots {
     fn remove_snapshot(&self, meta: &SnapshotMeta) -> Result<(), StoreError> {
         self.remove_small(meta.id())?;
         self.remove_file(meta.id())
+    }
+
+    fn data_directory(&self) -> Option<PathBuf> {
+        Some(self.files.data.to_path_buf())
     }
 
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {

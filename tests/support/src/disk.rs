@@ -104,6 +104,13 @@ impl Disk {
         open.unwrap_or_else(|| self.open_replica().snapshots)
     }
 
+    /// The contents of the files in a folder of a real store's directory.
+    pub fn files_in(&self, folder: &str) -> Vec<Vec<u8>> {
+        let files = std::fs::read_dir(self.directory().join(folder));
+        let paths = files.into_iter().flatten().map(|file| file.unwrap().path());
+        paths.map(|path| std::fs::read(path).unwrap()).collect()
+    }
+
     /// Makes the disk report this free space. The first call must precede the start of its node.
     pub fn set_free_bytes(&self, bytes: u64) {
         self.state()

@@ -108,6 +108,10 @@ impl SnapshotStore for GroupSnapshots {
         store.map_or(Ok(()), |it| it.remove_snapshot(meta))
     }
 
+    fn data_directory(&self) -> Option<PathBuf> {
+        self.root.parent().map(Path::to_owned)
+    }
+
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
         let store = self.existing()?;
         store.map_or(Ok(()), |it| it.retain(keep, through))

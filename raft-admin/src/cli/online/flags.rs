@@ -126,7 +126,7 @@ impl ExtraFlags {
 
     pub(super) fn of_removal() -> Arg {
         flag(ACCEPT_LOSS).long("accept-loss").help(
-            "Go on although the group would stop committing, for instance because of a full disk. A quorum of the remaining voters must still run",
+            "Go on although the group would stop committing, for instance because of a full disk, or no remaining voter has its state. A quorum of the remaining voters must still run",
         )
     }
 

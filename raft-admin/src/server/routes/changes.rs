@@ -67,7 +67,11 @@ pub(super) async fn members(
         drop(node.status().await);
         reservation.release();
     };
-    let (changed, ()) = join(node.change_membership(request.change()), release).await;
+    let change = match accepts_loss {
+        true => request.change().accept_loss(),
+        false => request.change(),
+    };
+    let (changed, ()) = join(node.change_membership(change), release).await;
 
     let at = changed?;
     let (index, term) = (at.index.get(), at.term.get());

@@ -102,6 +102,11 @@ impl Raft {
                 && last.covers(since))
     }
 
+    /// Whether this node's log reaches every entry that it has heard to be committed.
+    pub(crate) fn has_heard_entries(&self) -> bool {
+        self.state.log.last().id.index >= self.state.heard_commit()
+    }
+
     /// Whether the state machine is [too far](SLOW_MACHINE_MILLIS) behind.
     #[inline]
     pub(crate) fn has_slow_machine(&self) -> bool {

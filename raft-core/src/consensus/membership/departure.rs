@@ -2,6 +2,8 @@
 //!
 //! A vote needs only the log, so a new voter does not wait for its state machine. The departure of a working voter does. So
 //! the replacement of a dead member takes no longer with a large state.
+//!
+//! A dead voter stays only if it may have the group's only state (rule 410).
 
 use std::collections::BTreeSet;
 
@@ -15,6 +17,10 @@ impl Leader {
     /// Whether a change to these voters must wait. It does if it takes the vote of a working member while a new voter cannot
     /// serve, while no voter of the goal can, or while those that still catch up are needed for a majority.
     pub(super) fn holds_departure(&self, state: &NodeState, goal: &BTreeSet<NodeId>) -> bool {
+        if self.abandons_state(state, goal) {
+            return !self.accepts_loss;
+        }
+
         let voters = state.membership().voters();
         // A voter with a backlog counts, because its replay may end long before the load of its successor.
         let works = |node: &NodeId| self.working(state, *node).is_some();
@@ -22,13 +28,26 @@ impl Leader {
             return false;
         }
 
-        let serves = |node: &NodeId| self.working(state, *node).is_some_and(|it| it.can_serve());
+        let serves = |node: &NodeId| self.serves(state, *node);
         let serving = goal.iter().filter(|node| serves(node)).count();
         let lacks_majority = serving <= goal.len() / 2;
 
         serving == 0
             || !goal.difference(voters).all(serves)
             || (lacks_majority && goal.iter().any(|node| self.catches_up(state, *node)))
+    }
+
+    /// Whether a change to these voters takes a vote away while none of them is known to have a state. They would begin again with
+    /// their own databases. A leader that has a state stays until others have one, so only a leader without one has to check this.
+    pub(super) fn abandons_state(&self, state: &NodeState, goal: &BTreeSet<NodeId>) -> bool {
+        state.apply.awaits_snapshot()
+            && !state.membership().voters().is_subset(goal)
+            && !goal.iter().any(|node| self.serves(state, *node))
+    }
+
+    fn serves(&self, state: &NodeState, node: NodeId) -> bool {
+        self.working(state, node)
+            .is_some_and(|evidence| evidence.can_serve())
     }
 
     /// Whether `node` works, and has not told yet that it has caught up.

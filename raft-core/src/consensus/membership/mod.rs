@@ -17,6 +17,8 @@ mod lost_entries;
 mod removal;
 mod repair;
 
+use std::collections::BTreeSet;
+
 use super::effect::{ChangeRefusal, Effect, Effects};
 use super::state::progress::Progress;
 use super::state::role::{CatchUp, Leader};
@@ -71,6 +73,15 @@ impl Leader {
         };
         let step = change.first_step(current, at);
         let step = step.map_err(ChangeRefusal::Invalid)?;
+
+        // A new address must get through, whatever the change in progress waits for.
+        let goal = final_voters(&step);
+        if goal != final_voters(current) && !step.is_being_destroyed() {
+            if self.abandons_state(state, goal) && !change.accepts_loss {
+                return Err(ChangeRefusal::Invalid(ChangeError::NoState));
+            }
+            self.accepts_loss = change.accepts_loss;
+        }
 
         // In three cases the first step only announces the goal, and `drive_change` takes the next step later:
         // if the leader removes itself, because it first transfers its leadership; if the leader is so
@@ -318,4 +329,10 @@ impl Leader {
 
         all
     }
+}
+
+/// The voters when the change in `membership` is complete.
+fn final_voters(membership: &Membership) -> &BTreeSet<NodeId> {
+    let goal = membership.goal();
+    goal.map_or(membership.voters(), |goal| &goal.voters)
 }

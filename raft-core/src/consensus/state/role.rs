@@ -132,6 +132,8 @@ pub(crate) struct Leader {
     /// Whether the leader has tried to transfer its leadership because the change in progress removes its
     /// vote. It tries only once, so that the change does not wait indefinitely.
     pub(crate) has_tried_transfer: bool,
+    /// Whether the caller of the last change has accepted that the group may lose its only state (`departure`).
+    pub(crate) accepts_loss: bool,
     /// Whether the change that removes this leader's vote is committed. The leader then steps down at the end
     /// of the step.
     pub(crate) steps_down_when_committed: bool,

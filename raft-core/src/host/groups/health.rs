@@ -123,7 +123,8 @@ impl<D: Driver> Groups<D> {
             };
             judged.note(Finding::Degraded, true);
             let works = commits(voter_sets(membership), evidence)
-                && serves(own, voter_sets(membership).flatten().map(evidence));
+                && serves(own, voter_sets(membership).flatten().map(evidence))
+                && hosted.replica.start_obstacle().is_none();
             judged.note(Finding::Unavailable, !works);
             let faults = faulty
                 .iter()

@@ -178,6 +178,7 @@ fn summary<W>(slot: &Slot<W>, verdicts: &Verdicts) -> GroupSummary {
             _ => slot
                 .hosted()
                 .and_then(conflict)
+                .or_else(|| replica?.start_obstacle())
                 .or_else(|| replica?.unknown_entry().map(str::to_owned))
                 .or_else(|| replica?.unloadable_snapshot().map(str::to_owned)),
         },

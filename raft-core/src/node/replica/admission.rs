@@ -108,10 +108,6 @@ impl Replica {
     /// Whether a further proposal may go to the core. One that will be rejected needs no room.
     #[inline]
     fn has_room(&self) -> bool {
-        if self.awaits_second_copy() {
-            return false;
-        }
-
         let queued = self.pending.proposals.queued();
         let appended = self.pending.proposals.proposals();
         let forwarded = self.pending.forwarding.under_way();

@@ -44,7 +44,10 @@ impl Replica {
             Effect::Apply(entries) => self.give_to_machine(entries),
             Effect::Restore(meta) => {
                 self.raft.forget_findings();
-                self.installed = meta.id().index;
+                // A replica that only lacks its state keeps its log.
+                if self.raft.status().purged >= meta.id().index {
+                    self.installed = meta.id().index;
+                }
                 // Otherwise the snapshot is for the next program.
                 if self.unknown_entry().is_none() {
                     self.restores += 1;

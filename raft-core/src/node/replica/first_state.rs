@@ -7,7 +7,7 @@
 //!
 //! 1. The leader answers each request for a snapshot with `NoSnapshot`.
 //! 2. Each member measures its database, and offers it with its next request.
-//! 3. When every voter has made an offer in this term, the leader chooses the largest.
+//! 3. When every voter has made an offer in this term, the leader chooses a database, unless the offers conflict.
 //! 4. Each voter with that database adopts it. The other members get a snapshot, after a leader without a state has handed over.
 //!
 //! A member that has a state makes no offer, so no second state is ever chosen. That includes the members of release 0.1.6.
@@ -16,11 +16,10 @@ use super::Replica;
 use super::output::Output;
 use crate::consensus::{Event, Integrity};
 use crate::id::{LogIndex, NodeId};
-use crate::node::verification::first_state::{Choice, Database, FirstState, Offer};
+use crate::node::verification::first_state::{Choice, Database, FirstState, Offer, Undecided};
 use crate::node::verification::message::{Need, RemedyMessage};
-use crate::node::workers::first_state::BOOTSTRAP;
 use crate::node::workers::jobs::Job;
-use crate::snapshot::ContentDigest;
+use crate::state_machine::ownership::BOOTSTRAP;
 
 impl Replica {
     /// Whether this replica waits for its first state.
@@ -32,7 +31,9 @@ impl Replica {
     /// Takes the next step that is due. Returns whether there was one.
     pub(super) fn seek_first_state(&mut self) -> bool {
         let leadership = self.raft.leadership();
-        let may_ask = self.raft.last_index() >= BOOTSTRAP && self.restores == 0;
+        // A snapshot beyond its log would replace the entries that a subscriber may want.
+        let has_log = self.first_state().asked_in.is_some() || self.raft.has_heard_entries();
+        let may_ask = has_log && self.raft.last_index() >= BOOTSTRAP && self.restores == 0;
         let Some(leader) = leadership.leader.filter(|_| may_ask) else {
             self.remedies().asks_at = None;
             return false;
@@ -50,10 +51,7 @@ impl Replica {
         self.first_state().asked_in = Some(leadership.term);
         self.remedies().asks_at = Some(now + self.raft.config().election_timeout);
 
-        let offer = Offer {
-            term: leadership.term,
-            database: self.first_state().database.measured(),
-        };
+        let offer = Offer::new(leadership.term, self.first_state().database);
         let base = self.committed_foreign_end();
         self.tell_remedy(
             leader,
@@ -65,7 +63,6 @@ impl Replica {
     /// On a leader. Returns whether it has chosen.
     fn choose_first_state(&mut self) -> bool {
         let own = self.identity.node;
-        let term = self.raft.leadership().term;
         let membership = self.raft.membership_in_force().1;
         let members = membership.members().keys().copied();
         let others: Vec<NodeId> = members
@@ -76,16 +73,15 @@ impl Replica {
             return true;
         }
 
-        let offers = others.iter().map(|id| self.remedies().offer_of(*id, term));
-        let Some(mut databases) = offers.collect::<Option<Vec<ContentDigest>>>() else {
-            return false;
+        let choice = match self.compare_offers(&others) {
+            Ok(choice) => choice,
+            Err(undecided) => {
+                self.report_undecided(undecided);
+                return false;
+            }
         };
-        let Some(database) = self.first_state().database.measured() else {
-            return false;
-        };
-        databases.push(database);
 
-        let choice = self.first_state().choose(term, &databases);
+        self.first_state().chooses_since = None;
         for member in others {
             self.remedies().requests.remove(&member);
             self.tell_remedy(member, RemedyMessage::Chosen(choice));
@@ -94,23 +90,81 @@ impl Replica {
         true
     }
 
+    fn compare_offers(&mut self, others: &[NodeId]) -> Result<Choice, Undecided> {
+        let term = self.raft.leadership().term;
+        let mut offers = Vec::new();
+        let mut awaited = Vec::new();
+        for voter in others.iter().copied() {
+            match self.remedies().offer_of(voter, term) {
+                Some(database) => offers.push((voter, database)),
+                None => awaited.push(voter),
+            }
+        }
+        if !awaited.is_empty() {
+            return Err(Undecided::Awaits(awaited));
+        }
+
+        let own = self.identity.node;
+        match self.first_state().database {
+            Some(database) => self.first_state().choose(term, (own, database), offers),
+            None => Err(Undecided::Awaits(vec![own])),
+        }
+    }
+
+    fn report_undecided(&mut self, undecided: Undecided) {
+        let (now, is_hosted) = (self.now, self.is_hosted);
+        let term = self.raft.leadership().term;
+        let timeout = self.raft.config().election_timeout;
+        let first_state = self.first_state();
+        let since = match first_state.chooses_since {
+            Some((led_in, since)) if led_in == term => since,
+            _ => {
+                first_state.chooses_since = Some((term, now));
+                first_state.undecided = None;
+                now
+            }
+        };
+
+        // Every new group waits a moment for its offers.
+        let is_usual = matches!(undecided, Undecided::Awaits(_)) && now.since(since) < timeout;
+        if !is_usual && first_state.undecided.as_ref() != Some(&undecided) {
+            let reason = undecided.describe(is_hosted);
+            first_state.undecided = Some(undecided);
+            tracing::warn!(group = %self.identity.group, "{reason}");
+        }
+    }
+
+    /// If this replica leads a group that cannot begin: the reason and the remedies, for people.
+    #[inline]
+    pub(crate) fn start_obstacle(&self) -> Option<String> {
+        let first_state = &self.verifying.as_ref()?.remedies.first_state;
+        let (term, _) = first_state.chooses_since?;
+        let is_current = self.is_new() && self.raft.leadership().leads_in(term);
+        let undecided = first_state.undecided.as_ref().filter(|_| is_current)?;
+        Some(undecided.describe(self.is_hosted))
+    }
+
     /// The leader has no state to send, so this replica's database may be needed.
     pub(super) fn measure_database(&mut self) {
-        if self.is_new() && self.first_state().database == Database::Unknown {
-            self.first_state().database = Database::Measuring;
+        // A machine that has declined its snapshot may give one now.
+        let known = self.first_state().database;
+        let is_measured = known.is_some_and(|database| database.snapshot.is_some());
+        if self.is_new() && !is_measured && !self.first_state().is_measuring {
+            self.first_state().is_measuring = true;
             let founding = self.raft.membership_in_force().1.founding();
             self.output(Output::Apply(Job::Measure(founding)));
         }
     }
 
-    pub(super) fn on_database_measured(&mut self, measured: Result<ContentDigest, String>) {
+    pub(super) fn on_database_measured(&mut self, measured: Result<Database, String>) {
+        self.first_state().is_measuring = false;
         match measured {
             Ok(database) => {
-                self.first_state().database = Database::Measured(database);
-                self.remedies().asks_at = None;
+                if self.first_state().database.replace(database) != Some(database) {
+                    self.remedies().asks_at = None;
+                }
             }
             Err(reason) => {
-                self.first_state().database = Database::Unknown;
                 if !std::mem::replace(&mut self.first_state().has_warned, true) {
                     tracing::warn!(
                         group = %self.identity.group,
@@ -127,14 +181,14 @@ impl Replica {
             return;
         }
 
-        if self.first_state().database.measured() == Some(choice.database) {
-            self.first_state().is_only_copy = !choice.is_shared;
+        let own = self.first_state().database;
+        if own.is_some_and(|own| own.is_same_as(choice.database())) {
             self.adopt_database();
         } else {
             log!(
                 self,
                 info,
-                "the initial members' databases differ, and the largest one becomes the state of the group"
+                "the group begins with the database of a different member, whose snapshot this node awaits"
             );
             // A leader that was chosen has a snapshot now.
             if choice.is_of_leader {
@@ -166,22 +220,6 @@ impl Replica {
         self.output(Output::Apply(Job::Adopt));
         self.raft.adopt_database();
         self.push_event(Event::Applied(LogIndex::ZERO));
-    }
-
-    /// Whether this node's proposals wait before the log. The loss of one node must not lose the state that an acknowledged command
-    /// builds on, so they wait in a new group until two members have that state.
-    #[inline]
-    pub(super) fn awaits_second_copy(&self) -> bool {
-        let Some(verifying) = &self.verifying else {
-            return false;
-        };
-
-        let is_unshared = self.is_new() || verifying.remedies.first_state.is_only_copy;
-        let (at, membership) = self.raft.membership_in_force();
-        is_unshared
-            && at.index <= BOOTSTRAP
-            && membership.voters().len() > 1
-            && self.raft.leadership().leader.is_some()
     }
 
     fn first_state(&mut self) -> &mut FirstState {

@@ -269,7 +269,6 @@ impl Replica {
             return;
         };
 
-        verifying.remedies.first_state.is_only_copy = false;
         if let Some(request) = verifying.remedies.requests.get_mut(&to) {
             request.work.take_if(|it| matches!(it, Work::Sending));
         }

@@ -165,6 +165,7 @@ impl Replica {
             outdated: self.outdated_members(),
             unknown_entry: self.unknown_entry().map(str::to_owned),
             unloadable_snapshot: self.unloadable_snapshot().map(str::to_owned),
+            start_obstacle: self.start_obstacle(),
             disk_free: None,
             restore: self.restore_status(),
         }

@@ -33,15 +33,25 @@ impl Replica {
             self.remove(removal);
             return true;
         }
-        let (applied, mut has_served) = (self.applied, false);
-        for read in self.log_reads.extract_if(.., |read| read.from <= applied) {
+        if self.log_reads.is_empty() {
+            return false;
+        }
+
+        // A snapshot from within the log may be restored before this disk has the entries that it contains.
+        let readable = self.applied.min(self.raft.durable());
+        let answerable = readable.max(self.applied.min(self.installed));
+        let mut has_served = false;
+        for read in self
+            .log_reads
+            .extract_if(.., |read| read.from <= answerable)
+        {
             has_served = true;
             if read.from <= self.installed {
                 // The log may still have uncommitted entries there. Fails if the subscriber has gone.
                 let _ = read.reply.send(Err(self.installed));
             } else {
                 let queues = self.queues.get_or_insert_default();
-                queues.outputs.push_back(Output::ReadLog(read, applied));
+                queues.outputs.push_back(Output::ReadLog(read, readable));
             }
         }
         has_served

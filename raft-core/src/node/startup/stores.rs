@@ -44,7 +44,7 @@ use crate::node::restore::InitialState;
 use crate::node::workers::applier::{Applier, open};
 use crate::node::workers::jobs::Progress;
 use crate::snapshot::SnapshotMeta;
-use crate::state_machine::ownership::Ownership;
+use crate::state_machine::ownership::{Binding, Ownership};
 use crate::state_machine::{CommandVersions, RestoreCheck, StateMachine};
 use crate::store::rng::entropy;
 use crate::store::walk::{LOG, continued};
@@ -161,7 +161,8 @@ pub(crate) fn recover(
     let stable = stores.stable;
     let former = FormerIncarnations::load(stable.as_ref())?;
 
-    let ownership = bind_ownership(machine.as_ref(), identity, former.as_ref());
+    let binding = || binding(spec, identity, is_hosted, former.as_ref(), &snapshots);
+    let ownership = bind_ownership(machine.as_ref(), binding);
 
     let mut lacks_state = machine.is_stand_in();
     if let Some(applied) = machine.last_applied()
@@ -258,13 +259,29 @@ pub(crate) fn recover(
 /// Tells a user's database which replica it belongs to. `None` for any other machine.
 fn bind_ownership(
     machine: &dyn StateMachine,
-    identity: Identity,
-    former: Option<&FormerIncarnations>,
+    binding: impl FnOnce() -> Binding,
 ) -> Option<Arc<Ownership>> {
     let ownership = machine.restore_check()?.capabilities.ownership?;
-    let began_empty = former.is_some_and(|it| it.stores_were_empty);
-    ownership.bind(identity, began_empty);
+    ownership.bind(binding());
     Some(ownership)
+}
+
+fn binding(
+    spec: &ReplicaSpec,
+    replica: Identity,
+    is_hosted: bool,
+    former: Option<&FormerIncarnations>,
+    snapshots: &NodeSnapshots,
+) -> Binding {
+    let names_it_alone = |membership: &Membership| membership.voters().iter().eq([&spec.node]);
+    Binding {
+        replica,
+        began_empty: former.is_some_and(|former| former.stores_were_empty),
+        is_hosted,
+        // On a host it is the membership of the group's creation, and no statement of an operator.
+        is_named_alone: !is_hosted && spec.initial_membership.as_ref().is_some_and(names_it_alone),
+        data_directory: snapshots.data_directory(),
+    }
 }
 
 /// As [`begin_with`], and tells the tracker of builds.

@@ -72,6 +72,13 @@ impl DigestJob {
     }
 }
 
+impl Digested {
+    /// `None` if the machine has no digest, or if that has failed.
+    pub(crate) fn digest(&self) -> Option<Digest> {
+        self.result.as_ref().ok().copied()
+    }
+}
+
 impl Digesting {
     pub(crate) fn push(&mut self, job: Box<DigestJob>) {
         self.waiting = Some(job);

@@ -1,104 +1,351 @@
-//! The records and messages by which a group chooses its first state. `replica/first_state.rs` acts on them.
+//! The facts by which a group chooses its first state, and the rule of that choice. `replica/first_state.rs` acts on them.
+
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::Term;
+use super::message::Digest;
+use crate::id::{NodeId, Term};
 use crate::snapshot::ContentDigest;
+use crate::state_machine::ownership::Standing;
+use crate::time::Timestamp;
+
+/// The known facts about a database that has no state of its group yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Database {
+    /// `None` if the machine has declined its snapshot.
+    pub(crate) snapshot: Option<ContentDigest>,
+    pub(crate) digest: Option<Digest>,
+    pub(crate) standing: Standing,
+}
 
 /// Marks a request for a snapshot as that of a new replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Offer {
     pub(crate) term: Term,
-    /// The snapshot of its database. `None` until it has heard that the leader has no state.
-    pub(crate) database: Option<ContentDigest>,
+    /// All that release 0.1.7 sends and reads of `database`.
+    snapshot: Option<ContentDigest>,
+    /// `None` until the replica has heard that the leader has no state.
+    database: Option<Database>,
 }
 
 /// The database with which the group begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Choice {
     pub(crate) term: Term,
-    pub(crate) database: ContentDigest,
-    /// Whether several members have it.
-    pub(crate) is_shared: bool,
+    /// All that release 0.1.7 sends and reads of `database`.
+    snapshot: ContentDigest,
+    /// Without this, release 0.1.7 holds commands until it has sent a snapshot.
+    is_shared: bool,
     pub(crate) is_of_leader: bool,
+    database: Option<Database>,
+}
+
+/// The reason why a leader cannot choose.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Undecided {
+    /// These voters have made no offer. One of them may have a state.
+    Awaits(Vec<NodeId>),
+    /// The voters have these databases, and no fact tells which one is right.
+    Differ(Vec<(NodeId, Database)>),
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct FirstState {
-    pub(crate) database: Database,
+    /// The last measurement of its own database.
+    pub(crate) database: Option<Database>,
+    pub(crate) is_measuring: bool,
     /// Whether it has logged that it cannot measure its database.
     pub(crate) has_warned: bool,
     /// The term of its last request.
     pub(crate) asked_in: Option<Term>,
-    /// Whether it alone has adopted its database, and has not sent it to a member yet.
-    pub(crate) is_only_copy: bool,
+    /// The last term in which it has led, and the time since which it has tried to choose.
+    pub(crate) chooses_since: Option<(Term, Timestamp)>,
+    /// The reason that it has reported in that term.
+    pub(crate) undecided: Option<Undecided>,
     /// Its last choice as a leader.
     chosen: Option<Choice>,
 }
 
-/// A replica's knowledge of its own database.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Database {
-    #[default]
-    Unknown,
-    Measuring,
-    Measured(ContentDigest),
-}
-
 impl Database {
-    pub(crate) fn measured(self) -> Option<ContentDigest> {
-        match self {
-            Self::Measured(digest) => Some(digest),
-            Self::Unknown | Self::Measuring => None,
+    /// Whether a voter may keep this database if the group begins with `chosen`. Any other one gets a snapshot.
+    pub(crate) fn is_same_as(self, chosen: Self) -> bool {
+        match (self.snapshot, chosen.snapshot, self.has_digest_of(chosen)) {
+            (Some(own), Some(other), _) if own == other => true,
+            (Some(own), Some(other), Some(is_equal)) => is_equal && own.size == other.size,
+            (_, _, Some(is_equal)) => is_equal,
+            // Both decline snapshots, as during a first bulk load, so neither could replace the other.
+            (None, None, None) => self.standing.rank() == chosen.standing.rank(),
+            (_, _, None) => false,
+        }
+    }
+
+    /// Whether the group must not begin with either of two databases of one rank. Other bytes alone are no reason, because the
+    /// snapshots of one state may vary.
+    fn conflicts_with(self, other: Self) -> bool {
+        let are_created = (self.standing, other.standing) == (Standing::Created, Standing::Created);
+        if are_created || self.is_same_as(other) {
+            return false;
+        }
+
+        match self.has_digest_of(other) {
+            Some(is_equal) => !is_equal,
+            None => self.size() != other.size(),
+        }
+    }
+
+    /// `None` unless both have digests that can be compared.
+    fn has_digest_of(self, other: Self) -> Option<bool> {
+        let (own, other) = self.digest.zip(other.digest)?;
+        (own == other || own.contradicts(other)).then_some(own == other)
+    }
+
+    fn size(self) -> Option<u64> {
+        self.snapshot.map(|snapshot| snapshot.size)
+    }
+
+    fn of_snapshot(snapshot: ContentDigest) -> Self {
+        Self {
+            snapshot: Some(snapshot),
+            ..Self::default()
         }
     }
 }
 
+impl Offer {
+    pub(crate) fn new(term: Term, database: Option<Database>) -> Self {
+        Self {
+            term,
+            snapshot: database.and_then(|database| database.snapshot),
+            database,
+        }
+    }
+
+    pub(crate) fn database(self) -> Option<Database> {
+        self.database.or(self.snapshot.map(Database::of_snapshot))
+    }
+}
+
+impl Choice {
+    pub(crate) fn database(self) -> Database {
+        self.database
+            .unwrap_or(Database::of_snapshot(self.snapshot))
+    }
+}
+
 impl FirstState {
-    /// Chooses among the databases of all voters. The last one is the leader's.
-    ///
-    /// A choice of this term stands while a member offers it, because its message may still be under way. Otherwise two members could
-    /// adopt different databases, if one has restarted and measured a different size.
-    pub(crate) fn choose(&mut self, term: Term, databases: &[ContentDigest]) -> Choice {
-        let earlier = self.chosen.filter(|it| it.term == term);
-        let earlier = earlier.map(|it| it.database);
-        // Among equal sizes the last one wins, which saves a transfer of the leadership.
-        let largest = databases.iter().max_by_key(|it| it.size).copied();
+    /// Chooses among the databases of all voters, unless two of the highest rank conflict.
+    pub(crate) fn choose(
+        &mut self,
+        term: Term,
+        leader: (NodeId, Database),
+        mut voters: Vec<(NodeId, Database)>,
+    ) -> Result<Choice, Undecided> {
+        voters.push(leader);
+        let databases = || voters.iter().map(|(_, database)| *database);
+
+        // Among equal ranks the last one wins, which saves a transfer of the leadership.
+        let best = databases().max_by_key(|database| database.standing.rank());
+        let best = best.unwrap_or(leader.1);
+        let rivals = || databases().filter(|other| other.standing.rank() == best.standing.rank());
+        if rivals().any(|one| rivals().any(|other| one.conflicts_with(other))) {
+            voters.sort_unstable_by_key(|(voter, _)| *voter);
+            return Err(Undecided::Differ(voters));
+        }
+
+        // The message of an earlier choice may still be under way. So that choice stands while a voter could act on it.
+        let earlier = self.chosen.filter(|choice| choice.term == term);
         let database = earlier
-            .filter(|it| databases.contains(it))
-            .or(largest)
-            .unwrap_or_default();
+            .map(Choice::database)
+            .filter(|earlier| databases().any(|offered| offered.is_same_as(*earlier)))
+            .unwrap_or(best);
 
         let choice = Choice {
             term,
-            database,
-            is_shared: databases.iter().filter(|it| **it == database).count() > 1,
-            is_of_leader: databases.last() == Some(&database),
+            snapshot: database.snapshot.unwrap_or_default(),
+            is_shared: true,
+            is_of_leader: leader.1.is_same_as(database),
+            database: Some(database),
         };
         self.chosen = Some(choice);
-        choice
+        Ok(choice)
+    }
+}
+
+impl Undecided {
+    /// The reason and the remedies, for people.
+    pub(crate) fn describe(&self, is_hosted: bool) -> String {
+        match self {
+            Self::Awaits(voters) => {
+                let each = Vec::from_iter(voters.iter().map(|voter| format!("node {voter}")));
+                format!(
+                    "the group has no state to serve, and waits for the database of {}, which may be the only copy. Start a node \
+                     that is down. One that runs still reads its database, or its log says why it cannot",
+                    each.join(" and ")
+                )
+            }
+            Self::Differ(voters) => {
+                let describe = |(voter, database): &_| format!("node {voter}: {database}");
+                let each = Vec::from_iter(voters.iter().map(describe));
+                let begin_alone = match is_hosted {
+                    true => "",
+                    false => {
+                        ". Or begin on its node alone: restart that node with only itself in `peers`, its initial membership. \
+                         The others then join it, and keep copies of their databases"
+                    }
+                };
+                format!(
+                    "the group does not begin, because the databases of its voters differ ({}), and the largest may be the \
+                     oldest. All are unchanged. Stop the other nodes, copy the right database to them, and start them{begin_alone}",
+                    each.join("; ")
+                )
+            }
+        }
+    }
+}
+
+impl fmt::Display for Database {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.size() {
+            Some(size) => write!(f, "a snapshot of {size} bytes")?,
+            None => f.write_str("declines its snapshot")?,
+        }
+        match self.digest {
+            Some(digest) => write!(f, ", digest {:08x}", digest.sum >> 96),
+            None => Ok(()),
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::codec;
 
-    fn of_size(size: u64) -> ContentDigest {
-        ContentDigest { size, checksum: 0 }
+    const TERM: Term = Term::new(2);
+
+    fn bytes(size: u64, checksum: u32) -> Database {
+        Database::of_snapshot(ContentDigest { size, checksum })
+    }
+
+    fn declined() -> Database {
+        Database::default()
+    }
+
+    impl Database {
+        fn with_digest(self, version: u32, sum: u128) -> Self {
+            let digest = Some(Digest {
+                command_version: 0,
+                version,
+                sum,
+            });
+            Self { digest, ..self }
+        }
+
+        fn with(self, standing: Standing) -> Self {
+            Self { standing, ..self }
+        }
+    }
+
+    /// Whether each voter keeps its database, or `None` if the group does not begin. The last one leads.
+    fn kept_by(first_state: &mut FirstState, databases: [Database; 3]) -> Option<[bool; 3]> {
+        let mut voters = Vec::from_iter((1..).map(NodeId::new).zip(databases));
+        let leader = voters.pop().unwrap();
+        let choice = first_state.choose(TERM, leader, voters).ok()?;
+
+        let kept = databases.map(|database| database.is_same_as(choice.database()));
+        assert_eq!(choice.is_of_leader, kept[2]);
+        Some(kept)
+    }
+
+    fn kept(databases: [Database; 3]) -> Option<[bool; 3]> {
+        kept_by(&mut FirstState::default(), databases)
     }
 
     #[test]
-    fn the_largest_database_is_chosen_unless_an_earlier_choice_of_the_term_is_on_offer() {
-        let mut first_state = FirstState::default();
-        let mut choose = |term, sizes: [u64; 3]| {
-            let choice = first_state.choose(Term::new(term), &sizes.map(of_size));
-            (choice.database.size, choice.is_shared, choice.is_of_leader)
-        };
+    fn neither_a_size_nor_a_majority_decides() {
+        assert_eq!(kept([bytes(9, 1), bytes(7, 2), bytes(7, 2)]), None);
+        assert_eq!(kept([bytes(9, 1), bytes(9, 1), bytes(7, 2)]), None);
+        assert_eq!(kept([declined(), bytes(7, 2), bytes(7, 2)]), None);
+    }
 
-        assert_eq!(choose(2, [1, 7, 1]), (7, false, false));
-        assert_eq!(choose(2, [9, 7, 1]), (7, false, false));
-        assert_eq!(choose(2, [9, 6, 1]), (9, false, false));
-        assert_eq!(choose(3, [9, 10, 10]), (10, true, true));
+    #[test]
+    fn a_voter_whose_bytes_alone_differ_gets_a_snapshot() {
+        let databases = [bytes(7, 1), bytes(7, 2), bytes(7, 2)];
+        assert_eq!(kept(databases), Some([false, true, true]));
+    }
+
+    #[test]
+    fn digests_of_one_version_decide() {
+        let of_leader = bytes(7, 0).with_digest(1, 5);
+        let beside = |other: Database| kept([other, of_leader, of_leader]).map(|kept| kept[0]);
+
+        assert_eq!(beside(bytes(7, 1).with_digest(1, 6)), None);
+        assert_eq!(beside(declined().with_digest(1, 6)), None);
+        assert_eq!(beside(bytes(7, 1).with_digest(1, 5)), Some(true));
+        assert_eq!(beside(declined().with_digest(1, 5)), Some(true));
+        assert_eq!(beside(bytes(8, 1).with_digest(1, 5)), Some(false));
+        assert_eq!(beside(bytes(7, 1).with_digest(2, 6)), Some(false));
+        assert_eq!(beside(bytes(8, 1).with_digest(2, 5)), None);
+    }
+
+    #[test]
+    fn a_new_database_counts_for_nothing() {
+        let [created, blank] = [Standing::Created, Standing::Blank];
+        let beside_new = |old| kept([old, bytes(9, 0).with(created), declined().with(blank)]);
+        assert_eq!(beside_new(bytes(7, 0)), Some([true, false, false]));
+        assert_eq!(beside_new(declined()), Some([true, false, false]));
+
+        let all = |standing| kept([7, 8, 9].map(|size| bytes(size, 0).with(standing)));
+        assert_eq!(all(created), Some([false, false, true]));
+        // Nothing shows that these databases are in the new directories.
+        assert_eq!(all(blank), None);
+    }
+
+    #[test]
+    fn voters_that_all_decline_keep_their_databases() {
+        assert_eq!(kept([declined(); 3]), Some([true; 3]));
+    }
+
+    #[test]
+    fn the_operator_can_name_one_database() {
+        let named = |size| bytes(size, 0).with(Standing::Named);
+        let others = bytes(9, 0);
+        assert_eq!(kept([named(7), others, others]), Some([true, false, false]));
+        assert_eq!(kept([named(7), named(8), others]), None);
+    }
+
+    #[test]
+    fn an_earlier_choice_of_the_term_stands_while_it_is_on_offer() {
+        let mut first_state = FirstState::default();
+        let mut choose = |sums: [u32; 3]| kept_by(&mut first_state, sums.map(|sum| bytes(7, sum)));
+
+        assert_eq!(choose([1, 2, 2]), Some([false, true, true]));
+        assert_eq!(choose([1, 2, 3]), Some([false, true, false]));
+        assert_eq!(choose([1, 4, 3]), Some([false, false, true]));
+    }
+
+    /// The tenants of a host begin also during a rolling upgrade.
+    #[test]
+    fn release_0_1_7_and_this_one_read_each_other() {
+        let snapshot = ContentDigest {
+            size: 7,
+            checksum: 1,
+        };
+        let old = Database::of_snapshot(snapshot);
+        let new = old.with_digest(1, 5).with(Standing::Created);
+
+        let released = codec::encode("offer", &(TERM, Some(snapshot))).unwrap();
+        let offer: Offer = codec::decode_grown("offer", &released).unwrap();
+        assert_eq!(offer.database(), Some(old));
+        let sent = codec::encode("offer", &Offer::new(TERM, Some(new))).unwrap();
+        assert!(sent.starts_with(&released));
+
+        let released = codec::encode("choice", &(TERM, snapshot, true, true)).unwrap();
+        let choice: Choice = codec::decode_grown("choice", &released).unwrap();
+        assert!(new.is_same_as(choice.database()));
+        let choice = FirstState::default().choose(TERM, (NodeId::new(1), new), Vec::new());
+        let sent = codec::encode("choice", &choice.unwrap()).unwrap();
+        assert!(sent.starts_with(&released));
     }
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::first_state::{FirstState, Offer};
+use super::first_state::{Database, FirstState, Offer};
 use super::message::Need;
 use crate::id::{LogIndex, NodeId, Term};
 use crate::node::error::SnapshotError;
-use crate::snapshot::{ContentDigest, SnapshotMeta};
+use crate::snapshot::SnapshotMeta;
 use crate::state_machine::StateMachineError;
 use crate::time::Timestamp;
 
@@ -140,9 +140,9 @@ impl Remedies {
     }
 
     /// The database that a member has offered in this term.
-    pub(crate) fn offer_of(&self, member: NodeId, term: Term) -> Option<ContentDigest> {
+    pub(crate) fn offer_of(&self, member: NodeId, term: Term) -> Option<Database> {
         let offer = self.requests.get(&member)?.offer?;
-        offer.database.filter(|_| offer.term == term)
+        offer.database().filter(|_| offer.term == term)
     }
 
     /// The members whose requests show that their state machines have halted. A new member only catches up.

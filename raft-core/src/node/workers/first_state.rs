@@ -1,32 +1,50 @@
 //! The jobs of an applier whose machine has a database, and no state of its group yet. `replica/first_state.rs` has the protocol.
 
+use std::sync::atomic::AtomicBool;
+
 use super::applier::{Applier, failed};
 use super::jobs::Progress;
-use crate::id::{FoundingId, LogIndex};
+use crate::id::FoundingId;
 use crate::node::error::StopReason;
-use crate::state_machine::StateMachine;
-
-/// The entry of a group's first leader, if the log is whole. It records the bootstrap, and no command precedes it.
-pub(crate) const BOOTSTRAP: LogIndex = LogIndex::new(2);
+use crate::node::verification::first_state::Database;
+use crate::state_machine::ownership::{BOOTSTRAP, Standing};
+use crate::state_machine::{Body, StateMachine};
 
 impl Applier {
-    /// Reports the size and the CRC of the database's snapshot. May block.
+    /// Reports the facts by which the voters compare their databases. May block.
     #[cold]
     pub(super) fn measure(
         &mut self,
         founding: Option<FoundingId>,
         progress: &mut Progress,
     ) -> Result<(), StopReason> {
-        if let Some(ownership) = self.ownership.as_ref().filter(|it| it.is_left_over()) {
+        let ownership = self.ownership.as_deref();
+        if let Some(ownership) = ownership.filter(|ownership| ownership.is_left_over()) {
             ownership.check(founding).map_err(failed)?;
             let reason = "it has the records of an earlier replica".to_owned();
             progress.measured = Some(Box::new(Err(reason)));
             return Ok(());
         }
+        let standing = ownership.map_or(Standing::Unknown, |ownership| ownership.standing());
 
         let view = self.call(StateMachine::snapshot)?;
-        let measured = self.call(|_| Ok(view.measure()))?;
-        progress.measured = Some(Box::new(measured.map_err(|error| error.to_string())));
+        let measured = match view.body() {
+            Body::Declined(_) => Ok(None),
+            _ => self.call(|_| Ok(view.measure().map(Some)))?,
+        };
+        let database = match measured {
+            Ok(snapshot) => {
+                let job = self.digest_job(self.position.last.id)?;
+                Ok(Database {
+                    snapshot,
+                    digest: job.perform(&AtomicBool::new(false)).digest(),
+                    standing,
+                })
+            }
+            Err(error) => Err(error.to_string()),
+        };
+
+        progress.measured = Some(Box::new(database));
         Ok(())
     }
 

@@ -9,8 +9,9 @@ use crate::entry::{Entries, Entry};
 use crate::id::{FoundingId, LogId, LogIndex, Term};
 use crate::membership::Peer;
 use crate::node::verification::digesting::AppliedEntries;
+use crate::node::verification::first_state::Database;
 use crate::restoration::{Restoration, Unfinished};
-use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
+use crate::snapshot::{SnapshotHeader, SnapshotMeta};
 use crate::state_machine::SnapshotView;
 use crate::time::ClusterTime;
 
@@ -65,7 +66,7 @@ pub struct Progress {
     /// The answer to [`Job::LocateState`].
     pub is_on_disk: Option<bool>,
     /// The answer to [`Job::Measure`], or the reason why there is none.
-    pub measured: Option<Box<Result<ContentDigest, String>>>,
+    pub(crate) measured: Option<Box<Result<Database, String>>>,
     /// The restore that has begun and not ended.
     pub open_restore: Option<Box<OpenRestore>>,
 }

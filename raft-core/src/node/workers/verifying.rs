@@ -4,6 +4,7 @@ use super::applier::Applier;
 use super::jobs::Progress;
 use crate::entry::Entry;
 use crate::entry::kind::{EntryKind, VerificationEntry};
+use crate::id::LogId;
 use crate::node::error::StopReason;
 use crate::node::verification::digesting::{DigestJob, catching_panic};
 
@@ -19,12 +20,7 @@ impl Applier {
     ) -> Result<(), StopReason> {
         match step {
             VerificationEntry::Digest { .. } if self.must_digest(entry, batch) => {
-                let job = DigestJob {
-                    at: entry.id(),
-                    command_version: self.command_version,
-                    build: self.build,
-                    view: self.call(|machine| Ok(catching_panic(|| machine.digest_view())))?,
-                };
+                let job = self.digest_job(entry.id())?;
                 progress.verification.get_or_insert_default().job = Some(Box::new(job));
             }
             VerificationEntry::Findings(findings) => {
@@ -35,6 +31,16 @@ impl Applier {
             VerificationEntry::Digest { .. } => {} // Nobody can use this digest.
         }
         Ok(())
+    }
+
+    /// Freezes the state, which is that after the entry `at`, for its digest.
+    pub(super) fn digest_job(&mut self, at: LogId) -> Result<DigestJob, StopReason> {
+        Ok(DigestJob {
+            at,
+            command_version: self.command_version,
+            build: self.build,
+            view: self.call(|machine| Ok(catching_panic(|| machine.digest_view())))?,
+        })
     }
 
     /// A digest reads the whole state, so a start repeats none. An idle log ends with its last verification, and does not show

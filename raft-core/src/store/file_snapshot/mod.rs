@@ -190,6 +190,10 @@ impl SnapshotStore for FileSnapshotStore {
         sync_directory(&self.directory.files.path)
     }
 
+    fn data_directory(&self) -> Option<PathBuf> {
+        Some(self.data.clone())
+    }
+
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
         let mut listed = self.list()?;
         listed.retain(|meta| meta.id().index <= through);

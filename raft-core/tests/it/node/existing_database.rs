@@ -8,8 +8,8 @@ use raft_core::node::{Node, Status};
 use raft_core::typed::Durable;
 use raft_core::{Membership, ReadMode, codec};
 use raft_test_support::{
-    Cluster, Disk, GROUP, add_learner, add_voter, assert_says, cluster_test, fails, found_if_new,
-    id, in_memory, is_hosted, soon, succeeds, until,
+    Backend, Cluster, Disk, GROUP, Variant, add_learner, add_voter, assert_says, cluster_test,
+    fails, found_if_new, id, in_memory, is_hosted, soon, succeeds, until,
 };
 
 use super::durable::Till;
@@ -93,16 +93,16 @@ async fn members_that_join_get_the_rows_from_before_the_group() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn the_largest_database_of_the_initial_members_is_the_state_of_all() {
-    for totals in [[700, 0, 10], [0, 700, 0], [10, 0, 700], [0, 700, 700]] {
-        let (cluster, tills) = start_all(totals).await;
+async fn without_a_service_the_copy_of_a_replaced_database_is_in_the_directory_of_the_stores() {
+    let (mut cluster, _tills) = start_all([700]).await;
+    let second = filled(5);
+    join(&mut cluster, 2, &second).await;
+    succeeds(cluster.node(1).change_membership(add_voter(2))).await;
+    assert_eq!(total(&cluster, 2, &second).await, 700);
 
-        for (node, till) in (1..).zip(&tills) {
-            assert_eq!(total(&cluster, node, till).await, 700, "{totals:?}");
-        }
-        let restores = tills.each_ref().map(|it| it.disk().restores);
-        assert_eq!(restores, totals.map(|total| u32::from(total != 700)));
-    }
+    let copies = cluster.disks[&2].files_in("replaced");
+    let has_directory = Variant::current().backend != Backend::Memory;
+    assert_eq!(copies, Vec::from_iter(has_directory.then_some(b"5")));
 }
 
 #[cluster_test(start_paused = true)]
@@ -114,27 +114,6 @@ async fn equal_databases_are_not_transferred() {
         assert_eq!(total(&cluster, node, till).await, 1);
         assert_eq!(till.disk().restores, 0);
     }
-}
-
-#[cluster_test(
-    start_paused = true,
-    lone = "the fixture waits until a new hosted group is idle"
-)]
-async fn no_command_is_acknowledged_while_only_one_member_has_the_first_state() {
-    let mut cluster = Cluster::unstarted(3);
-    let tills = [700, 0, 0].map(filled);
-    for (node, till) in (1..).zip(&tills) {
-        start(&mut cluster, node, till).await;
-    }
-
-    let leader = pay(&cluster, 1).await;
-    let has_snapshot = |node| !cluster.disks[&node].snapshots().list().unwrap().is_empty();
-    assert!(has_snapshot(2) || has_snapshot(3));
-
-    assert_eq!(leader, 1);
-    cluster.stop_node(1).await;
-    pay(&cluster, 1).await;
-    assert_eq!(total(&cluster, 2, &tills[1]).await, 702);
 }
 
 #[cluster_test(start_paused = true)]

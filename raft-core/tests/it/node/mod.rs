@@ -49,6 +49,7 @@ mod staged_backups;
 mod stalls;
 mod start;
 mod subscriptions;
+mod switching;
 mod threads;
 mod tie_breaker;
 mod typed;

@@ -178,8 +178,21 @@ async fn rows(cluster: &TestCluster, node: usize) -> Vec<u64> {
     until(read, Option::is_some).await.unwrap()
 }
 
+/// The rows of each copy that a node has kept, in ascending order.
+fn copies(cluster: &TestCluster, node: usize) -> Vec<Vec<u64>> {
+    let files = fs::read_dir(cluster.data_directory(node).unwrap().join("replaced"));
+    let paths = files.into_iter().flatten().map(|file| file.unwrap().path());
+    let read = |path| serde_json::from_slice(&fs::read(path).unwrap()).unwrap();
+
+    let mut copies = Vec::from_iter(paths.map(read));
+    copies.sort();
+    copies
+}
+
 async fn existing_rows_reach_all_members(server: Arc<dyn Server>) {
-    fill(&server, 2, &[1, 2]);
+    for node in 1..=3 {
+        fill(&server, node, &[1, 2]);
+    }
     let mut cluster = lone_nodes(&server).await;
     insert(&cluster, 3).await;
 
@@ -189,13 +202,8 @@ async fn existing_rows_reach_all_members(server: Arc<dyn Server>) {
 
     for node in 1..=3 {
         assert_eq!(rows(&cluster, node).await, [1, 2, 3]);
-        assert!(
-            !cluster
-                .data_directory(node)
-                .unwrap()
-                .join("replaced")
-                .exists()
-        );
+        let replaced = Vec::from_iter((node == 2).then(Vec::<u64>::new));
+        assert_eq!(copies(&cluster, node), replaced);
     }
     cluster.shutdown().await.unwrap();
 }
@@ -241,12 +249,12 @@ async fn a_host_with_a_new_disk_gets_its_groups_back() {
 }
 
 #[tokio::test]
-async fn a_larger_database_is_copied_before_it_is_replaced() {
+async fn each_database_is_copied_before_it_is_replaced() {
     let server: Arc<dyn Server> = Arc::new(InMemory::default());
     let mut cluster = lone_nodes(&server).await;
-    insert(&cluster, 1).await;
+    insert(&cluster, 1_000).await;
 
-    for (number, only_copy) in [(1, [70, 80]), (2, [71, 81])] {
+    for only_copy in [[7], [8]] {
         cluster.stop(3).await.unwrap();
         let data = cluster.data_directory(3).unwrap();
         for item in fs::read_dir(&data).unwrap().map(Result::unwrap) {
@@ -260,10 +268,9 @@ async fn a_larger_database_is_copied_before_it_is_replaced() {
         fill(&server, 3, &only_copy);
         cluster.restart(3).await.unwrap();
 
-        assert_eq!(rows(&cluster, 3).await, [1]);
-        let copy = fs::read(data.join(format!("replaced/g0.{number}"))).unwrap();
-        assert_eq!(copy, serde_json::to_vec(&only_copy).unwrap());
+        assert_eq!(rows(&cluster, 3).await, [1_000]);
         cluster.wait_until_healthy().await.unwrap();
     }
+    assert_eq!(copies(&cluster, 3), [[7], [8]]);
     cluster.shutdown().await.unwrap();
 }

@@ -1,0 +1,132 @@
+//! Keeps a copy of a database that lacks its group's records, before a snapshot replaces it (rule 409).
+//!
+//! Such a database is usually empty, or an old copy of the group's data. But it may have the only copy of some rows, and neither
+//! its size nor anything else tells that.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::{self, Path, PathBuf};
+
+use xxhash_rust::xxh3::Xxh3Default;
+
+use super::{Body, SnapshotView, StateMachineError};
+use crate::id::{GroupId, LogIndex};
+use crate::store::{create_directory, publish};
+
+/// The place for the copy of one replica's database.
+#[derive(Debug)]
+pub(super) struct DatabaseCopy {
+    pub(super) data_directory: PathBuf,
+    pub(super) group: GroupId,
+    pub(super) is_hosted: bool,
+    /// Whether the database began with its replica.
+    pub(super) is_new: bool,
+}
+
+/// Hashes the bytes that pass through.
+struct Hashing<W> {
+    out: W,
+    hasher: Xxh3Default,
+}
+
+/// The folder in the data directory.
+const FOLDER: &str = "replaced";
+
+impl DatabaseCopy {
+    /// Stores the database's snapshot durably. The state that replaces it ends at `replaced_at`. Blocks.
+    pub(super) fn keep(
+        &self,
+        view: SnapshotView,
+        replaced_at: LogIndex,
+    ) -> Result<(), StateMachineError> {
+        // A machine may decline until it has its first rows, and must still be able to join.
+        if self.is_new && matches!(view.body(), Body::Declined(_)) {
+            return Ok(());
+        }
+
+        let folder = path::absolute(self.data_directory.join(FOLDER))?;
+        let copy = self.write(view, &folder).map_err(|error| {
+            StateMachineError::new(format!(
+                "cannot keep a copy of its database in {}, before the group's state replaces it: {error}. The database is \
+                 unchanged. Fix that cause, and start the node again",
+                folder.display()
+            ))
+        })?;
+
+        let group = self.group;
+        let group_flag = match self.is_hosted {
+            true => format!(" --group {group}"),
+            false => String::new(),
+        };
+        let remedy = format!(
+            "Its snapshot is in {}. If the group lacks these rows, this command replaces the group's whole state by them: \
+             `raftctl restore {} --raw --above {replaced_at}{group_flag} --yes`. Otherwise delete the file",
+            copy.display(),
+            shell_word(&copy),
+        );
+        if self.is_new {
+            tracing::info!(%group, "the group's state replaces a new database. {remedy}");
+        } else {
+            tracing::warn!(%group, "the group's state replaces a database that lacks the group's records. {remedy}");
+        }
+        Ok(())
+    }
+
+    /// A copy is named by its content. So a node that keeps failing after the copy does not fill its disk, and the equal new
+    /// databases of a host's groups share one file.
+    fn write(&self, view: SnapshotView, folder: &Path) -> Result<PathBuf, StateMachineError> {
+        create_directory(folder).map_err(StateMachineError::new)?;
+
+        let of_group = format!("g{}", self.group.get());
+        let aside = folder.join(format!("{of_group}.tmp"));
+        let mut out = BufWriter::new(Hashing {
+            out: File::create(&aside)?,
+            hasher: Xxh3Default::new(),
+        });
+        let written = view.write(&mut out).and_then(|()| Ok(out.flush()?));
+        if let Err(error) = written {
+            // The next attempt overwrites a file that stays.
+            let _ = fs::remove_file(&aside);
+            return Err(error);
+        }
+
+        let stem = if self.is_new { "new" } else { &of_group };
+        let copy = folder.join(format!("{stem}.{:016x}", out.get_ref().hasher.digest()));
+        drop(out);
+        publish(&aside, &copy).map_err(StateMachineError::new)?;
+        Ok(copy)
+    }
+}
+
+impl<W: Write> Write for Hashing<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.out.write(bytes)?;
+        self.hasher.update(bytes.split_at(written).0);
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
+
+/// The path as one argument of a command that people paste into a shell.
+fn shell_word(path: &Path) -> String {
+    let text = path.display().to_string();
+    let is_plain = |letter: char| letter.is_alphanumeric() || "/._-".contains(letter);
+    match text.chars().all(is_plain) {
+        true => text,
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_with_special_characters_stays_one_argument() {
+        assert_eq!(shell_word(Path::new("/data/g0.1f")), "/data/g0.1f");
+        assert_eq!(shell_word(Path::new("/a b/it's")), r"'/a b/it'\''s'");
+    }
+}
