@@ -48,12 +48,12 @@ pub mod group_name {
 pub mod health {
     pub use crate::health::advice::{
         MAJORITY_MAY_BE_WRONG, SNAPSHOT_UNLOADABLE, TLS_REJECTED, UNKNOWN_ENTRY,
-        days_of_old_certificate,
+        days_of_old_certificate, two_clusters,
     };
     pub use crate::health::backups::{Backups, add_backup_troubles};
     pub use crate::health::conflicts::second_cluster;
     pub use crate::health::engines::compare_engines;
-    pub use crate::health::foreign::mark_foreign_disks;
+    pub use crate::health::foreign::{cluster_of, mark_clusters};
     pub use crate::health::host_probe::{ASK_EVERY, HostProbe};
     pub use crate::health::host_readiness::Answers;
     pub use crate::health::hosts::HostsReport;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use raft_cluster::api::NodeView;
 use raft_cluster::health::ClusterReport;
 use raft_cluster::internal::health::{
     Backups, add_backup_troubles, add_edited_migrations, add_migration_failures, add_task_panics,
-    compare_engines,
+    compare_engines, mark_clusters,
 };
 use raft_core::node::Status;
 use serde::de::{DeserializeOwned, Error as _};
@@ -67,6 +68,16 @@ pub(crate) struct RestoreReport {
 }
 
 impl About {
+    /// Puts the views of nodes together, with the last description of each node.
+    pub(crate) fn report_of(views: Vec<NodeView>, abouts: &BTreeMap<u64, Self>) -> ClusterReport {
+        let described = views.into_iter().map(|base| Extended {
+            more: abouts.get(&base.id).cloned().unwrap_or_default(),
+            base,
+        });
+        let nodes = described.collect();
+        Views { nodes }.into_report()
+    }
+
     /// Adds the problems that only the descriptions of the nodes show to the health of their group.
     pub(crate) fn add_troubles(
         report: ClusterReport,
@@ -93,6 +104,23 @@ impl About {
             restore,
             ..self
         }
+    }
+}
+
+/// The part of the response to `GET /cluster` from which the rest follows.
+#[derive(Default, Deserialize)]
+pub(crate) struct Views {
+    pub(crate) nodes: Vec<Extended<NodeView>>,
+}
+
+impl Views {
+    /// Puts the views together. They may come from several nodes, which need not know of each other.
+    pub(crate) fn into_report(self) -> ClusterReport {
+        let identified = self
+            .nodes
+            .into_iter()
+            .map(|view| (view.base, view.more.bootstrap_id));
+        ClusterReport::new(mark_clusters(identified.collect()))
     }
 }
 

@@ -6,7 +6,7 @@ mod about;
 mod copies;
 mod leaders;
 
-pub(crate) use about::{About, Clock, Extended};
+pub(crate) use about::{About, Clock, Extended, Views};
 pub(crate) use copies::{CopyList, CopyReport, Deleted};
 pub(crate) use leaders::{Drained, Rebalanced};
 pub(crate) use raft_cluster::api::*;

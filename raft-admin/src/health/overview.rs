@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use raft_cluster::health::{ClusterReport, Health};
-use raft_cluster::internal::health::{Fault, Verdict, can_lose};
+use raft_cluster::internal::health::{Fault, Verdict, can_lose, cluster_of};
 use serde::Serialize;
 
 use crate::api::{About, Extended, NodeView};
@@ -67,6 +67,8 @@ impl Overview {
             let mut about = about(node.id);
             // Unlike its version, the last known restore of a silent node is soon outdated.
             about.restore.take_if(|_| node.report.is_none());
+            // The nodes of two clusters may have one id, and so one description.
+            about.bootstrap_id = cluster_of(node).map(str::to_owned).or(about.bootstrap_id);
             Details {
                 about,
                 condition,

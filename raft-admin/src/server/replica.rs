@@ -129,6 +129,21 @@ impl Api {
             );
         }
 
+        // The machine of a former member may run a different cluster by now. That is no second one of this name.
+        if let Some(report) = base
+            .report
+            .as_ref()
+            .filter(|_| more.base.bootstrap_id.is_some())
+        {
+            let own = self.node.identity();
+            if report.cluster != own.cluster.to_string() || report.group != own.group.get() {
+                return Err(format!(
+                    "a node of group {} of cluster {} answers at its URL",
+                    report.group, report.cluster
+                ));
+            }
+        }
+
         if base.id == id {
             let clock_ahead = more.more.ahead(sent, now());
             let about = About {

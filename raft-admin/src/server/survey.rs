@@ -10,7 +10,7 @@ use super::replica::Api;
 use super::urls::Location;
 use crate::api::{About, EventReport, NodeView, now};
 use crate::erased::join_all;
-use crate::health::{ClusterReport, SNAPSHOT_UNLOADABLE, UNKNOWN_ENTRY, mark_foreign_disks};
+use crate::health::{ClusterReport, SNAPSHOT_UNLOADABLE, UNKNOWN_ENTRY};
 
 /// The time that each node has to answer.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
@@ -96,10 +96,13 @@ async fn ask_all(api: &Api) -> ClusterReport {
     let last = Some((Instant::now(), others.clone()));
     api.surveys.last.send_replace(last);
 
-    let mut views = Vec::from_iter(others.into_iter().chain([own]));
+    judge(api, others, own).await
+}
+
+async fn judge(api: &Api, others: Vec<NodeView>, own: NodeView) -> ClusterReport {
+    let views = others.into_iter().chain([own]).collect();
     let abouts = api.abouts().await;
-    mark_foreign_disks(&mut views, |id| abouts.get(&id)?.bootstrap_id.as_deref());
-    About::add_troubles(ClusterReport::new(views), &abouts)
+    About::add_troubles(About::report_of(views, &abouts), &abouts)
 }
 
 /// As [`survey`], but takes the views of the other nodes from a recent survey, if there is one. The view of this node is
@@ -107,11 +110,7 @@ async fn ask_all(api: &Api) -> ClusterReport {
 pub(super) async fn recent_survey(api: &Api) -> ClusterReport {
     let last = api.surveys.last.borrow().clone();
     match last.filter(|(at, _)| at.elapsed() < RECENT) {
-        Some((_, others)) => {
-            let views = others.into_iter().chain([own_view(api).await]).collect();
-            let abouts = api.abouts().await;
-            About::add_troubles(ClusterReport::new(views), &abouts)
-        }
+        Some((_, others)) => judge(api, others, own_view(api).await).await,
         None => survey(api).await,
     }
 }

@@ -43,6 +43,7 @@ mod scheduled_backups;
 mod site;
 mod store_settings;
 mod tls_versions;
+mod two_clusters;
 mod usage;
 mod verification;
 mod watching;

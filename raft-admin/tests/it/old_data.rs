@@ -1,17 +1,13 @@
-//! The status names data that does not run: set-aside copies, and the disk of an earlier cluster.
+//! The status names data that does not run: the copies that hosts have set aside.
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use raft_admin::http::HttpServer;
-use raft_admin::server::{Access, AdminOptions};
 use raft_core::MembershipChange;
 use raft_core::host::HostLimits;
 use raft_core::id::GroupId;
-use raft_test_support::{cluster_test, succeeds};
+use raft_test_support::succeeds;
 
-use crate::common::{Last, listen, said, until};
-use crate::group::Group;
+use crate::common::{said, until};
 use crate::site::Site;
 
 const GROUP: GroupId = GroupId::new(7);
@@ -59,34 +55,4 @@ async fn a_copy_expires_if_its_group_works_on_other_hosts() {
 
     let left = until(async || host.copies(0).await.unwrap(), |it| it.len() < 2).await;
     assert_eq!(left[0].group.get(), 6);
-}
-
-#[cluster_test]
-async fn the_disk_of_an_earlier_cluster_is_not_blamed_on_the_network() {
-    let mut earlier = Group::without_apis(3).await;
-    earlier.bootstrapped().await;
-    earlier.stop_all().await;
-    let disk = earlier.disks[&3].clone();
-
-    let mut group = Group::without_apis(3).await;
-    group.bootstrapped().await;
-    group.stop_node(3).await;
-    group.disks.insert(3, disk);
-    group.start_replica(3, Last::default()).await;
-
-    let listening = join_all((1..=3).map(|_| listen("http", "/raft"))).await;
-    group.urls = listening.iter().map(|(_, url)| url.clone()).collect();
-    for (id, (listener, url)) in (1..).zip(listening) {
-        let options = AdminOptions::new(Access::Loopback)
-            .url(url)
-            .others(&group.urls);
-        group.serve(id, HttpServer::new(listener), options);
-    }
-
-    let status = async || said(&group.raftctl("status").await);
-    let status = until(status, |it| it.contains("If the leader has the right data")).await;
-    assert!(
-        status.contains("node 3: its disk is of a different cluster"),
-        "{status}"
-    );
 }

@@ -53,7 +53,7 @@ pub(super) fn check_sole_cluster(local: &Local) -> Result<(), Problem> {
         None => Ok(()),
         Some(other) => Err(Problem::unavailable(&format!(
             "two clusters have the same name: host {} and host {} at {} have different cluster directories. Stop the hosts of the \
-             wrong cluster, correct their `join` or `[peers]`, and empty their data directories if they are to join",
+             wrong cluster, correct their `join` or `[peers]`, and move their data directories aside if they are to join",
             local.id, other.id, other.profile.address
         ))),
     }

@@ -5,7 +5,7 @@ use std::fmt;
 use raft_core::internal::cluster::SLOW_MACHINE_MILLIS;
 use serde::{Deserialize, Serialize};
 
-use super::foreign::foreign_disk;
+use super::foreign::clusters;
 use super::verdict::{Fault, Verdict, can_lose};
 use crate::api::{MemberReport, NodeReport, NodeView, now};
 use crate::printable;
@@ -92,6 +92,38 @@ fn start_afresh(node: &NodeView, if_lone: &str) -> String {
     }
 }
 
+/// The problem and its remedy, if the nodes that answer are of several clusters.
+pub fn two_clusters(nodes: &[NodeView]) -> Option<String> {
+    // Both clusters may have the same node ids.
+    let name = |node: &&NodeView| match &node.url {
+        Some(url) => format!("node {} ({})", node.id, printable::line(url)),
+        None => format!("node {}", node.id),
+    };
+    let sides: Vec<String> = clusters(nodes)?
+        .iter()
+        .map(|(bootstrap_id, members)| {
+            let members = Vec::from_iter(members.iter().map(name)).join(", ");
+            format!("bootstrap id {bootstrap_id} on {members}")
+        })
+        .collect();
+
+    let remedy = match nodes.iter().find_map(hosted_group) {
+        Some(group) => format!(
+            "discard each replica of the other (raftctl discard-group {group} --host ID --yes, with --accept-loss if the other has \
+             a leader). The hosts keep copies"
+        ),
+        None => "stop all nodes of the other. Then move their data directories aside, with any database outside them, and start \
+                 them with `join`. Keep the old data"
+            .to_owned(),
+    };
+    Some(format!(
+        "the nodes are of different clusters, which were bootstrapped separately ({}): check that these are the nodes and the \
+         volumes that you mean. If so, decide which cluster has the data that you need, and {remedy}, because both clusters may \
+         have acknowledged writes (docs/reference/rare-failures.md#two-clusters-of-one-name)",
+        sides.join("; ")
+    ))
+}
+
 /// The fault of a member with its remedy. `None` if it has none, or if the node's own report shows it.
 fn trouble_of(
     member: &MemberReport,
@@ -106,13 +138,6 @@ fn trouble_of(
 
     let fault = verdict.fault(id)?;
     let report = view.and_then(|view| view.report.as_ref());
-    if let Some(obstacle) = report.and_then(foreign_disk) {
-        let if_lone = format!("stop node {id}, move its directory aside, and start it");
-        let remedy = start_afresh(view?, &if_lone);
-        return Some(format!(
-            "node {id}: {obstacle}. If the leader has the right data, {remedy}"
-        ));
-    }
     if report.is_some_and(|report| report.recovery_epoch < verdict.leader.recovery_epoch) {
         return None;
     }
@@ -215,7 +240,6 @@ fn missing(reports: &[&NodeReport]) -> String {
         .map(|voter| format!("{} ({})", voter.id, voter.address))
         .collect();
     match silent.is_empty() {
-        true if reports.iter().any(|it| foreign_disk(it).is_some()) => "no node leads: a quorum of the voters needs disks of the same cluster".into(),
         true => "no node leads: an election takes a moment. If it lasts, check the network between the nodes. Only if \
                  half of the voters or more have lost their data, recover the group (raftctl recover)"
             .into(),
@@ -247,11 +271,7 @@ fn removed(node: &NodeView, leader: &NodeReport) -> Option<String> {
 /// The remedy for a node with a lower recovery epoch than its leader.
 fn given_up(node: &NodeView, leader: &NodeReport) -> Option<String> {
     let id = node.id;
-    let epoch = node
-        .report
-        .as_ref()
-        .filter(|it| foreign_disk(it).is_none())?
-        .recovery_epoch;
+    let epoch = node.report.as_ref()?.recovery_epoch;
     (epoch < leader.recovery_epoch).then(|| {
         let if_lone = format!(
             "stop it, move its directory aside, and let it follow (raftctl recover DIRECTORY --follow PLAN --node {id} \
@@ -268,6 +288,11 @@ fn given_up(node: &NodeView, leader: &NodeReport) -> Option<String> {
 impl Health {
     /// Judges the health by what is known about the nodes.
     pub fn of(nodes: &[NodeView]) -> Self {
+        // Every other remedy would judge the nodes of one cluster by the leader of the other.
+        if let Some(trouble) = two_clusters(nodes) {
+            return Self::new(HealthState::Unavailable, 0, vec![trouble]);
+        }
+
         let reports = nodes.iter().filter_map(|node| node.report.as_ref());
         let reports: Vec<&NodeReport> = reports.collect();
         let Some(verdict) = Verdict::of(nodes) else {

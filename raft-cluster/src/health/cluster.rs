@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::advice::Health;
-use super::verdict::StopVerdict;
+use super::foreign::{cluster_of, clusters};
+use super::verdict::{StopVerdict, newest_report};
 use crate::api::{NodeReport, NodeView};
 use crate::erased::sort_by_key;
 
@@ -23,10 +24,10 @@ impl ClusterReport {
         (newest.role == "leader").then_some(newest)
     }
 
-    /// The report of the node that knows most about the group.
+    /// The report of the node that knows most about the group. `None` if no node answers, or if those that do are of
+    /// clusters that were bootstrapped separately.
     pub fn newest(&self) -> Option<&NodeReport> {
-        let reports = self.nodes.iter().filter_map(|node| node.report.as_ref());
-        reports.max_by_key(|report| report.authority())
+        newest_report(&self.nodes)
     }
 
     /// Whether the group keeps its quorum if this node is stopped now.
@@ -35,15 +36,10 @@ impl ClusterReport {
     }
 
     /// Puts the views of nodes together. If there are several of one node, the one with a report counts, and among
-    /// those the one with the newest recovery epoch.
+    /// those the one with the newest recovery epoch. Nodes of different clusters stay apart, even if they have one id.
     pub fn new(views: Vec<NodeView>) -> Self {
-        let reports: Vec<NodeReport> = views
-            .iter()
-            .filter_map(|view| view.report.clone())
-            .collect();
-        let newest = reports.iter().max_by_key(|report| report.authority());
-        let members = newest
-            .map(|report| report.members.as_slice())
+        let members = newest_report(&views)
+            .map(|report| report.members.clone())
             .unwrap_or_default();
 
         let mut nodes: Vec<NodeView> = Vec::new();
@@ -52,10 +48,13 @@ impl ClusterReport {
             error: Some("this node has not announced the URL of its admin API".into()),
             ..NodeView::default()
         });
-        let epoch = |view: &NodeView| view.report.as_ref().map(|report| report.recovery_epoch);
+        let rank = |view: &NodeView| {
+            let epoch = view.report.as_ref().map(|report| report.recovery_epoch);
+            (cluster_of(view).is_some(), epoch)
+        };
         for view in views.into_iter().chain(missing) {
-            match nodes.iter_mut().find(|node| node.id == view.id) {
-                Some(node) if epoch(&view) > epoch(node) => *node = view,
+            match nodes.iter_mut().find(|node| is_same_node(node, &view)) {
+                Some(node) if rank(&view) > rank(node) => *node = view,
                 Some(_) => {}
                 None => nodes.push(view),
             }
@@ -69,10 +68,17 @@ impl ClusterReport {
 
         // A node that was removed and stopped is no longer of interest.
         let is_member = |node: &NodeView| members.iter().any(|member| member.id == node.id);
-        nodes.retain(|node| node.report.is_some() || is_member(node));
+        if clusters(&nodes).is_none() {
+            nodes.retain(|node| node.report.is_some() || is_member(node));
+        }
         sort_by_key(&mut nodes, |node| node.id);
 
         let health = Health::of(&nodes);
         Self { health, nodes }
     }
+}
+
+fn is_same_node(first: &NodeView, second: &NodeView) -> bool {
+    let bootstrap_ids = cluster_of(first).zip(cluster_of(second));
+    first.id == second.id && bootstrap_ids.is_none_or(|(own, other)| own == other)
 }

@@ -24,7 +24,7 @@ pub fn second_cluster(hosts: &[HostView]) -> Option<String> {
     (clusters.len() > 1).then(|| {
         format!(
             "there are several cluster directories, on hosts {}: check --nodes. If these hosts are meant to be one cluster, stop \
-             those of the wrong one, correct their `join` or `[peers]`, and empty their data directories",
+             those of the wrong one, correct their `join` or `[peers]`, and move their data directories aside",
             clusters.join(" and on hosts ")
         )
     })

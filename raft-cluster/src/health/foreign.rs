@@ -1,38 +1,150 @@
-//! Names the nodes whose data is of a different cluster with the same name. The leader only sees that they are silent.
+//! Tells apart the nodes of clusters that have one name, and were bootstrapped separately.
+//!
+//! No fact shows which of them has the right data. Their terms, logs and recovery epochs are unrelated, and either may be the
+//! larger one. So nothing here ranks them (rule 412).
 
-use crate::api::{NodeReport, NodeView};
+use std::collections::BTreeMap;
 
-/// The beginning of such a node's obstacle. The released report types have no room for a field.
-const FOREIGN: &str = "its disk is of a different cluster";
+use crate::api::NodeView;
+use crate::printable;
 
-/// Gives an obstacle to each node whose bootstrap id differs from that of the node that knows most.
-pub fn mark_foreign_disks<'a>(
-    nodes: &mut [NodeView],
-    bootstrap_id_of: impl Fn(u64) -> Option<&'a str>,
-) {
-    let bootstrap_id = |report: &NodeReport| bootstrap_id_of(report.id);
-    let newest = nodes
-        .iter()
-        .flat_map(|it| &it.report)
-        .max_by_key(|it| it.authority());
-    let Some((node, expected)) = newest.and_then(|it| Some((it.id, bootstrap_id(it)?))) else {
-        return;
-    };
+/// A marked node's obstacle, before its bootstrap id. The released report types have no room for a field.
+const MARK: &str =
+    "its disk is of a different cluster than those of some other nodes: its bootstrap id is ";
 
-    for report in nodes.iter_mut().flat_map(|it| &mut it.report) {
-        if let Some(found) = bootstrap_id(report).filter(|it| *it != expected) {
-            report.obstacle = Some(crate::printable::line(&format!(
-                "{FOREIGN} than that of node {node}, such as an earlier one with the same name (bootstrap id {found}, not \
-                 {expected}): check which volumes are mounted"
-            )));
+/// Takes each view with its node's bootstrap id. If the nodes that answer have several, marks each of them with its own.
+pub fn mark_clusters(mut views: Vec<(NodeView, Option<String>)>) -> Vec<NodeView> {
+    // The last known id of a silent node may be that of a disk which has been replaced since.
+    let mut answering: Vec<_> = views
+        .iter_mut()
+        .filter_map(|(view, bootstrap_id)| view.report.as_mut().zip(bootstrap_id.as_deref()))
+        .collect();
+
+    let first = answering.first().map(|(_, bootstrap_id)| *bootstrap_id);
+    if answering.iter().any(|(_, other)| Some(*other) != first) {
+        for (report, bootstrap_id) in &mut answering {
+            report.obstacle = Some(format!("{MARK}{}", printable::line(bootstrap_id)));
         }
     }
+
+    views.into_iter().map(|(view, _)| view).collect()
 }
 
-/// The obstacle of a node that was marked.
-pub(super) fn foreign_disk(report: &NodeReport) -> Option<&str> {
-    report
-        .obstacle
-        .as_deref()
-        .filter(|it| it.starts_with(FOREIGN))
+/// The bootstrap id of a node that is marked.
+pub fn cluster_of(node: &NodeView) -> Option<&str> {
+    node.report.as_ref()?.obstacle.as_ref()?.strip_prefix(MARK)
+}
+
+/// The marked nodes by their bootstrap ids. `None` unless there are several.
+pub(super) fn clusters(nodes: &[NodeView]) -> Option<BTreeMap<&str, Vec<&NodeView>>> {
+    let mut clusters = BTreeMap::<_, Vec<_>>::new();
+    for node in nodes {
+        if let Some(bootstrap_id) = cluster_of(node) {
+            clusters.entry(bootstrap_id).or_default().push(node);
+        }
+    }
+
+    (clusters.len() > 1).then_some(clusters)
+}
+
+/// The nodes as one cluster can count on them, for a question about `node`.
+///
+/// Those of a different cluster count as silent at once, although the leader may have heard their former disks a moment ago. If
+/// `node` is one of them, it is left out, so that the cluster knows it only if it is a member.
+pub(super) fn seen_by(nodes: &[NodeView], bootstrap_id: &str, node: u64) -> Vec<NodeView> {
+    let (own, foreign): (Vec<_>, Vec<_>) = nodes
+        .iter()
+        .cloned()
+        .partition(|view| cluster_of(view).is_none_or(|found| found == bootstrap_id));
+
+    let silent = foreign
+        .into_iter()
+        .filter(|view| view.id != node)
+        .map(|view| NodeView {
+            id: view.id,
+            url: Some(view.url.unwrap_or_default()),
+            ..NodeView::default()
+        });
+    own.into_iter().chain(silent).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::NodeReport;
+    use crate::api::samples::{follower, leader, leader_with, views};
+    use crate::health::{ClusterReport, HealthState};
+
+    /// Each report comes with the bootstrap id of its node.
+    fn survey(reports: &[(NodeReport, &str)]) -> ClusterReport {
+        let identified = reports.iter().map(|(report, bootstrap_id)| {
+            let view = views(std::slice::from_ref(report)).remove(0);
+            (view, Some((*bootstrap_id).to_owned()))
+        });
+        ClusterReport::new(mark_clusters(identified.collect()))
+    }
+
+    /// Node 3, which leads a cluster of its own.
+    fn alone(term: u64) -> NodeReport {
+        let mut report = leader_with(&[]);
+        report.id = 3;
+        report.members[0].id = 3;
+        report.voter_sets = vec![vec![3]];
+        report.term = term;
+        report
+    }
+
+    #[test]
+    fn neither_of_two_clusters_wins_whatever_their_terms() {
+        let mut first = leader([0, 9_000]);
+        first.term = 5;
+
+        for term in [2, 5, 9] {
+            let cluster = survey(&[(first.clone(), "a"), (follower(2), "a"), (alone(term), "b")]);
+
+            assert_eq!(cluster.health.state, HealthState::Unavailable);
+            assert_eq!(cluster.newest(), None);
+            let [trouble] = cluster.health.troubles.as_slice() else {
+                panic!("{}", cluster.health);
+            };
+            assert!(
+                trouble.contains("bootstrap id a on node 1, node 2; bootstrap id b on node 3"),
+                "{trouble}"
+            );
+        }
+    }
+
+    #[test]
+    fn two_clusters_are_found_although_their_nodes_have_the_same_ids() {
+        let cluster = survey(&[
+            (leader([0, 0]), "a"),
+            (leader([0, 0]), "a"),
+            (leader([0, 0]), "b"),
+        ]);
+
+        assert_eq!(cluster.health.state, HealthState::Unavailable);
+        let bootstrap_ids = Vec::from_iter(cluster.nodes.iter().map(cluster_of));
+        assert_eq!(bootstrap_ids, [Some("a"), Some("b")]);
+    }
+
+    #[test]
+    fn a_silent_node_and_one_without_a_bootstrap_id_are_of_no_second_cluster() {
+        let mut nodes = views(&[leader([0, 0]), follower(2), follower(3)]);
+        nodes[2].report = None;
+        let bootstrap_ids = [Some("a".to_owned()), None, Some("b".to_owned())];
+
+        let marked = mark_clusters(nodes.iter().cloned().zip(bootstrap_ids).collect());
+        assert_eq!(marked, nodes);
+    }
+
+    #[test]
+    fn a_node_with_a_foreign_disk_can_be_stopped_and_no_node_that_either_cluster_needs() {
+        let safe_to_stop = |third: NodeReport| {
+            let cluster = survey(&[(leader([0, 0]), "a"), (follower(2), "a"), (third, "b")]);
+            [1, 2, 3].map(|node| cluster.can_stop(node).safe)
+        };
+
+        assert_eq!(safe_to_stop(follower(3)), [false, false, true]);
+        assert_eq!(safe_to_stop(alone(9)), [false, false, false]);
+    }
 }

@@ -11,6 +11,7 @@ use raft_core::internal::cluster::{Evidence, commits, serves, spare_voters};
 pub use raft_core::internal::cluster::{Fault, SILENT_MILLIS};
 use serde::{Deserialize, Serialize};
 
+use super::foreign::{cluster_of, clusters, seen_by};
 use super::unmigrated::Unmigrated;
 use crate::api::{MemberReport, NodeReport, NodeView};
 use crate::erased::IntoTree as _;
@@ -50,11 +51,21 @@ pub struct StopVerdict {
     pub reason: String,
 }
 
+/// The report of the node that knows most about the group. `None` if the nodes are of several clusters, whose terms are unrelated.
+pub(super) fn newest_report(nodes: &[NodeView]) -> Option<&NodeReport> {
+    if clusters(nodes).is_some() {
+        return None;
+    }
+
+    let reports = nodes.iter().filter_map(|node| node.report.as_ref());
+    reports.max_by_key(|report| report.authority())
+}
+
 impl<'a> Verdict<'a> {
-    /// Judges by everything that is known about the nodes. `None` without a report of the newest leader.
+    /// Judges by everything that is known about the nodes. `None` without a report of the newest leader, and for the nodes of
+    /// several clusters.
     pub fn of(nodes: &'a [NodeView]) -> Option<Self> {
-        let reports = nodes.iter().filter_map(|node| node.report.as_ref());
-        let newest = reports.max_by_key(|report| report.authority())?;
+        let newest = newest_report(nodes)?;
         (newest.role == "leader").then(|| Self::new(newest, nodes))
     }
 
@@ -318,6 +329,35 @@ impl StopEffect {
 
 impl StopVerdict {
     pub(super) fn of(nodes: &[NodeView], node: u64) -> Self {
+        let Some(clusters) = clusters(nodes) else {
+            return Self::in_one_cluster(nodes, node);
+        };
+
+        // A node works only for the cluster of its disk. If that has no leader, as with a single foreign disk, a different one
+        // can tell whether it does without this member.
+        let is_own = |side: &[NodeView]| {
+            side.iter()
+                .any(|view| view.id == node && cluster_of(view).is_some())
+        };
+        let mut judges: Vec<_> = clusters
+            .keys()
+            .map(|bootstrap_id| seen_by(nodes, bootstrap_id, node))
+            .filter(|side| Verdict::of(side).is_some())
+            .collect();
+        if judges.iter().any(|side| is_own(side)) {
+            judges.retain(|side| is_own(side));
+        }
+
+        let mut verdict = judges
+            .iter()
+            .map(|side| Self::in_one_cluster(side, node))
+            .min_by_key(|verdict| verdict.safe)
+            .unwrap_or_else(|| Self::in_one_cluster(&[], node));
+        verdict.reason += ". The nodes are of different clusters: see `status`";
+        verdict
+    }
+
+    fn in_one_cluster(nodes: &[NodeView], node: u64) -> Self {
         let answer = |safe, reason| Self { node, safe, reason };
         let Some(verdict) = Verdict::of(nodes) else {
             let reason = "no leader answers, so the state of the other voters is not known";

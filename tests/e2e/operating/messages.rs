@@ -133,12 +133,16 @@ fn troubles() -> Vec<String> {
         view
     };
     let unheard = node(1, |it| progress(it, 2).last_contact = 9_000);
-    let foreign = node(2, |it| {
-        it.obstacle = Some("its disk is of a different cluster than that of node 1".into());
-    });
+    let of_cluster = |id, bootstrap_id: &str| {
+        let obstacle = format!(
+            "its disk is of a different cluster than those of some other nodes: its bootstrap id is {bootstrap_id}"
+        );
+        node(id, |report| report.obstacle = Some(obstacle))
+    };
 
     let groups = [
-        vec![unheard, foreign],
+        vec![unheard],
+        vec![of_cluster(1, "a"), of_cluster(2, "b")],
         vec![rejects_files],
         vec![unloadable],
         vec![unmigrated("migration_pending")],

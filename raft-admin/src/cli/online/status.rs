@@ -11,6 +11,7 @@ use super::client::{Session, Survey};
 use crate::api::{NodeReport, now};
 use crate::cli::failure::Failure;
 use crate::cli::terminal::{Table, redrawn_text, thousands};
+use crate::health::two_clusters;
 use crate::printable;
 
 const WATCH_EVERY: Duration = Duration::from_secs(1);
@@ -21,6 +22,9 @@ pub(super) async fn show(session: &Session<'_>) -> Result<(), Failure> {
     match survey.report.health.is_available() {
         true => Ok(()),
         false if survey.is_unknown() => Err(Failure::new("the state of the group is not known")),
+        false if two_clusters(&survey.report.nodes).is_some() => {
+            Err(Failure::new("the nodes do not form one cluster"))
+        }
         false => Err(Failure::new("the group cannot commit")),
     }
 }

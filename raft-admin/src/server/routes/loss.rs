@@ -194,12 +194,15 @@ async fn survey_of_group(
         }
     }
     let own = match api.replica(group).await {
-        Ok(replica) => own_view(&replica).await,
+        Ok(replica) => {
+            abouts.insert(api.id.get(), replica.about_replica().await);
+            own_view(&replica).await
+        }
         Err(_) => silent_view(api, group, api.id.get()),
     };
     views.push(own.clone());
 
-    let mut cluster = ClusterReport::new(views);
+    let mut cluster = About::report_of(views, &abouts);
     // The report leaves out a stopped node that is not a member.
     if cluster.nodes.iter().all(|it| it.id != own.id) {
         cluster.nodes.push(own);

@@ -8,6 +8,7 @@ mod forward;
 mod groups;
 mod host;
 mod loss;
+mod one_cluster;
 mod openapi;
 mod order;
 mod page;
@@ -128,6 +129,7 @@ fn of_group(access: &Access, announced: MethodRouter) -> Router {
         .route_layer(middleware_with((), forward::await_leader));
     let of_leader = retried
         .merge(uploads)
+        .route_layer(middleware_with((), one_cluster::require))
         .route_layer(middleware(Retry::as_preferred));
 
     let of_any = Router::new()

@@ -14,8 +14,9 @@ use raft_core::node::ReadMode;
 use tokio::time::{sleep, timeout};
 
 use super::announce::{Announcer, announce_once};
-use crate::api::{Changed, NodeReport};
-use crate::health::ClusterReport;
+use crate::api::{Changed, NodeReport, Views};
+use crate::erased::join_all;
+use crate::health::{ClusterReport, two_clusters};
 use crate::server::replica::Api;
 use crate::server::state::Admin;
 use crate::server::urls::Location;
@@ -69,6 +70,8 @@ async fn attempt(api: &Api, address: &str) -> Result<bool, String> {
 async fn ask(api: &Api, own: &NodeReport, address: &str) -> Result<(), String> {
     // Only nodes of this group answer an announcement.
     let (nodes, mut errors) = announce_once(Announcer::Replica(api)).await;
+    check_one_cluster(api, &nodes).await?;
+
     for node in nodes {
         match ask_at(api, &node, own, address).await {
             Ok(()) => return Ok(()),
@@ -79,6 +82,18 @@ async fn ask(api: &Api, own: &NodeReport, address: &str) -> Result<(), String> {
         true => "no other node has answered: give this one the URL of a member".to_owned(),
         false => errors.join("; "),
     })
+}
+
+/// Fails if this node would choose between two clusters by asking one of `nodes` (rule 412). Those need not know of each other.
+async fn check_one_cluster(api: &Api, nodes: &[Location]) -> Result<(), String> {
+    let look = |node| api.ask::<Views>(node, (Method::GET, "/cluster"), &(), LOOK_WITHIN);
+    let answers = join_all(nodes.iter().map(look)).await;
+
+    let mut views = Views::default();
+    for answer in answers.into_iter().flatten() {
+        views.nodes.extend(answer.nodes);
+    }
+    two_clusters(&views.into_report().nodes).map_or(Ok(()), Err)
 }
 
 async fn ask_at(api: &Api, node: &Location, own: &NodeReport, address: &str) -> Result<(), String> {

@@ -152,3 +152,28 @@ async fn a_group_is_not_called_absent_without_the_cluster_directory() {
     site.comes_to("status", 1, "hosts rebuild").await;
     assert_eq!(site.admin(1).absence(unknown).await.status(), 503);
 }
+
+#[tokio::test]
+async fn hosts_of_two_clusters_are_neither_backed_up_nor_changed() {
+    let site = Site::with_tenants(&[1], &["acme"]).await;
+    let mut empty = Site::with_tenants(&[2], &[]).await;
+    let acme = site.directory().cached_id("acme").unwrap();
+    let nodes = format!("--nodes {},{}", empty.url(2), site.url(1));
+
+    for command in [
+        "backup folder".to_owned(),
+        format!("backup file --group {acme}"),
+        format!("snapshot --group {acme}"),
+        format!("destroy-group {acme} --yes"),
+        "create-group globex".to_owned(),
+        "drain 1".to_owned(),
+    ] {
+        let rejection = "nothing was done: there are several cluster directories";
+        site.run(&format!("{command} {nodes}"), 1, rejection).await;
+    }
+    assert!(!site.place.path("folder").exists());
+
+    empty.stop(&[2]).await;
+    site.run(&format!("backup folder {nodes}"), 0, "1 of 1")
+        .await;
+}

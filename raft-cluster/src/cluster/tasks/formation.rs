@@ -37,6 +37,8 @@ pub(super) struct Formation {
     pause: Duration,
     /// The host that has last answered at each URL.
     answered: BTreeMap<String, u64>,
+    /// The reason why this empty host has joined neither of two clusters in the last round, for people.
+    choice: Option<String>,
 }
 
 impl Task for Formation {
@@ -59,7 +61,14 @@ impl Task for Formation {
         ask_foreign_cluster(local, &own).await;
         advise_operator(local, &[hellos.as_slice(), from_ref(&own)].concat());
 
+        let choice = guide.and_then(|guide| choice_of_clusters(&own, guide, &hellos));
+        if let Some(reason) = choice.as_ref().filter(|_| choice != self.choice) {
+            local.environment.tell("directory", reason.clone());
+        }
+        self.choice = choice;
+
         match guide {
+            Some(_) if self.choice.is_some() => {}
             Some(guide) if guide.rank() > own.rank() => follow(local, own, guide).await?,
             _ if own.is_led => {
                 // A second cluster stays out of service although the first one is silent.
@@ -100,6 +109,7 @@ impl Formation {
             started: Instant::now(),
             pause: PAUSE_MIN,
             answered: BTreeMap::new(),
+            choice: None,
         }
     }
 
@@ -216,6 +226,26 @@ fn join_only_each_other(all: &[Hello]) -> bool {
         is_new && host.reaches_all && host.ties.listed.is_subset(&ids)
     };
     ids.len() > 1 && all.iter().all(is_waiting)
+}
+
+/// The problem and its remedy, if an empty host would have to choose between the cluster of `guide` and a second one (rule 412).
+fn choice_of_clusters(own: &Hello, guide: &Hello, others: &[Hello]) -> Option<String> {
+    if own.recorded_directory().is_some() {
+        return None;
+    }
+
+    // Hosts that were retired or outranked do not serve, so they are no choice.
+    let serves =
+        |host: &Hello| host.is_led && !host.ties.is_retired && host.ties.outranked_at.is_none();
+    let second = others
+        .iter()
+        .find(|host| serves(host) && host.is_foreign_to(guide))?;
+
+    Some(format!(
+        "host {} joins no cluster yet, because two have the same name: host {} at {} and host {} at {} have different cluster \
+         directories. Stop the hosts of the wrong cluster, and this host then joins the other one",
+        own.id, guide.id, guide.profile.address, second.id, second.profile.address
+    ))
 }
 
 /// Tells the remedy once, when the hosts turn out to wait for each other.

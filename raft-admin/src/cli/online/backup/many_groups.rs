@@ -35,6 +35,7 @@ pub(crate) async fn backup(session: &Session<'_>, path: &Path) -> Result<(), Fai
     }
 
     let mut inventory = Inventory::selected(session).await?;
+    session.require_one_cluster_of_hosts()?;
     check_no_restore(&inventory)?;
     let mut manifest = manifest_of(&inventory)?;
     if let Some(began) = earlier_run(path, &manifest)? {

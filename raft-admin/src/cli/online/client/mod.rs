@@ -1,6 +1,7 @@
 //! Sends requests to nodes, and finds the leader among them.
 
 mod groups;
+mod one_cluster;
 mod reach;
 mod retries;
 mod routes;
@@ -8,6 +9,7 @@ mod routes;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -22,24 +24,24 @@ use futures_util::future::{BoxFuture, join};
 use futures_util::stream::FuturesUnordered;
 use raft_core::id::GroupId;
 use raft_core::units::HumanDuration;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
+pub(super) use self::one_cluster::require_one_cluster;
 pub(super) use self::retries::Retries;
 use self::routes::{Gateway, Routes};
 use super::flags::ExtraFlags;
 use super::names::Names;
 use super::response::{body, parse};
-use crate::api::{About, Extended, HostReport, HostView, NodeReport, NodeView, Problem, RELAY_TO};
+use crate::api::{About, HostReport, HostView, NodeReport, Problem, RELAY_TO, Views};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::group_ref::GroupRef;
 pub(super) use crate::cli::runtime::block_on;
 use crate::cli::terminal::{say, say_text};
 use crate::erased::{IntoTree as _, join_all, sort_by_key};
-use crate::health::ClusterReport;
-use crate::health::HostsReport;
 use crate::health::overview::Overview;
+use crate::health::{ClusterReport, HostsReport, second_cluster};
 use crate::http::watchdog::while_alive;
 use crate::http::{Credentials, HttpClient, TlsConfig};
 
@@ -95,6 +97,8 @@ pub(super) struct Session<'a> {
     token: Option<HeaderValue>,
     /// Whether `--within` limits each request that changes something.
     has_timeout: bool,
+    /// The problem, if the hosts were of different clusters when this command first asked them.
+    second_cluster: Arc<OnceLock<Option<String>>>,
 }
 
 /// The group as all the given nodes see it.
@@ -115,12 +119,6 @@ impl Survey<'_> {
     pub(super) fn overview(&self) -> Overview {
         Overview::new(self.report.clone(), &self.abouts)
     }
-}
-
-/// The part of the response to `GET /cluster` from which the rest follows.
-#[derive(Deserialize)]
-struct Views {
-    nodes: Vec<Extended<NodeView>>,
 }
 
 /// The result of one request to one node.
@@ -243,6 +241,7 @@ impl AdminClient {
             group: None,
             names: Names::default(),
             has_timeout: true,
+            second_cluster: Arc::default(),
             routes: Routes::default(),
             http: self.proof.http()?,
             token: self.proof.authorization()?,
@@ -372,7 +371,7 @@ impl Session<'_> {
         let abouts = told.iter().map(|view| (view.base.id, view.more.clone()));
         let mut survey = Survey {
             abouts: abouts.into_map(),
-            report: ClusterReport::new(views.into_iter().map(|view| view.base).collect()),
+            report: Views { nodes: views }.into_report(),
             failures,
         };
         survey.report = About::add_troubles(survey.report, &survey.abouts);
@@ -502,6 +501,8 @@ impl Session<'_> {
             }
             hosts.push(view);
         }
+
+        self.second_cluster.get_or_init(|| second_cluster(&hosts));
         Ok((HostsReport::new(hosts, directories), gateways))
     }
 
@@ -509,6 +510,7 @@ impl Session<'_> {
     pub(super) fn with_whole_hosts(&self) -> Result<Session<'_>, Failure> {
         Ok(Session {
             routes: self.routes.clone(),
+            second_cluster: Arc::clone(&self.second_cluster),
             ..self.options.session()?
         })
     }
@@ -621,6 +623,8 @@ impl Session<'_> {
     }
 
     async fn send_change(&self, node: &str, request: Builder, content: Body) -> Answer<Bytes> {
+        self.require_one_cluster_of_hosts().map_err(Miss::Refused)?;
+
         let exchange = async {
             let answer = self.send(node, request, content).await?;
             body(node, answer).await.map_err(Miss::Refused)
@@ -725,15 +729,15 @@ impl Session<'_> {
     /// The given nodes without those that a recovery has given up. Those may still elect a leader among themselves,
     /// and serve a state that is no longer the group's.
     ///
-    /// Fails if only such nodes were given.
+    /// Fails if only such nodes were given, or if the nodes are of different clusters.
     pub(super) async fn nodes_of_newest_epoch(&self) -> Result<Vec<&str>, Failure> {
         let own = self.nodes.iter().map(async |node| {
             let report = self.look::<NodeReport>(node, "/status").await;
             (node.as_str(), report.ok().map(|it| it.recovery_epoch))
         });
-        let (cluster, own) = join(self.cluster(), join_all(own)).await;
-        let cluster = cluster.ok();
-        let newest = cluster.as_ref().and_then(|(cluster, _)| cluster.newest());
+        let (cluster, own) = join(self.sole_cluster(), join_all(own)).await;
+        let cluster = cluster?;
+        let newest = cluster.as_ref().and_then(ClusterReport::newest);
         let epochs = own.iter().filter_map(|(_, epoch)| *epoch);
         let epoch = epochs
             .chain(newest.map(|it| it.recovery_epoch))

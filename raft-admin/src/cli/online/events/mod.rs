@@ -49,7 +49,7 @@ pub(super) async fn of_hosts(session: &Session<'_>, follow: bool) -> Result<(), 
 
 async fn read_members(session: &Session<'_>) -> Result<Events, Failure> {
     let (cluster, failures) = session.cluster().await?;
-    if cluster.newest().is_none() {
+    if cluster.nodes.iter().all(|node| node.report.is_none()) {
         let first = failures.into_iter().next();
         return Err(first.map_or_else(|| Failure::new("no node answers"), |(_, first)| first));
     }

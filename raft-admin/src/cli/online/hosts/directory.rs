@@ -13,7 +13,6 @@ use crate::cluster::{
     DirectoryReport, DirectoryState, GroupRecord, MoveList, MoveReport, RecordList,
 };
 use crate::erased::sort_by_key;
-use crate::health::second_cluster;
 
 /// The directory as one host has it. Only the host that has taken a change is sure to show it at once.
 pub(crate) struct DirectoryClient<'a> {
@@ -68,9 +67,7 @@ impl<'a> DirectoryClient<'a> {
         let began = Instant::now();
         loop {
             let fleet = Fleet::survey(session).await?;
-            if let Some(trouble) = second_cluster(&fleet.0) {
-                return Err(Failure::new(format!("nothing was done: {trouble}")));
-            }
+            session.require_one_cluster_of_hosts()?;
             if let Some(found) = Self::find(session, &fleet, leaving).await {
                 return Ok(found);
             }

@@ -12,7 +12,7 @@ use crate::backup::catalog::{
 use crate::backup::file::Header;
 use crate::backup::manifest;
 use crate::cli::failure::{Failure, OrFail as _};
-use crate::cli::online::client::Session;
+use crate::cli::online::client::{Session, require_one_cluster};
 use crate::cli::terminal::{complain, progress_of_bytes, say_text};
 use crate::cli::time::{PointInTime, in_both_zones};
 use crate::erased::IntoTree as _;
@@ -76,6 +76,8 @@ pub(super) async fn restore(
 impl Target {
     async fn of(session: &Session<'_>) -> Result<Self, Failure> {
         let survey = session.survey().await?;
+        require_one_cluster(&survey.report)?;
+
         let Some(report) = survey.report.newest() else {
             session.require_answer().await?;
             return Err(Failure::new("nothing was done: no node is running"));

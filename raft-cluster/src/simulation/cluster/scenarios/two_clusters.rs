@@ -85,6 +85,31 @@ fn a_cluster_that_repeats_its_census_does_not_join_a_different_one() {
 }
 
 #[test]
+fn a_new_host_that_finds_two_clusters_joins_the_one_that_remains() {
+    for (stopped, remaining) in [(&[1][..], 2), (&YOUNGER[..], 1)] {
+        simulate(0, async |world| {
+            start_older(world, &[]);
+            start_younger(world).await;
+
+            let new = world.add_server();
+            let join = vec![world.address(1), world.address(2)];
+            world.restart(new, |server| {
+                server.listed = Some(Vec::new());
+                server.join = join;
+            });
+            sleep(30 * SECOND).await;
+            assert_eq!(world.at(new).report().await.group, None);
+
+            stopped.iter().for_each(|host| world.crash(*host));
+            sleep(30 * SECOND).await;
+            let directory = world.at(remaining).report().await.group;
+            assert_eq!(world.at(new).report().await.group, directory);
+            assert_eq!(world.at(new).outsider_reason(), None);
+        });
+    }
+}
+
+#[test]
 fn a_directory_that_is_rebuilt_on_an_empty_disk_takes_in_the_hosts_that_its_file_lists() {
     simulate(0, async |world| {
         world.grow(3).await;
