@@ -3,7 +3,7 @@
 use raft_admin::backup::BackupConfig;
 use raft_admin::cluster::PlacementConfig;
 use raft_admin::server::AccessConfig;
-use raft_backends::{StoreKind, TransportKind, TransportName, from_toml};
+use raft_backends::{StoreKind, TlsSection, TransportKind, TransportName, from_toml};
 use raft_core::config::Config;
 use raft_examples::config::ServerConfig;
 use raft_service::ServiceConfig;
@@ -31,6 +31,10 @@ fn every_released_key_is_read() {
         match line.split_once('.') {
             Some(("backup", rest)) => backup.push(rest),
             Some(("placement", rest)) => placement.push(rest),
+            // This key excludes `secret_file`.
+            Some(_) if line.starts_with("raft.tls.secret =") => {
+                assert_read::<TlsSection>(&[&line.replace("raft.tls.", "")])
+            }
             // Only a whole service reads these keys.
             Some(_) | None if line.starts_with("accept_") => {
                 ServiceConfig::parse::<NoSettings>(&format!("{SERVICE}\n{line}")).unwrap();
@@ -49,6 +53,7 @@ fn every_released_form_of_a_value_is_read() {
     for token in ["read_token", "write_token", "operate_token"] {
         assert_read::<AccessConfig>(&[&format!("{token} = ['old', 'new']")]);
     }
+    assert_read::<TlsSection>(&["secret = ['old', 'new']"]);
     for role in ["instance", "web_identity", "container"] {
         assert_read::<BackupConfig>(&[&format!("s3.role = '{role}'")]);
     }
