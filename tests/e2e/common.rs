@@ -215,10 +215,11 @@ pub(crate) fn run_page(place: &Path, commands: &[&str]) -> String {
 
 /// Whether an archive in `tests/fixtures` has this port as an address of one of its servers.
 pub(crate) fn is_archived_port(port: u16) -> bool {
-    const PORTS: [RangeInclusive<u16>; 7] = [
+    const PORTS: [RangeInclusive<u16>; 8] = [
         7_001..=7_003,
         13_479..=13_479,
         15_530..=15_547,
+        16_038..=16_040,
         20_173..=20_173,
         25_991..=25_991,
         28_612..=28_612,

@@ -70,12 +70,106 @@ impl Issuer {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    use raft_core::id::{ClusterId, NodeId};
+    use rustls::pki_types::UnixTime;
+    use webpki::{ALL_VERIFICATION_ALGS, KeyUsage, anchor_from_trusted_cert};
+
     use super::*;
+    use crate::tls::NamePattern;
+
+    const SECRET: &str = "0123456789abcdef0123456789abcdef";
+
+    /// The certificates that follow from [`SECRET`].
+    struct Derived {
+        authority: CertificateDer<'static>,
+        node: CertificateDer<'static>,
+        holder: CertificateDer<'static>,
+    }
+
+    impl Derived {
+        fn now() -> Self {
+            let issuer = Issuer::new(SECRET);
+            Self {
+                authority: issuer.authority(),
+                node: issuer.issue(&name_of_node(), &[]).0,
+                holder: issuer.issue(HOLDER, &[]).0,
+            }
+        }
+
+        fn released() -> Self {
+            let folder =
+                Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/7afa7a5-secret");
+            let read = |name| fs::read(folder.join(name)).unwrap().into();
+            Self {
+                authority: read("authority.der"),
+                node: read("node.der"),
+                holder: read("holder.der"),
+            }
+        }
+
+        fn assert_trusts(&self, other: &Self) {
+            let anchors = [anchor_from_trusted_cert(&self.authority).unwrap()];
+            let time = UnixTime::since_unix_epoch(std::time::Duration::from_secs(1_800_000_000));
+
+            for (certificate, usage) in [
+                (&other.node, KeyUsage::server_auth()),
+                (&other.node, KeyUsage::client_auth()),
+                (&other.holder, KeyUsage::client_auth()),
+            ] {
+                EndEntityCert::try_from(certificate)
+                    .unwrap()
+                    .verify_for_usage(
+                        ALL_VERIFICATION_ALGS,
+                        &anchors,
+                        &[],
+                        time,
+                        usage,
+                        None,
+                        None,
+                    )
+                    .unwrap();
+            }
+        }
+    }
+
+    fn name_of_node() -> String {
+        NamePattern::default().name(NodeId::new(1), ClusterId::from_name("fixture"))
+    }
+
+    /// A rolling upgrade needs both directions.
+    #[test]
+    fn this_build_and_the_first_release_with_secrets_trust_each_others_certificates() {
+        let (now, released) = (Derived::now(), Derived::released());
+        now.assert_trusts(&released);
+        released.assert_trusts(&now);
+
+        assert!(Issuer::new(SECRET).is_of_holder(&released.holder));
+        EndEntityCert::try_from(&released.node)
+            .unwrap()
+            .verify_is_valid_for_subject_name(&name_of_node().try_into().unwrap())
+            .unwrap();
+    }
+
+    #[test]
+    #[ignore = "writes the fixtures of a release; see tests/fixtures/README.md"]
+    fn fixtures_are_written() {
+        let out = std::env::var("FIXTURES").expect("FIXTURES names the directory to write");
+        let folder = Path::new(&out).join("secret");
+        fs::create_dir(&folder).unwrap();
+
+        let derived = Derived::now();
+        fs::write(folder.join("authority.der"), derived.authority).unwrap();
+        fs::write(folder.join("node.der"), derived.node).unwrap();
+        fs::write(folder.join("holder.der"), derived.holder).unwrap();
+    }
 
     /// The values were computed with OpenSSL. If this fails, nodes of different releases reject each other.
     #[test]
     fn the_derivation_is_that_of_the_first_release_with_secrets() {
-        let issuer = Issuer::new("0123456789abcdef0123456789abcdef");
+        let issuer = Issuer::new(SECRET);
         let public_key = |name| x509::hex(issuer.key_pair(name).public_key().as_ref());
         assert_eq!(
             public_key(AUTHORITY),

@@ -2,6 +2,7 @@
 
 mod bookings;
 mod flags;
+mod names;
 mod orders;
 #[cfg(feature = "sqlite")]
 mod shop;
