@@ -30,7 +30,7 @@ pub(crate) struct Fault {
 }
 
 /// A test that finds the mutation.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Finder {
     /// `found by N seeds`: the simulator finds it with one of the seeds below this number.
     Seeds(u64),

@@ -1,12 +1,13 @@
-//! Runs the tests of the copy with each fault. The tests that the fault names must fail.
+//! Runs the tests of the copy with each fault. The tests that the fault names must fail with it, and pass without it.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::Read;
 use std::num::NonZero;
 use std::ops::Range;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, mpsc};
+use std::sync::{Mutex, OnceLock, mpsc};
 use std::thread;
 use std::time::Duration;
 
@@ -14,19 +15,16 @@ use tempfile::NamedTempFile;
 
 use super::copy::Copy;
 use super::fault::{Fault, Finder};
+use super::outcome::Ended;
 
 /// A test that runs for this long hangs, and has not found its fault. The longest take a few minutes.
 const TEST_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
-/// The result of a test.
-struct Ended {
-    has_passed: bool,
-    output: String,
-}
+/// The result of a finder without any fault. Many faults share a finder, which then runs once.
+type Baseline = OnceLock<Result<(), String>>;
 
 /// Tries every fault. Returns the faults that were not found, each with the test that should have failed.
 pub(crate) fn hunt(copy: &Copy, faults: &[&Fault]) -> Vec<String> {
-    pass_without_a_fault(copy);
     let tasks = faults.iter().flat_map(|fault| {
         let finders = fault.finders.iter();
         finders.map(|finder| (fault.name.as_str(), finder))
@@ -39,11 +37,16 @@ pub(crate) fn hunt(copy: &Copy, faults: &[&Fault]) -> Vec<String> {
         }
         _ => u64::MAX,
     });
+    let baselines: BTreeMap<&Finder, Baseline> = tasks
+        .iter()
+        .map(|(_, finder)| (*finder, Baseline::new()))
+        .collect();
+
     let next = AtomicUsize::new(0);
     let survivors = Mutex::new(Vec::new());
     let work = || {
         while let Some((name, finder)) = tasks.get(next.fetch_add(1, Ordering::Relaxed)) {
-            match try_one(copy, name, finder) {
+            match try_one(copy, name, finder, &baselines[finder]) {
                 Ok(reason) => println!("{name}: {reason}"),
                 Err(problem) => {
                     println!("{name}: NOT FOUND: {problem}");
@@ -62,36 +65,25 @@ pub(crate) fn hunt(copy: &Copy, faults: &[&Fault]) -> Vec<String> {
 }
 
 /// Tries one fault. Returns what the test noticed, or why the fault does not count as found.
-fn try_one(copy: &Copy, name: &str, finder: &Finder) -> Result<String, String> {
-    let ended = run(copy, finder, Some(name))?;
-    if ended.has_passed {
-        return Err(format!("{finder:?} does not notice it"));
-    }
-    let reason = reason(&ended.output);
-    let seed = reason.strip_prefix("seed ").and_then(|rest| {
-        let (seed, _) = rest.split_once(' ')?;
-        seed.parse::<u64>().ok()
-    });
-    if let Some(seed) = seed
-        && !ended_alone(copy, finder, seed)?.has_passed
-    {
-        return Err(format!("seed {seed} fails without any fault"));
-    }
-    Ok(reason.chars().take(160).collect())
-}
+fn try_one(
+    copy: &Copy,
+    name: &str,
+    finder: &Finder,
+    baseline: &Baseline,
+) -> Result<String, String> {
+    // A test that always fails proves nothing.
+    let without_fault = |seed| match (finder, seed) {
+        (Finder::Seeds(_) | Finder::HostSeeds(_) | Finder::DurableHostSeeds(_), Some(seed)) => {
+            ended(&mut seeds(copy, finder, seed..seed + 1), TEST_TIMEOUT)?.passed()
+        }
+        _ => baseline
+            .get_or_init(|| run(copy, finder, None)?.passed())
+            .clone(),
+    };
 
-/// Checks that the tests pass without a fault. A test that always fails proves nothing.
-fn pass_without_a_fault(copy: &Copy) {
-    let model = Finder::Model("a_single_node_is_searched_to_the_end".to_owned());
-    let story = Finder::Story(String::new());
-    for finder in [Finder::Seeds(3), Finder::RandomStories, model, story] {
-        let ended = run(copy, &finder, None).expect("it ends without a fault");
-        let output = ended.output;
-        assert!(
-            ended.has_passed,
-            "{finder:?} fails without a fault:\n{output}"
-        );
-    }
+    run(copy, finder, Some(name))?
+        .finding(without_fault)
+        .map_err(|problem| format!("{finder:?}: {problem}"))
 }
 
 fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Result<Ended, String> {
@@ -151,11 +143,6 @@ fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Result<Ended, Strin
     ended(&mut command, TEST_TIMEOUT)
 }
 
-/// The run of a seed without a fault.
-fn ended_alone(copy: &Copy, finder: &Finder, seed: u64) -> Result<Ended, String> {
-    ended(&mut seeds(copy, finder, seed..seed + 1), TEST_TIMEOUT)
-}
-
 fn seeds(copy: &Copy, finder: &Finder, seeds: Range<u64>) -> Command {
     let mut command = copy.test("raft-sim", "it");
     command.env("SIM_SEEDS", format!("{}..{}", seeds.start, seeds.end));
@@ -198,21 +185,9 @@ fn ended(command: &mut Command, timeout: Duration) -> Result<Ended, String> {
         "{command:?} runs no test"
     );
     Ok(Ended {
-        has_passed: status.success(),
+        status,
         output: text,
     })
-}
-
-/// The message of the failed test in one line.
-fn reason(output: &str) -> &str {
-    let lines = || output.lines().map(str::trim);
-    let violation = lines().find(|line| line.starts_with("seed ") && line.contains(" after "));
-    let panicked = || {
-        lines()
-            .skip_while(|line| !line.contains("panicked at"))
-            .nth(1)
-    };
-    violation.or_else(panicked).unwrap_or("it does not say why")
 }
 
 #[cfg(unix)]

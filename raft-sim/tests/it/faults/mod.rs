@@ -16,6 +16,8 @@ mod fault;
 #[cfg(test)]
 mod hunt;
 #[cfg(test)]
+mod outcome;
+#[cfg(test)]
 mod sample;
 #[cfg(test)]
 mod sieve;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::env;
+use std::fs;
 use std::io::{BufRead, BufReader};
 use std::num::NonZero;
 use std::process::{Command, Stdio};
@@ -10,8 +11,11 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use tempfile::NamedTempFile;
+
 use super::copy::{Copy, workspace};
 use super::fault::Fault;
+use super::outcome::Ended;
 use super::sample::{draw, lasting_name};
 
 /// The mutants that change no behaviour that is promised, each with the reason.
@@ -106,7 +110,7 @@ impl Sieve {
         for stage in &STAGES {
             let began = Instant::now();
             let failure = first_failure(stage.command(&copy), Duration::from_secs(1800));
-            assert_eq!(failure, None, "{} without a mutant", stage.name);
+            assert_eq!(failure, Ok(None), "{} without a mutant", stage.name);
             println!(
                 "{}: passed in {:.0?} without a mutant",
                 stage.name,
@@ -124,7 +128,12 @@ impl Sieve {
         stages.find_map(|(stage, timeout)| {
             let mut command = stage.command(&self.copy);
             command.env("PLANTED_FAULT", &mutant.name);
-            Some((stage.name, first_failure(command, *timeout)?))
+
+            let failure = first_failure(command, *timeout).unwrap_or_else(|problem| {
+                println!("{}: {}: {problem}", mutant.name, stage.name);
+                None
+            });
+            Some((stage.name, failure?))
         })
     }
 }
@@ -138,9 +147,11 @@ impl Stage {
     }
 }
 
-/// Runs a test program, and ends it as soon as one test has failed.
-fn first_failure(mut command: Command, timeout: Duration) -> Option<String> {
-    command.stdout(Stdio::piped()).stderr(Stdio::null());
+/// Runs a test program, and ends it as soon as one test has failed. The error describes an end that the program has not explained.
+fn first_failure(mut command: Command, timeout: Duration) -> Result<Option<String>, String> {
+    let errors = NamedTempFile::new().expect("a temporary file can be made");
+    command.stdout(Stdio::piped());
+    command.stderr(errors.reopen().expect("it exists"));
     let mut child = command.spawn().expect("a test can be started");
     let output = BufReader::new(child.stdout.take().expect("it is a pipe"));
     let (report, reported) = mpsc::channel();
@@ -156,7 +167,13 @@ fn first_failure(mut command: Command, timeout: Duration) -> Option<String> {
         child.kill().expect("a child can be killed");
     }
     let status = child.wait().expect("a child can be awaited");
-    failure.or_else(|| (!status.success()).then(|| status.to_string()))
+    if failure.is_some() || status.success() {
+        return Ok(failure);
+    }
+
+    let output = fs::read(errors.path()).expect("it exists");
+    let output = String::from_utf8_lossy(&output).into_owned();
+    Ok(Some(Ended { status, output }.reason()?.to_owned()))
 }
 
 fn is_harmless(mutant: &Fault) -> bool {
@@ -164,6 +181,23 @@ fn is_harmless(mutant: &Fault) -> bool {
     let (_, mutated) = mutant.edits[0].lines.last().expect("a mutant adds a line");
     let exact = format!("{name}: {}", mutated.trim());
     HARMLESS.lines().any(|line| line == name || line == exact)
+}
+
+#[cfg(unix)]
+#[test]
+fn a_stage_catches_a_mutant_by_a_failed_test_and_not_by_an_unexplained_exit() {
+    let stage = |script: &str| {
+        let mut command = Command::new("sh");
+        command.args(["-c", script]);
+        first_failure(command, Duration::from_secs(600))
+    };
+
+    assert_eq!(stage("echo 'test a ... ok'"), Ok(None));
+    let failure = stage("echo 'test a ... FAILED'; exit 101");
+    assert_eq!(failure, Ok(Some("test a ... FAILED".to_owned())));
+
+    let problem = stage("exit 137").unwrap_err();
+    assert!(problem.contains("without a reason"), "{problem}");
 }
 
 #[test]
