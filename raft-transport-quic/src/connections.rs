@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use quinn::{ClientConfig, Connection, Endpoint};
 use raft_core::id::NodeId;
 use raft_core::wire::Lane;
+use raft_transport_stream::dns::Resolver;
 use raft_transport_stream::tls::Credentials;
-use raft_transport_stream::{CredentialExpiry, Established, connect_to_any, hedged};
+use raft_transport_stream::{CredentialExpiry, Established, hedged};
 use rustls::pki_types::CertificateDer;
-use tokio::net::lookup_host;
 
 use crate::endpoint::Settings;
 use crate::errors::explain;
@@ -105,8 +105,7 @@ impl Connections {
         let renewals = self.credentials.renewals();
         let client = self.settings.client(&self.credentials.current())?;
         let name = self.credentials.server_name(peer)?;
-        let remotes = hedged(|| lookup_host(address)).await?;
-        let connected = connect(endpoint, &client, remotes, &name.to_str()).await;
+        let connected = connect(endpoint, &client, address, &name.to_str()).await;
         let connection = connected.map_err(|error| self.credentials.in_terms_of_secret(error))?;
         Ok(Lease {
             renewals: renewals.until_expiry_of(presented(&connection).as_deref()),
@@ -115,11 +114,11 @@ impl Connections {
     }
 }
 
-/// Connects to the first of `remotes` that answers as `name`. UDP tells nothing of an address where nobody listens.
+/// Connects to the first IP address behind `address` that answers as `name`. UDP tells nothing of an address where nobody listens.
 async fn connect(
     endpoint: &Endpoint,
     client: &ClientConfig,
-    remotes: impl IntoIterator<Item = SocketAddr>,
+    address: &str,
     name: &str,
 ) -> io::Result<Connection> {
     let attempt = |remote| async move {
@@ -127,7 +126,9 @@ async fn connect(
         let connecting = connecting.map_err(io::Error::other)?;
         connecting.await.map_err(|error| explain(&error))
     };
-    connect_to_any(remotes, |remote| hedged(move || attempt(remote))).await
+
+    let reached = Resolver::shared().connect(address, |remote| hedged(move || attempt(remote)));
+    Ok(reached.await?.connection)
 }
 
 /// The certificates that the other end has presented.
@@ -190,8 +191,15 @@ mod tests {
         let server =
             quinn::ServerConfig::with_single_cert(vec![certificate], own.signing_key.into());
         let listener = Endpoint::server(server.unwrap(), local).unwrap();
-        let silent = UdpSocket::bind(local).unwrap();
-        let remotes = [silent.local_addr(), listener.local_addr()].map(Result::unwrap);
+        let listening = listener.local_addr().unwrap();
+        let remotes = [
+            SocketAddr::from(([127, 0, 0, 2], listening.port())),
+            listening,
+        ];
+        // Some systems lack this address, and then it is silent too.
+        let _silent = UdpSocket::bind(remotes[0]);
+        Resolver::shared().set_source("two.test", move |lookup| lookup.finish(Ok(remotes.into())));
+        let address = format!("two.test:{}", listening.port());
         tokio::spawn(async move {
             let mut open = Vec::new();
             while let Some(incoming) = listener.accept().await {
@@ -203,7 +211,7 @@ mod tests {
         patient.max_idle_timeout(None);
         client.transport_config(Arc::new(patient));
         let endpoint = Endpoint::client(local).unwrap();
-        let connected = connect(&endpoint, &client, remotes, "node.test");
+        let connected = connect(&endpoint, &client, &address, "node.test");
         let connected = tokio::time::timeout(std::time::Duration::from_secs(60), connected);
         let connection = connected.await.unwrap().unwrap();
         assert_eq!(connection.remote_address(), remotes[1]);

@@ -26,6 +26,7 @@
 //! or does not work, the peer is dialed at the address in its own last hello, or before any hello at its address
 //! in this node's configuration. If a node's [settings](TransportConfig::advertise) state its address, the
 //! leader records it in the membership. If a host name has several IP addresses, the first to answer is used.
+//! While DNS is slow or down, the name's last known addresses are used.
 //!
 //! **Duplicates.** Before a peer that states a new address is heard, its known address is probed, for up to
 //! [`connect_timeout`](TransportConfig::connect_timeout). If a different process answers there as the same
@@ -60,6 +61,8 @@ mod connection;
 mod context;
 mod delegate;
 mod deprecated;
+#[doc(hidden)]
+pub mod dns;
 mod listener;
 mod sender;
 mod snapshot;

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -11,12 +11,13 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
 use raft_core::id::ClusterId;
+use raft_transport_stream::CredentialExpiry;
+use raft_transport_stream::dns::Resolver;
 use raft_transport_stream::tls::Credentials;
-use raft_transport_stream::{CredentialExpiry, connect_to_any};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use tokio::net::{TcpStream, lookup_host};
-use tokio::time::timeout;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
@@ -35,6 +36,8 @@ pub(super) struct Connector {
     /// The address to connect to. Without it, all addresses of the host are tried.
     pub(super) chosen: Option<SocketAddr>,
     pub(super) is_http2: bool,
+    /// The time of the first connection to an address that DNS did not confirm. Clones share it.
+    pub(super) unconfirmed_since: Arc<OnceLock<Instant>>,
 }
 
 /// The certificates for HTTPS.
@@ -60,15 +63,24 @@ impl Service<Uri> for Connector {
     fn call(&mut self, url: Uri) -> Self::Future {
         let connector = self.clone();
         Box::pin(async move {
-            let stream = timeout(CONNECT_WITHIN, connector.connect(&url)).await??;
-            Ok(TokioIo::new(stream))
+            let (host, port) = host_and_port(&url)?;
+            let address = format!("{host}:{port}");
+
+            let connected = timeout(CONNECT_WITHIN, connector.connect(&url, host, &address)).await;
+            let error = match connected {
+                Ok(Ok(stream)) => return Ok(TokioIo::new(stream)),
+                Ok(Err(error)) => error,
+                Err(elapsed) => elapsed.into(),
+            };
+
+            let text = Resolver::shared().explain(&address, &error);
+            Err(io::Error::new(error.kind(), text))
         })
     }
 }
 
 impl Connector {
-    async fn connect(&self, url: &Uri) -> io::Result<Box<dyn Stream>> {
-        let (host, port) = host_and_port(url)?;
+    async fn connect(&self, url: &Uri, host: &str, address: &str) -> io::Result<Box<dyn Stream>> {
         // A port with a secret takes TLS beside plain text, and only TLS proves the secret.
         let has_secret = matches!(&self.trust, Trust::Current(own, _) if own.has_secret());
         let is_secure = has_secret || url.scheme() == Some(&Scheme::HTTPS);
@@ -86,8 +98,16 @@ impl Connector {
         };
 
         let stream = match self.chosen {
-            Some(address) => TcpStream::connect(address).await?,
-            None => connect_to_any(lookup_host((host, port)).await?, TcpStream::connect).await?,
+            Some(chosen) => TcpStream::connect(chosen).await?,
+            None => {
+                let reached = Resolver::shared()
+                    .connect(address, TcpStream::connect)
+                    .await?;
+                if !reached.is_fresh {
+                    self.unconfirmed_since.get_or_init(Instant::now);
+                }
+                reached.connection
+            }
         };
         socket::prepare(&stream)?;
         let Some(mut config) = config else {

@@ -16,6 +16,7 @@ use hyper_util::client::legacy::connect::capture_connection;
 use raft_core::Transport;
 use raft_core::id::{ClusterId, GroupId, NodeId};
 use raft_core::store::StoreError;
+use raft_transport_stream::dns::Resolver;
 use raft_transport_stream::tls::Credentials;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -31,6 +32,7 @@ use super::urls::{Location, Urls};
 use crate::api::{About, EventReport, MigrationFailures, Problem, now};
 use crate::erased::{boxed, spawn_blocking};
 use crate::health::TLS_REJECTED;
+use crate::http::host_and_port;
 use crate::http::watchdog::{SUSPECT_ANSWERS_WITHIN, Silence, silence, while_alive};
 use crate::http::{ConnectTo, HttpClient, OpenConnections, StreamCounts};
 
@@ -311,8 +313,21 @@ impl Endpoint {
 
         Box::pin(async move {
             let answer = timeout(within, exchange).await;
-            answer.map_err(|_| unanswered(&format!("{url} has not answered within {within:?}")))?
+            answer.map_err(|_| timed_out(url, within))?
         })
+    }
+}
+
+/// The problem of a request without an answer. Its timeout may end before that of the connection, which would name DNS.
+fn timed_out(url: &str, within: Duration) -> Problem {
+    let text = format!("{url} has not answered within {within:?}");
+    let parsed = url.parse().unwrap_or_default();
+
+    match host_and_port(&parsed) {
+        Ok((host, port)) => {
+            unanswered(&Resolver::shared().explain(&format!("{host}:{port}"), &text))
+        }
+        Err(_) => unanswered(&text),
     }
 }
 

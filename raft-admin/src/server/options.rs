@@ -150,6 +150,7 @@ impl AdminOptions {
 
     /// The URLs of the same API on other nodes. One that works is enough. One host name may also stand for many
     /// nodes, as a headless service of Kubernetes does. Names are looked up again for each attempt.
+    /// While DNS is slow or down, the last answer is used.
     #[must_use]
     pub fn others<U: Into<String>>(mut self, urls: impl IntoIterator<Item = U>) -> Self {
         self.others = urls.into_iter().map(Into::into).collect();

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use axum::http::Uri;
 use raft_core::id::NodeId;
+use raft_transport_stream::dns::Resolver;
 use serde::{Deserialize, Serialize};
-use tokio::net::lookup_host;
 use tokio::time::timeout;
 
 use crate::api::now;
@@ -174,11 +174,15 @@ impl Location {
     /// The error is a text for people.
     pub(super) async fn all_of(url: &str) -> Result<Vec<Self>, String> {
         let parsed: Uri = url.parse().map_err(|error| format!("{url}: {error}"))?;
-        let host = host_and_port(&parsed).map_err(|error| format!("{url}: {error}"))?;
-        let found = timeout(LOOK_UP_WITHIN, lookup_host(host)).await;
-        let found = found.map_err(|_| format!("{url}: the name server does not answer"))?;
+        let (host, port) = host_and_port(&parsed).map_err(|error| format!("{url}: {error}"))?;
+
+        let (resolver, address) = (Resolver::shared(), format!("{host}:{port}"));
+        let found = timeout(LOOK_UP_WITHIN, resolver.resolve(&address)).await;
+        let found =
+            found.map_err(|_| format!("{url}: {}", resolver.explain(&address, &"timed out")))?;
         let found = found.map_err(|error| format!("{url}: {error}"))?;
-        let each = found.map(|address| Self {
+
+        let each = found.into_iter().map(|address| Self {
             url: url.to_owned(),
             address: Some(address),
         });

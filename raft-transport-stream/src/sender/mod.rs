@@ -19,6 +19,7 @@ use tokio::time::{
 use crate::connection::{Connection, LinkError, Origin};
 use crate::context::Context;
 use crate::context::contacts::Contact;
+use crate::dns::Resolver;
 use crate::sender::queue::{Address, Batch, Queue};
 use crate::sender::silence::{Dial, Silence, Successor};
 use crate::streams::retry::jittered;
@@ -311,11 +312,16 @@ impl Sender {
         self.lose(self.queue.clear());
         self.context.inbox.unreachable(self.peer);
         let (node, peer, lane) = (self.context.local.node, self.peer, self.lane);
-        let text = error.to_string();
+
+        let resolver = Resolver::shared();
+        let text = resolver.explain(address, error);
         let trouble = match error.is_absence() {
+            // A peer that was absent for a different reason may be back, and only DNS hides it.
+            true if resolver.is_troubled(address) => "DNS",
             true => "absence",
             false => text.as_str(),
         };
+
         // The context has logged a different recovery epoch already, once for all lanes.
         if error.other_epoch().is_some() || error.is_cut() || !self.contact.is_news(trouble) {
             tracing::debug!(%node, %peer, address, ?lane, "peer unreachable: {text}");

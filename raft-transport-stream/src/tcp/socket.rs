@@ -4,10 +4,11 @@ use std::io;
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 
 use crate::config::TransportConfig;
-use crate::streams::retry::{connect_to_any, hedged};
+use crate::dns::Resolver;
+use crate::streams::retry::hedged;
 
 /// The options of every connection.
 #[derive(Clone, Copy, Debug)]
@@ -37,9 +38,11 @@ impl SocketOptions {
     /// # Errors
     /// Those of the system.
     pub async fn connect(&self, address: &str) -> io::Result<TcpStream> {
-        let remotes = hedged(|| lookup_host(address)).await?;
         let connect = |remote| hedged(move || TcpStream::connect(remote));
-        let stream = connect_to_any(remotes, connect).await?;
+        let stream = Resolver::shared()
+            .connect(address, connect)
+            .await?
+            .connection;
         self.apply(&stream)?;
         Ok(stream)
     }

@@ -6,6 +6,8 @@
 #[cfg(feature = "http2")]
 mod lease;
 #[cfg(test)]
+mod name_tests;
+#[cfg(test)]
 #[cfg(feature = "http2")]
 mod tests;
 
@@ -14,7 +16,7 @@ use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -28,6 +30,7 @@ use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::TokioExecutor;
 use raft_core::id::ClusterId;
 use raft_transport_stream::tls::{Credentials, TlsError, https_client};
+use tokio::time::Instant;
 
 #[cfg(feature = "http2")]
 use self::lease::Spares;
@@ -51,9 +54,18 @@ struct Pool {
     client: Client<Connector, Body>,
     /// The time for which an idle connection is used again.
     reuse: Duration,
+    /// See [`Connector::unconfirmed_since`].
+    unconfirmed_since: Arc<OnceLock<Instant>>,
 }
 
 impl Pool {
+    /// Whether further requests may use it. A name's last known address may lead to a different node, and steady requests
+    /// would keep that connection open after DNS is back.
+    fn is_usable(&self) -> bool {
+        let since = self.unconfirmed_since.get();
+        since.is_none_or(|since| since.elapsed() < REUSE_MAX)
+    }
+
     /// Not `async`, because each crate that awaits such a function compiles its body, and with it Hyper's client.
     fn send(&self, request: Request) -> legacy::ResponseFuture {
         self.client.request(request)
@@ -224,7 +236,7 @@ impl HttpClient {
             return answer.map_err(|error| RequestError::of(&url, &error));
         }
 
-        let known = self.pools().get(&origin).cloned();
+        let known = self.usable_pool(&origin);
         let repetition = known.as_ref().and_then(|_| repetition(&request));
         let answer = match (self.exchange(&origin, known, request).await, repetition) {
             (Err(error), Some(again)) if !error.is_connect() => {
@@ -238,13 +250,23 @@ impl HttpClient {
     /// Makes a gRPC call on a connection that carries no other call meanwhile (rule 406).
     #[cfg(feature = "http2")]
     async fn call(&self, origin: Origin, request: Request) -> Result<Response, legacy::Error> {
-        let spare = self.spares.take(&origin);
+        let spare = self.spares.take(&origin).filter(Pool::is_usable);
         let pool = spare.unwrap_or_else(|| self.new_pool(&origin, REUSE_MAX));
         let lease = self.spares.lease(origin, pool.clone());
 
         let request = request.map(|body| lease.hold_during(body));
         let response = pool.send(request).await?;
         Ok(response.map(|body| lease.hold_during(Body::new(body))))
+    }
+
+    /// The pool of a server. One that is no longer usable is forgotten.
+    fn usable_pool(&self, origin: &Origin) -> Option<Pool> {
+        let mut pools = self.pools();
+        let usable = pools.get(origin).filter(|pool| pool.is_usable()).cloned();
+        if usable.is_none() {
+            pools.remove(origin);
+        }
+        usable
     }
 
     /// Sends the request through this pool, or a new one.
@@ -290,12 +312,18 @@ impl HttpClient {
             .http2_initial_stream_window_size(256 << 10)
             .http2_initial_connection_window_size(u32::MAX / 2);
 
+        let unconfirmed_since = Arc::default();
         let client = builder.build(Connector {
             trust: self.trust.clone(),
             chosen: origin.chosen,
             is_http2: origin.is_http2,
+            unconfirmed_since: Arc::clone(&unconfirmed_since),
         });
-        Pool { client, reuse }
+        Pool {
+            client,
+            reuse,
+            unconfirmed_since,
+        }
     }
 
     fn pools(&self) -> MutexGuard<'_, BTreeMap<Origin, Pool>> {

@@ -12,21 +12,22 @@ use tokio::net::TcpListener;
 
 use super::HttpClient;
 use super::lease::{SPARES_MAX, Spares};
+use super::name_tests::{outlast_unconfirmed_connections, url_while_dns_is_down};
 use crate::http::HttpServer;
 
 const EMPTY_MESSAGE: &[u8] = &[0; 5];
 
-/// Serves an echo that names the connection of its call. Returns the URL.
-async fn serve() -> String {
+/// Serves an echo that names the connection of its call. Returns its address.
+async fn serve() -> SocketAddr {
     let echo = async |ConnectInfo(from): ConnectInfo<SocketAddr>, body: Body| {
         ([("x-from", from.to_string())], body)
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let address = listener.local_addr().unwrap();
 
     let routes = Router::new().fallback(echo);
     tokio::spawn(HttpServer::new(listener).serve(routes, std::future::pending()));
-    url
+    address
 }
 
 /// Returns the call's connection, and its response.
@@ -42,7 +43,7 @@ async fn call(client: &HttpClient, url: &str, body: Body) -> (String, Response) 
 
 #[tokio::test]
 async fn a_connection_carries_a_further_call_only_after_a_complete_one() {
-    let url = serve().await;
+    let url = format!("http://{}/", serve().await);
     let client = HttpClient::new();
     let complete = async || {
         let (connection, response) = call(&client, &url, EMPTY_MESSAGE.into()).await;
@@ -60,6 +61,18 @@ async fn a_connection_carries_a_further_call_only_after_a_complete_one() {
 
     drop(stream);
     assert_eq!(complete().await, second);
+}
+
+#[tokio::test]
+async fn a_connection_to_the_last_known_address_carries_no_calls_for_long() {
+    let url = url_while_dns_is_down(serve().await).await;
+    let client = HttpClient::new();
+    let (first, response) = call(&client, &url, EMPTY_MESSAGE.into()).await;
+    to_bytes(response.into_body(), usize::MAX).await.unwrap();
+
+    outlast_unconfirmed_connections().await;
+    let (second, _) = call(&client, &url, EMPTY_MESSAGE.into()).await;
+    assert_ne!(second, first);
 }
 
 #[test]

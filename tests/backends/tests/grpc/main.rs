@@ -20,6 +20,7 @@ mod backend;
 mod chance;
 mod conformance;
 mod cuts;
+mod dns_warnings;
 #[path = "../tcp/loopback/end.rs"]
 #[expect(dead_code, reason = "only some of TCP's tests run here")]
 mod end;
@@ -27,6 +28,8 @@ mod end;
 mod joining;
 mod kind;
 mod mounted;
+#[path = "../tcp/loopback/names.rs"]
+mod names;
 #[cfg(unix)]
 mod proxy;
 #[path = "../tcp/conformance/relay.rs"]

@@ -34,6 +34,13 @@ impl Warnings {
         );
     }
 
+    /// Checks that some warning has this text.
+    #[track_caller]
+    pub(crate) fn any(self, text: &str) {
+        let lines = LINES.take();
+        assert!(lines.iter().any(|line| line.contains(text)), "{lines:#?}");
+    }
+
     #[track_caller]
     pub(crate) fn none(self) {
         assert_eq!(LINES.take(), [""; 0]);

@@ -36,6 +36,8 @@ pub(crate) mod kind;
 mod messages;
 #[path = "../../tcp/loopback/moving.rs"]
 mod moving;
+#[path = "../../tcp/loopback/names.rs"]
+mod names;
 mod restart;
 #[path = "../../tcp/secure/rotation.rs"]
 mod rotation;

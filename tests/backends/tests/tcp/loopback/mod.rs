@@ -19,6 +19,7 @@ mod joining;
 pub(crate) mod kind;
 mod messages;
 mod moving;
+mod names;
 mod silence;
 mod snapshots;
 mod sockets;

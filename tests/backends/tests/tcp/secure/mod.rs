@@ -25,6 +25,8 @@ pub(crate) mod kind;
 mod messages;
 #[path = "../loopback/moving.rs"]
 mod moving;
+#[path = "../loopback/names.rs"]
+mod names;
 mod rotation;
 mod secret;
 #[path = "../loopback/silence.rs"]
