@@ -35,7 +35,8 @@
 //!
 //! **Dead connections.** A connection that is not answered although there are messages to send is replaced by a new
 //! one ([`TransportConfig::answer_timeout`]). So after a failure of the network nothing waits for the
-//! kernel to retransmit. If the old connection is answered before the new one is ready, it stays.
+//! kernel to retransmit. If the old connection is answered before the new one is ready, it stays. The stream for control messages
+//! notices this for all lanes: once it is connected again, the others replace their older streams.
 //!
 //! **Backpressure and loss.** Queues are bounded, in messages and bytes. Messages that do not fit are dropped and counted.
 //! When a stream breaks, the node is told, and the next message dials again, with exponential backoff and

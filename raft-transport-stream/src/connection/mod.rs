@@ -19,12 +19,13 @@ use raft_core::wire::{
     Frame, FrameKind, FrameLimits, HANDSHAKE_LIMITS, OutBuffer, Refusal, RefusalReason,
 };
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 pub(crate) use self::dial::Origin;
 pub use self::error::CallCut;
 pub(crate) use self::error::LinkError;
 use crate::context::Context;
+use crate::context::contacts::Contact;
 use crate::streams::renewal::CredentialExpiry;
 use crate::streams::{ByteStream, Established, PeerIdentity};
 
@@ -270,6 +271,19 @@ impl Progress {
         Busy(Arc::clone(&self.0))
     }
 
+    /// Returns when `contact` has found connections of this age stale, and then nothing was read for `grace`.
+    pub(crate) async fn stale(&self, contact: &Contact, grace: Duration) {
+        loop {
+            contact.is_stale(Instant::now()).await;
+
+            let before = self.0.reads.load(Ordering::Relaxed);
+            sleep(grace).await;
+            if self.0.reads.load(Ordering::Relaxed) == before {
+                return;
+            }
+        }
+    }
+
     /// Returns when nothing was read for a time between one and two times `idle`.
     pub(crate) async fn idle(&self, idle: Duration) {
         let mut ticks = interval(idle);
@@ -310,5 +324,28 @@ impl Drop for Connection<'_> {
         // Also closes the stream in order. If that is not possible at once, the end of the connection is
         // enough.
         let _ = stream.as_mut().poll_shutdown(&mut nobody);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stale_connection_is_given_up_only_if_nothing_is_read() {
+        let (progress, contact) = (Progress::default(), Contact::default());
+        let (began, grace) = (Instant::now(), Duration::from_secs(1));
+        let events = async {
+            sleep(10 * grace).await;
+            contact.was_silent_since(Instant::now());
+            sleep(grace / 2).await;
+            progress.0.reads.fetch_add(1, Ordering::Relaxed);
+
+            sleep(10 * grace).await;
+            contact.was_silent_since(Instant::now());
+        };
+
+        tokio::join!(progress.stale(&contact, grace), events);
+        assert_eq!(began.elapsed(), Duration::from_millis(21_500));
     }
 }

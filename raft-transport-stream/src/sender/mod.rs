@@ -33,6 +33,8 @@ pub(crate) struct Sender {
     queue: Arc<Queue>,
     contact: Arc<Contact>,
     pause: Duration,
+    /// On the control lane: the first failure since the last successful dial.
+    lost_at: Option<Instant>,
 }
 
 /// The size up to which messages are encoded before they are written.
@@ -44,6 +46,7 @@ impl Sender {
     pub(crate) fn new(context: Arc<Context>, peer: NodeId, lane: Lane, queue: Arc<Queue>) -> Self {
         Self {
             pause: context.config.backoff_min.0,
+            lost_at: None,
             contact: context.contacts.of(peer),
             context,
             peer,
@@ -72,7 +75,12 @@ impl Sender {
     async fn attempt(&mut self) {
         let (began, calls) = (Instant::now(), self.contact.calls());
         let address = self.queue.address();
-        match self.serve(&address).await {
+
+        let mut lost_at = self.lost_at;
+        let served = self.serve(&address, &mut lost_at).await;
+        self.lost_at = lost_at;
+
+        match served {
             Ok(()) => {}
             Err(LinkError::OtherGroup(group)) => {
                 let rest = host::rest(&self.context, &self.queue, (self.peer, group));
@@ -87,17 +95,36 @@ impl Sender {
                     // out has taken long enough.
                     self.pause = self.context.config.backoff_min.0;
                 }
+                self.note_loss();
                 self.report(&address.text, &error);
                 self.back_off(address.version, calls).await;
             }
         }
     }
 
-    /// Connects, and writes until the connection ends, also if nothing uses it any more.
-    async fn serve(&self, address: &Address) -> Result<(), LinkError> {
+    /// Records a failure. Only the control lane watches for silence, so it does that for all lanes: the peer's machine may
+    /// be gone, and their connections would show that only after `write_timeout` or `idle_timeout`.
+    fn note_loss(&mut self) {
+        if self.lane == Lane::Control && self.lost_at.is_none() {
+            self.lost_at = Some(Instant::now());
+            self.context.streams.abandon(self.peer);
+        }
+    }
+
+    /// Connects, and writes until the connection ends, also if nothing uses it any more. A successful dial takes `lost_at`.
+    async fn serve(
+        &self,
+        address: &Address,
+        lost_at: &mut Option<Instant>,
+    ) -> Result<(), LinkError> {
         let counters = &self.context.counters;
         let mut began = Instant::now();
         let mut link = self.dial(address).await?;
+        if let Some(lost_at) = lost_at.take() {
+            // Not before now, because an old connection that works is of use while no new one can be made.
+            self.contact.was_silent_since(lost_at);
+        }
+
         let _open = counters.outbound_open.raise();
         // It outlasts a cut, or a proxy's time limit would keep an unused lane connected.
         let mut unused_ticks = 0;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use raft_core::Identity;
-use raft_core::id::Term;
+use raft_core::id::{NodeId, Term};
 use raft_core::membership::Peer;
 use raft_core::snapshot::ContentDigest;
 use raft_core::transport::{Inbox, OutboundSnapshot, SnapshotPart};
@@ -16,7 +16,7 @@ use raft_core::wire::{
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use crate::connection::{Connection, LinkError, Origin};
+use crate::connection::{Connection, LinkError, Origin, Progress};
 use crate::context::Context;
 use crate::context::spare_streams::{Job, Transfer};
 
@@ -140,13 +140,15 @@ async fn report(context: &Context, transfer: Transfer, outcome: Result<(), LinkE
 /// Sends a snapshot as one frame, and then the small ones for the same host that follow soon.
 async fn send_small_ones(context: &Context, link: &mut Connection<'_>, mut job: Job) {
     let renewed = link.renewals.clone().due();
-    tokio::pin!(renewed);
+    let stale = stale(context, job.transfer.to.id, link.progress.clone());
+    tokio::pin!(renewed, stale);
     loop {
         let outcome = tokio::select! {
             // Checked first, or an endless series of snapshots would outlast the certificates.
             biased;
             () = &mut renewed => Err(LinkError::Renewed),
             sent = send_whole(context, link, job.transfer.local, job.snapshot) => sent,
+            () = &mut stale => Err(LinkError::Stale),
         };
         if let Err(error) = &outcome
             && !matches!(error, LinkError::Snapshot(_))
@@ -226,11 +228,13 @@ async fn stream(
     };
 
     let renewed = sending.link.renewals.clone().due();
+    let stale = stale(context, transfer.to.id, sending.link.progress.clone());
     let run = async {
         tokio::select! {
             sent = sending.run(snapshot) => sent,
             // The next attempt continues after the bytes that have arrived.
             () = renewed => Err(LinkError::Renewed),
+            () = stale => Err(LinkError::Stale),
         }
     };
     let sent = match run.await {
@@ -246,6 +250,14 @@ async fn stream(
         link.conclude(error).await;
     }
     sent
+}
+
+/// Waits until the peer answers only connections that are newer than this one, as when its pod has moved. A snapshot may
+/// itself have silenced the control lane of a slow link, so a transfer that the receiver still confirms goes on.
+async fn stale(context: &Context, peer: NodeId, progress: Progress) {
+    let contact = context.contacts.of(peer);
+    let grace = context.config.answer_timeout.0.saturating_mul(2);
+    progress.stale(&contact, grace).await;
 }
 
 impl Sending<'_, '_> {

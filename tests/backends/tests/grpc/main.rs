@@ -28,6 +28,8 @@ mod end;
 mod joining;
 mod kind;
 mod mounted;
+#[path = "../tcp/loopback/moved_pod.rs"]
+mod moved_pod;
 #[path = "../tcp/loopback/names.rs"]
 mod names;
 #[cfg(unix)]

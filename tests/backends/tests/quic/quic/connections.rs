@@ -70,6 +70,25 @@ async fn a_connection_that_is_not_answered_gets_a_successor() {
     while two.round().await < 3 {}
 }
 
+/// A process may end a stream, and exit before it has closed the connection.
+#[tokio::test]
+async fn the_control_lane_does_not_dial_again_over_the_connection_on_which_it_has_failed() {
+    let mut listener = Listener::bind(identity(2, "test", 0)).await;
+    let mut one = End::start(1);
+    let peer = two_at(listener.address());
+    one.beat(&peer, 1);
+    let control = listener.accept().await;
+    one.append(&peer, 10);
+    let _bulk = listener.accept().await;
+
+    drop(control);
+    one.told_unreachable(2).await;
+    one.beat(&peer, 2);
+
+    let another = timeout(PATIENCE / 4, listener.incoming()).await;
+    another.expect("no other connection was begun");
+}
+
 #[tokio::test]
 async fn a_node_that_stops_says_so() {
     let two = End::start(2);

@@ -101,6 +101,11 @@ impl Listener {
         self.endpoint.local_addr().unwrap()
     }
 
+    /// Waits until a further connection is begun.
+    pub(crate) async fn incoming(&self) {
+        self.endpoint.accept().await.unwrap();
+    }
+
     /// The error of the next handshake, which must fail.
     pub(crate) async fn rejection(&mut self) -> String {
         let incoming = self.endpoint.accept().await.unwrap();

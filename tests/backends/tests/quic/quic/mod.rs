@@ -34,6 +34,8 @@ mod joining;
 pub(crate) mod kind;
 #[path = "../../tcp/loopback/messages.rs"]
 mod messages;
+#[path = "../../tcp/loopback/moved_pod.rs"]
+mod moved_pod;
 #[path = "../../tcp/loopback/moving.rs"]
 mod moving;
 #[path = "../../tcp/loopback/names.rs"]

@@ -18,6 +18,7 @@ mod hosts;
 mod joining;
 pub(crate) mod kind;
 mod messages;
+mod moved_pod;
 mod moving;
 mod names;
 mod silence;

@@ -23,6 +23,8 @@ mod joining;
 pub(crate) mod kind;
 #[path = "../loopback/messages.rs"]
 mod messages;
+#[path = "../loopback/moved_pod.rs"]
+mod moved_pod;
 #[path = "../loopback/moving.rs"]
 mod moving;
 #[path = "../loopback/names.rs"]
