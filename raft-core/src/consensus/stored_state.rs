@@ -35,6 +35,8 @@ pub struct Recovery {
     pub(super) epoch: RecoveryEpoch,
     pub(super) findings: Option<Box<Findings>>,
     pub(crate) integrity: Integrity,
+    /// No entry of a log above this size stays in memory.
+    cached_log_bytes_max: u64,
 }
 
 /// Stored parts that do not fit together: the data is corrupt, or comes from several nodes.
@@ -107,6 +109,7 @@ impl Recovery {
             findings: None,
             integrity: Integrity::Intact,
             epoch: RecoveryEpoch::default(),
+            cached_log_bytes_max: u64::MAX,
         })
     }
 
@@ -122,6 +125,13 @@ impl Recovery {
     #[must_use]
     pub fn of_epoch(mut self, epoch: RecoveryEpoch) -> Self {
         self.epoch = epoch;
+        self
+    }
+
+    /// Keeps no entry in memory if the log is larger than `log_bytes_max`. Even its last ones could hold on to a whole read
+    /// buffer of the store.
+    pub(crate) fn caching_only_up_to(mut self, log_bytes_max: u64) -> Self {
+        self.cached_log_bytes_max = log_bytes_max;
         self
     }
 
@@ -169,6 +179,9 @@ impl Recovery {
         self.log.append([entry].into());
         // The entry was read from the disk, so it is durable, and may leave the memory again.
         self.log.set_durable(through);
+        if self.log.bytes() > self.cached_log_bytes_max {
+            self.log.evict_through(through);
+        }
         Ok(())
     }
 

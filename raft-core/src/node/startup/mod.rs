@@ -4,3 +4,5 @@ mod outlived;
 mod scan;
 pub(crate) mod state_repair;
 pub(crate) mod stores;
+#[cfg(test)]
+mod tests;

@@ -29,7 +29,7 @@ use super::state_repair::machine_behind;
 use crate::address::AddressForm;
 use crate::checkpoint::store::NodeSnapshots;
 use crate::config::{Config, ConfigError};
-use crate::consensus::{Integrity, Recovery, Setup};
+use crate::consensus::{Integrity, Recovery, RecoveryError, Setup};
 use crate::entry::{Entry, Payload, Proposal};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::{HardState, Identity};
@@ -202,7 +202,7 @@ pub(crate) fn recover(
         true => (None, kept),
         false => (kept, None),
     };
-    let recovery = Recovery::new(config, hard_state, base.clone(), bounds.purged)?;
+    let recovery = begin_recovery(config, is_hosted, hard_state, base.clone(), bounds.purged)?;
     let mut scan = Scan::new(recovery.after(former), base.as_ref(), kept);
     let state = base.as_ref().filter(|_| !lacks_state);
     let spooled = state.map_or(Ok(None), |it| snapshots.spooled(it))?;
@@ -253,6 +253,25 @@ pub(crate) fn recover(
         restore_check,
         command_versions,
         builds,
+    })
+}
+
+/// Begins to collect the stored data. A host's limit on cached entries reaches only running replicas, and all of them start
+/// at once. So they keep no log in memory but a tiny one, and read the entries that they need again (rule 416).
+fn begin_recovery(
+    config: &Config,
+    is_hosted: bool,
+    hard_state: HardState,
+    base: Option<SnapshotMeta>,
+    purged: ChainLink,
+) -> Result<Recovery, RecoveryError> {
+    /// Enough for the log of a new group, which is then applied without a read.
+    const TINY_LOG_BYTES: u64 = 4 << 10;
+
+    let recovery = Recovery::new(config, hard_state, base, purged)?;
+    Ok(match is_hosted {
+        true => recovery.caching_only_up_to(TINY_LOG_BYTES),
+        false => recovery,
     })
 }
 
