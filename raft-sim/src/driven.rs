@@ -14,6 +14,7 @@ use raft_core::change::MembershipChange;
 use raft_core::consensus::{Conditions, Effect, Raft, RaftStatus};
 use raft_core::host::{GroupQuery, GroupSummary, HostStatus};
 use raft_core::id::{GroupId, NodeId};
+use raft_core::internal::cluster::MemberLag;
 use raft_core::internal::sim::{Replica, Responder};
 use raft_core::membership::Membership;
 use raft_core::node::ReadMode;
@@ -28,6 +29,8 @@ use crate::plan::hosting::{Hosting, Layout};
 use crate::rng::{Chance, Stream};
 use crate::workload::Write;
 use crate::world::{Cluster, Fault, Happening, MachinePace, Occasion, Work};
+
+pub use crate::world::LinkFault;
 
 /// A cluster, and the faults that its caller can inject. Nodes are named by their ids.
 pub struct Driven {
@@ -149,6 +152,12 @@ impl Driven {
         raft.map(Raft::catching_up).unwrap_or_default()
     }
 
+    /// The members that are behind, if this node leads.
+    pub fn lagging(&self, id: u64) -> Vec<MemberLag> {
+        let raft = self.cluster.raft(id.into());
+        raft.map(Raft::lagging_members).unwrap_or_default()
+    }
+
     /// As [`Driven::status`], by a request. That tells an idle replica the time.
     pub fn ask_status(&mut self, id: u64, group: GroupId) -> Option<(Identity, RaftStatus)> {
         let former = self.cluster.focus(group);
@@ -244,6 +253,12 @@ impl Driven {
         }
     }
 
+    /// Gives the lane for entries from one node to a different one this fault, for the rest of the run.
+    pub fn break_link(&mut self, from: u64, to: u64, fault: LinkFault) {
+        let link = (from.into(), to.into());
+        self.cluster.network.link_faults.insert(link, fault);
+    }
+
     /// Kills all nodes, recovers the group from a random minority if that has data, and starts all nodes.
     pub fn recover(&mut self) {
         let mut chance = self.chance.split();
@@ -259,7 +274,12 @@ impl Driven {
 
     /// Proposes a write at a node, which forwards it to its leader.
     pub fn write(&mut self, id: u64) -> Reply {
-        let write = Write::of(self.cluster.group.clients.command(), 0).proposed_by(None);
+        self.write_bytes(id, 0)
+    }
+
+    /// As [`Driven::write`], with a command that is larger by `padding` bytes.
+    pub fn write_bytes(&mut self, id: u64, padding: usize) -> Reply {
+        let write = Write::of(self.cluster.group.clients.command(), padding).proposed_by(None);
         self.request(id, |replica, reply| {
             let (reply, deadline) = (reply.into(), None);
             let conditions = Conditions {

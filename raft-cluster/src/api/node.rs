@@ -5,6 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use raft_core::Identity;
 use raft_core::consensus::{PeerStatus, RaftStatus};
 use raft_core::id::{Incarnation, LogId, NodeId};
+use raft_core::internal::cluster::{MemberLag, spare_voters};
 use raft_core::membership::Membership;
 use raft_core::node::{Latencies, Status};
 use serde::{Deserialize, Serialize};
@@ -69,7 +70,7 @@ pub struct NodeReport {
     /// The incarnation that votes in place of this one, because an old disk was put back. `None` if this
     /// one votes.
     pub superseded_by: Option<u64>,
-    /// Why the group has no leader, and the remedy, as far as this node can tell. In a leader's report: why the group cannot begin.
+    /// Why the group has no leader, and the remedy, as far as this node can tell. In a leader's report: why the group cannot begin or commit.
     pub obstacle: Option<String>,
     /// The goal of the membership change in progress. `None` if there is none.
     pub changing_to: Option<String>,
@@ -107,7 +108,8 @@ pub struct ProgressReport {
     /// How the leader sends entries to it: `probe`, `replicate` or `snapshot`. In place of `replicate`, it is `outdated` while
     /// the member waits for an upgrade, and `diverged` or `disputed` while a verification has a finding against its state.
     /// It is `corrupt` while its state fails a check or is being replaced, and `stateless` if the leader itself has none.
-    /// Without any of those, it is `applying` until the member's state machine has caught up.
+    /// Without any of those, it is `applying` until the member's state machine has caught up. It is `behind` while a member that
+    /// gets entries has lacked one for 3 s, unless its state is corrupt.
     pub state: String,
     /// The time since the leader last heard it.
     pub last_contact: u64,
@@ -133,6 +135,9 @@ pub struct NodeView {
     /// The node's last events, the latest last.
     pub events: Vec<EventReport>,
 }
+
+/// The beginning of the obstacle of a leader whose voters are behind.
+const STALLS: &str = "no write commits";
 
 /// The kind of the event which says that a group is destroyed or restored without a last backup.
 pub const LAST_BACKUP_FAILED: &str = "last_backup_failed";
@@ -185,7 +190,6 @@ impl NodeReport {
             ..Self::of_core(status.identity, &status.raft)
         };
         // The released types have no room for a field.
-        report.obstacle = report.obstacle.or_else(|| status.start_obstacle.clone());
         for member in &mut report.members {
             if let Some(progress) = &mut member.progress
                 && let Some(state) = state_in_doubt(status, NodeId::new(member.id), progress)
@@ -194,7 +198,43 @@ impl NodeReport {
             }
         }
         report.note_backlogs(&status.catching_up);
+        report.note_lags(&status.lagging);
+        report.obstacle = status.start_obstacle.clone().or(report.obstacle);
         report
+    }
+
+    /// Marks the members that are behind, and gives a leader an obstacle if every quorum has one.
+    pub(crate) fn note_lags(&mut self, lagging: &[MemberLag]) {
+        let lag_of = |id: u64| lagging.iter().find(|lag| lag.node.get() == id);
+        for member in &mut self.members {
+            if let Some(progress) = &mut member.progress
+                && !matches!(progress.state.as_str(), "probe" | "snapshot" | "corrupt")
+                && lag_of(member.id).is_some()
+            {
+                progress.state = "behind".into();
+            }
+        }
+
+        let voter_sets = self.voter_sets.iter().map(|voters| voters.iter().copied());
+        if lagging.is_empty() || spare_voters(voter_sets, |id| lag_of(id).is_none()).is_some() {
+            return;
+        }
+
+        let voters = self.members.iter().filter(|member| member.voter);
+        let each = voters.filter_map(|voter| lag_of(voter.id));
+        let each = each.map(|lag| format!("node {} for {} s", lag.node, lag.lasts.as_secs()));
+        self.obstacle = Some(format!(
+            "{STALLS}, because too many voters lack entries ({}). If they run and their disks work, check the links from node {}: \
+             they are too slow for the load or for a large entry, or they lose large packets, as with a wrong MTU",
+            Vec::from_iter(each).join(", "),
+            self.id
+        ));
+    }
+
+    /// On a leader: the reason why it commits nothing, if too many voters are behind.
+    pub(crate) fn stall(&self) -> Option<&str> {
+        let obstacle = self.obstacle.as_deref();
+        obstacle.filter(|obstacle| obstacle.starts_with(STALLS))
     }
 
     /// Marks the members that are catching up, unless they have a different problem.

@@ -303,7 +303,7 @@ impl Health {
 
         let leader = verdict.leader;
         // The usual remedies, to wait for a member or to replace it, would not help or would lose data.
-        if let Some(obstacle) = &leader.obstacle {
+        if let (Some(obstacle), None) = (&leader.obstacle, leader.stall()) {
             return Self::new(HealthState::Unavailable, 0, vec![printable::line(obstacle)]);
         }
 
@@ -312,7 +312,9 @@ impl Health {
             let view = nodes.iter().find(|node| node.id == member.id);
             trouble_of(member, view, &verdict, &group_flag)
         });
-        let mut troubles: Vec<String> = of_members
+        let stall = leader.stall().map(printable::line).into_iter();
+        let mut troubles: Vec<String> = stall
+            .chain(of_members)
             .chain(pending_change(leader, &group_flag))
             .collect();
         troubles.extend(reports.iter().copied().flat_map(troubles_within));
@@ -666,6 +668,18 @@ mod tests {
     fn an_empty_node_alone_does_not_suggest_an_election() {
         let text = health(&[NodeReport::default()]).to_string();
         assert!(text.contains("check that the nodes are running"), "{text}");
+    }
+
+    #[test]
+    fn a_leader_that_commits_nothing_is_unavailable_and_unready_and_keeps_the_other_advice() {
+        let mut leads = leader([0, 9_000]);
+        leads.obstacle = Some("no write commits, because of this".into());
+        let unready = crate::health::verdict::readiness(&leads, true, 0);
+        let health = Health::of(&views_without_third(&[leads, follower(2)]));
+
+        assert_eq!(health.state, HealthState::Unavailable);
+        assert_eq!(unready.err().as_ref(), health.troubles.first());
+        assert!(health.troubles[1].ends_with("start it"), "{health}");
     }
 
     #[test]

@@ -130,9 +130,11 @@ impl<'a> Verdict<'a> {
     }
 
     /// Whether a quorum stores commands, once the nodes `removed` have left the group. Unlike [`Self::tolerance`], it
-    /// overlooks the faults that only delay a commit.
+    /// overlooks the faults that delay a commit only for a moment.
     pub fn commits(&self, removed: &[u64]) -> bool {
-        commits(self.voter_sets(removed), |id| self.evidence(id))
+        // The state of a member that is probed or gets a snapshot does not tell its lag.
+        let stalls = removed.is_empty() && self.leader.stall().is_some();
+        !stalls && commits(self.voter_sets(removed), |id| self.evidence(id))
     }
 
     /// Whether the leader answers clients, or can hand over to a voter that does.
@@ -232,6 +234,7 @@ fn evidence_of(
     evidence.lacks_vote = member.voter && !progress.vote_counts;
     evidence.is_identified = progress.incarnation.is_some();
     evidence.lag = leader.last.saturating_sub(progress.matched);
+    evidence.is_behind = progress.state == "behind";
     evidence.must_catch_up = progress.state == "snapshot";
     evidence.has_diverged = progress.state == "diverged";
     evidence.is_disputed = progress.state == "disputed";
@@ -279,7 +282,7 @@ pub fn has_vote(raft: &RaftStatus) -> bool {
 /// has heard of.
 ///
 /// The other members do not matter here: if their faults made a node unready, one failure would take the whole group
-/// out of service.
+/// out of service. Only a leader that commits nothing is unready for their sake.
 ///
 /// # Errors
 ///
@@ -293,6 +296,10 @@ pub fn readiness(report: &NodeReport, has_vote: bool, epoch: u64) -> Result<(), 
         report
             .leader
             .ok_or(obstacle.unwrap_or("no leader is known"))?;
+        if let Some(stall) = report.stall() {
+            return Err(stall.to_owned());
+        }
+
         let member = report.members.iter().find(|member| member.id == report.id);
         let member = member.ok_or("this node is not a member of the group")?;
         evidence.lacks_vote = member.voter && !has_vote;

@@ -42,6 +42,8 @@ pub(super) enum Mutation {
     ChangeIgnored,
     /// Reports show no member that still applies its log.
     BacklogIgnored,
+    /// Reports do not show for how long a member has lacked an entry.
+    LagIgnored,
     /// The readiness probe only looks for a leader.
     ReadyWithLeader,
     /// The readiness probe does not look at the vote.
@@ -308,6 +310,9 @@ impl Group {
         let mut report = NodeReport::of_core(identity, &raft);
         if self.mutation != Some(Mutation::BacklogIgnored) {
             report.note_backlogs(&self.sim.catching_up(id));
+        }
+        if self.mutation != Some(Mutation::LagIgnored) {
+            report.note_lags(&self.sim.lagging(id));
         }
 
         match self.mutation {

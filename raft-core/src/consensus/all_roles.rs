@@ -62,7 +62,7 @@ impl NodeState {
     /// Whether nothing on this node itself prevents it from leading. Its data must not have been lost, its
     /// disk must work (rule 7), its newest snapshot must be readable (rule 67), and its state machine must
     /// not be restoring a snapshot (rule 104). It also must not found a group that may exist already
-    /// (`bootstrap`).
+    /// (`bootstrap`), nor have just failed to deliver its entries (`lag`).
     fn is_able_to_lead(&self) -> bool {
         !self.must_abstain()
             && !self.waits_to_found_alone()
@@ -70,6 +70,7 @@ impl NodeState {
             && !self.apply.is_restoring()
             && !self.has_stalled_disk()
             && !self.is_replacing_snapshot()
+            && !self.abstains_for_lost_entries()
     }
 
     /// The time for which the oldest write has been waiting for the disk. Zero if none waits.

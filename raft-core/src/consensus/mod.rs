@@ -165,6 +165,7 @@ impl Raft {
             former_promise: Timestamp::ZERO,
             backoff: PriorityBackoff::default(),
             failures: BTreeMap::new(),
+            undelivered_at: state::disk_speed::Unhashed(None),
             halted: false,
         };
 

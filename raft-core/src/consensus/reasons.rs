@@ -27,6 +27,8 @@ pub enum LeadershipReason {
     Removed,
     /// The node has stopped.
     Stopped,
+    /// The node was the leader. A quorum answered its heartbeats, but its entries kept getting lost.
+    EntriesLost,
 }
 
 impl fmt::Display for LeadershipReason {
@@ -47,6 +49,10 @@ impl fmt::Display for LeadershipReason {
             Self::HigherTerm(from) => write!(f, "node {from} reported a higher term"),
             Self::Removed => f.write_str("this node was the leader and is no longer a voter"),
             Self::Stopped => f.write_str("this node has stopped"),
+            Self::EntriesLost => f.write_str(
+                "this node was the leader and its entries did not arrive, although its heartbeats did: check its network for \
+                 the loss of large packets, as with a wrong MTU",
+            ),
         }
     }
 }

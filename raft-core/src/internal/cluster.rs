@@ -7,7 +7,8 @@ use crate::node::{Node, Verification};
 
 pub use crate::build_id::BuildId;
 pub use crate::consensus::health::verdict::{
-    Evidence, Fault, LAG_MAX, SILENT_MILLIS, SLOW_MACHINE_MILLIS, commits, serves, spare_voters,
+    BEHIND_MILLIS, Evidence, Fault, LAG_MAX, MemberLag, SILENT_MILLIS, SLOW_MACHINE_MILLIS,
+    commits, serves, spare_voters,
 };
 pub use crate::entry::kind::EntryKind;
 pub use crate::host::builder::{host_with_ledger, with_internal_machines};

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::latency::Latencies;
 use crate::consensus::RaftStatus;
+use crate::consensus::health::verdict::MemberLag;
 use crate::hard_state::Identity;
 use crate::id::NodeId;
 use crate::state_machine::meter::SessionUsage;
@@ -51,6 +52,9 @@ pub struct Status {
     /// The members that have not [caught up](super::Node::caught_up): they still load a snapshot, or apply a backlog of entries.
     /// Only a leader knows that of other members, and it also lists those that have not told it yet.
     pub catching_up: Vec<NodeId>,
+    /// On a leader: the members that have lacked an entry for some seconds.
+    #[doc(hidden)]
+    pub lagging: Vec<MemberLag>,
     /// The members that wait for an upgrade. Only a leader knows that of other members.
     pub outdated: Vec<NodeId>,
     /// If this node waits for an upgrade: the committed entry that its program cannot understand, and the reason, for people.

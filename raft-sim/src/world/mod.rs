@@ -64,6 +64,7 @@ use self::connections::Streams;
 pub(crate) use self::connections::{Arrival, Stage, StreamEnd};
 pub(crate) use self::group::{DestroyState, FIRST_GROUP, Group, Rigor};
 use self::in_force::Appended;
+pub use self::network::LinkFault;
 use self::network::Network;
 pub(crate) use self::scheduler::Scheduler;
 pub(crate) use self::server::{Hardware, Input};

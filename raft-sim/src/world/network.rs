@@ -9,7 +9,20 @@ use raft_core::time::Timestamp;
 
 use super::lanes::Lanes;
 use crate::plan::Plan;
+use crate::plan::bandwidth::Bandwidth;
 use crate::rng::{Chance, Stream};
+
+/// A fault of the lane for entries and forwarded commands on one link. Heartbeats and votes pass.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum LinkFault {
+    /// It loses the messages of more than this many bytes.
+    LosesAbove(usize),
+    /// It loses all messages.
+    LaneDown,
+    /// It carries this many bytes a second.
+    Slow(u64),
+}
 
 /// Decides whether and when each message arrives.
 #[derive(Clone, Debug)]
@@ -22,6 +35,7 @@ pub(crate) struct Network {
     flapping: BTreeSet<(NodeId, NodeId)>,
     is_flapped: bool,
     pub(crate) lanes: Lanes,
+    pub(crate) link_faults: BTreeMap<(NodeId, NodeId), LinkFault>,
     /// The latest arrival time on each link so far.
     newest: BTreeMap<(NodeId, NodeId), Timestamp>,
     /// Whether the faults have ended.
@@ -41,6 +55,7 @@ impl Network {
             flapping: BTreeSet::new(),
             is_flapped: false,
             lanes: Lanes::default(),
+            link_faults: BTreeMap::new(),
             newest: BTreeMap::new(),
             is_healed: false,
             lost: 0,
@@ -53,6 +68,26 @@ impl Network {
     pub(crate) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         let link = (from, to);
         self.cut.contains(&link) || (self.is_flapped && self.flapping.contains(&link))
+    }
+
+    /// Whether the fault of a link loses a message of this size, which is not a control message.
+    pub(crate) fn loses(&self, from: NodeId, to: NodeId, bytes: usize) -> bool {
+        match self.link_faults.get(&(from, to)) {
+            Some(LinkFault::LosesAbove(bytes_max)) => bytes > *bytes_max,
+            Some(LinkFault::LaneDown) => true,
+            Some(LinkFault::Slow(_)) | None => false,
+        }
+    }
+
+    /// The speed of one link, if `usual` is that of the others.
+    pub(crate) fn bandwidth(&self, from: NodeId, to: NodeId, usual: Bandwidth) -> Bandwidth {
+        match self.link_faults.get(&(from, to)) {
+            Some(LinkFault::Slow(bytes)) => Bandwidth {
+                entries: Some(*bytes),
+                ..usual
+            },
+            _ => usual,
+        }
     }
 
     /// Records that a message sent now arrives at `arrives`, which may be before an earlier message.

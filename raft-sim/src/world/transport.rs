@@ -26,8 +26,10 @@ impl Cluster {
         {
             process.first_group_messages += 1;
         }
+        let bulk = (!message.body.is_control()).then(|| message.bytes());
+        let is_lost = bulk.is_some_and(|bytes| self.network.loses(from, to, bytes));
         let mut copies = self.copies(from, to, is_found);
-        if copies > 0 && self.is_prevented(Work::Send(&message))? {
+        if is_lost || (copies > 0 && self.is_prevented(Work::Send(&message))?) {
             copies = 0;
         }
         self.announce(Occasion::Sent(&message))?;
@@ -37,7 +39,6 @@ impl Cluster {
         }
         for copy in std::iter::repeat_n(message, copies) {
             let late = self.time_of(Work::Send(&copy), Duration::ZERO);
-            let bulk = (!copy.body.is_control()).then(|| copy.bytes());
             let delay = self.travel(from, to, bulk) + late;
             self.network.note_order(from, to, self.now + delay);
             self.post(copy, delay);
@@ -81,8 +82,9 @@ impl Cluster {
     /// The time that a message takes. `bulk` is its size, unless it is a control message.
     fn travel(&mut self, from: NodeId, to: NodeId, bulk: Option<usize>) -> Duration {
         let delay = self.latency();
+        let bandwidth = self.network.bandwidth(from, to, self.plan.bandwidth);
         let lanes = &mut self.network.lanes;
-        lanes.travel(&self.plan.bandwidth, (from, to), bulk, self.now, delay)
+        lanes.travel(&bandwidth, (from, to), bulk, self.now, delay)
     }
 
     pub(crate) fn latency(&mut self) -> Duration {

@@ -140,8 +140,13 @@ fn troubles() -> Vec<String> {
         node(id, |report| report.obstacle = Some(obstacle))
     };
 
+    let obstructed = |obstacle: &str| node(1, |report| report.obstacle = Some(obstacle.into()));
+
     let groups = [
         vec![unheard],
+        vec![obstructed("no write commits")],
+        vec![obstructed("the databases of its voters differ")],
+        vec![obstructed("waits for the database of")],
         vec![of_cluster(1, "a"), of_cluster(2, "b")],
         vec![rejects_files],
         vec![unloadable],

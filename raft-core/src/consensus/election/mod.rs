@@ -75,7 +75,7 @@ impl Raft {
 
         let state = &mut self.state;
         match &mut self.role {
-            Role::Leader(leader) => leader.on_unreachable(peer),
+            Role::Leader(leader) => leader.on_unreachable(state, peer),
             Role::Follower(follower) if follower.leader == Some(peer) => {
                 // With leases, this node has promised the leader not to vote for others. That promise still
                 // holds.

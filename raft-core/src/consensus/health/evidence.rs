@@ -70,6 +70,7 @@ impl Raft {
                 lacks_vote: !is_counted && membership.is_voter(*id),
                 is_identified,
                 lag: last.saturating_sub(progress.matched.get()),
+                is_behind: leader.is_behind(state, progress),
                 must_catch_up: matches!(progress.state, Replication::Snapshot { .. }),
                 has_diverged: state.has_diverged(*id),
                 has_backlog: !progress.has_caught_up() && !leader.halted.contains(id),

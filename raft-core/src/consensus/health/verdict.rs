@@ -3,11 +3,16 @@
 //! `raft-cluster` applies them to the reports of one group's nodes. A host applies them to each of its replicas.
 
 use std::fmt;
+use std::time::Duration;
+
+use crate::id::NodeId;
 
 /// A member that has not been heard for this many milliseconds counts as failed.
 pub const SILENT_MILLIS: u64 = 3_000;
-/// A member that lacks more entries than this cannot take the place of one that fails. Under load, every member lacks a
-/// few. The alert `RaftMemberLags` repeats this limit for leaders that publish no verdict.
+/// A member that has lacked an entry for this many milliseconds cannot take the place of one that fails.
+pub const BEHIND_MILLIS: u64 = 3_000;
+/// Nor can one that lacks more entries than this, which is all that a leader of release 0.1.7 tells.
+/// The alert `RaftMemberLags` repeats this limit for leaders that publish no verdict.
 pub const LAG_MAX: u64 = 100_000;
 /// A state machine is reported if it is this many milliseconds behind.
 pub const SLOW_MACHINE_MILLIS: u64 = 3_000;
@@ -50,6 +55,16 @@ pub enum Fault {
     Applying,
 }
 
+/// A member that is [behind](Evidence::is_behind).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberLag {
+    /// The member.
+    pub node: NodeId,
+    /// It has lacked an entry for at least this long.
+    pub lasts: Duration,
+}
+
 /// The known facts about one member. The default is a member against which nothing is known.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
@@ -74,6 +89,8 @@ pub struct Evidence {
     pub is_identified: bool,
     /// The number of entries that it lacks.
     pub lag: u64,
+    /// It has lacked an entry for [`BEHIND_MILLIS`], or lacks one that was committed before its leader's election.
+    pub is_behind: bool,
     /// It has to catch up, however small its lag is: for instance by a snapshot.
     pub must_catch_up: bool,
     /// Its admin API does not answer.
@@ -110,7 +127,9 @@ impl Evidence {
             () if self.is_corrupt => Fault::Corrupt,
             () if self.is_probing => Fault::Probing,
             () if self.lacks_vote => Fault::NoVote,
-            () if self.lag > LAG_MAX || self.must_catch_up => Fault::Behind(self.lag),
+            () if self.is_behind || self.lag > LAG_MAX || self.must_catch_up => {
+                Fault::Behind(self.lag)
+            }
             () if self.api_is_silent => Fault::ApiSilent,
             () if self.has_new_disk => Fault::NewDisk,
             // These come last, so that they vouch for the log and the vote.
@@ -168,14 +187,14 @@ pub fn spare_voters<Id: Copy>(
     each.min().flatten()
 }
 
-/// Whether a quorum stores commands. It overlooks the faults that only delay a commit.
+/// Whether a quorum stores commands. It overlooks the faults that delay a commit only for a moment.
 pub fn commits<Id: Copy>(
     voter_sets: impl Iterator<Item = impl Iterator<Item = Id>> + Clone,
     evidence: impl Fn(Id) -> Evidence,
 ) -> bool {
     // The leader accepts a command if a quorum has room. Then a nearly full disk stores it, too.
     let has_room = |it: Evidence| it.counts() && !it.disk_is_full;
-    let stores = |it: Evidence| it.counts() && !it.disk_is_stalled;
+    let stores = |it: Evidence| it.counts() && !it.disk_is_stalled && !it.is_behind;
     spare_voters(voter_sets.clone(), |id| has_room(evidence(id))).is_some()
         && spare_voters(voter_sets, |id| stores(evidence(id))).is_some()
 }

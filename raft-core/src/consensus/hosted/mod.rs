@@ -237,10 +237,13 @@ impl Raft {
         state.pending.shrink();
         state.log.shrink();
         state.apply.outstanding.shrink();
+        state.forget_placed();
+        state.forwards.placed.0.shrink();
         // No truncation brings back a membership from before the committed one.
         state.memberships.forget_before(state.committed);
         if let Role::Leader(leader) = &mut self.role {
             leader.unapplied.shrink();
+            leader.forget_append_times(state);
             leader.peers.values_mut().for_each(Progress::shrink);
         }
         true

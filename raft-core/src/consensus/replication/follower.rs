@@ -227,6 +227,7 @@ impl Follower {
         let lags = Self::lags(state);
         let may_lead = state.could_lead() && !lags && !state.disk_is_full;
         let may_lead = may_lead && !state.is_too_slow_to_replace(from);
+        let may_lead = may_lead && !state.declines_for_lost_entries();
         let may_lead = may_lead && state.apply.integrity == Integrity::Intact;
 
         state.review_backlog(commit.id);

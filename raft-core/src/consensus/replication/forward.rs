@@ -19,7 +19,7 @@ use crate::consensus::Raft;
 use crate::consensus::effect::{Effect, Effects, InvalidMessage, Refusal};
 use crate::consensus::state::role::{Leader, Role};
 use crate::consensus::state::timer::Timer;
-use crate::consensus::state::{Forwards, NodeState, SentForward};
+use crate::consensus::state::{Forwards, NodeState, PlacedForward, SentForward};
 use crate::entry::{HEADER_BYTES, Proposal};
 use crate::id::{LogIndex, NodeId, Term};
 use crate::message::{Body, ForwardId, Rejection};
@@ -261,6 +261,7 @@ impl NodeState {
             // A message has at most `COMMANDS_MAX` commands.
             count: u32::try_from(count).unwrap_or(u32::MAX),
             bytes,
+            since: self.now,
             until,
             silent_at: until,
         };
@@ -287,6 +288,15 @@ impl NodeState {
         };
         self.forwards.waiting.remove(&forward);
         self.forwards.waiting_bytes -= sent.bytes;
+        if answer.count > 0 {
+            self.note_placed(PlacedForward {
+                term,
+                last: LogIndex::new(end).previous(),
+                bytes: sent.bytes,
+                since: sent.since,
+            });
+        }
+
         out.push(Effect::ForwardAnswered {
             forward,
             term,

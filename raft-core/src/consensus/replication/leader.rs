@@ -6,6 +6,8 @@ use std::time::Duration;
 use crate::consensus::effect::{Effect, Effects, InvalidMessage};
 use crate::consensus::event::IndexRange;
 use crate::consensus::reasons::LeadershipReason;
+use crate::consensus::state::append_times::AppendTimes;
+use crate::consensus::state::disk_speed::Unhashed;
 use crate::consensus::state::progress::{Progress, Replication};
 use crate::consensus::state::role::{Leader, PreferredLeader, ReadOrigin};
 use crate::consensus::state::timer::Timer;
@@ -45,6 +47,8 @@ impl Leader {
             first: next,
             peers: peers.map(|peer| (peer, progress(peer))).collect(),
             elected_at: state.now,
+            committed_at_election: Unhashed(state.committed),
+            append_times: Unhashed(AppendTimes::since(state.now)),
             time_at_election: state.log.last_time(),
             grace_until: state.now,
             change_waits_since: state.now,
@@ -134,14 +138,21 @@ impl Leader {
         self.unapplied.push_back((last.id.index, bytes));
         self.unapplied_bytes += bytes;
 
+        self.time_append(state);
         state.append(entries, out);
         self.replicate_to_all(state, out);
     }
 
     /// Appends an entry that no client has proposed.
-    pub(crate) fn append_own(&self, state: &mut NodeState, payload: Payload, out: &mut Effects) {
+    pub(crate) fn append_own(
+        &mut self,
+        state: &mut NodeState,
+        payload: Payload,
+        out: &mut Effects,
+    ) {
         let time = self.cluster_time(state);
         let entry = self.entry(state, state.log.last(), time, Proposal::new(payload));
+        self.time_append(state);
         state.append([entry].into(), out);
     }
 
@@ -234,6 +245,10 @@ impl Leader {
         }
         if state.now >= self.grace_until && self.has_lost_its_quorum(state) {
             return Some(LeadershipReason::QuorumLost);
+        }
+        if self.cannot_deliver(state) {
+            state.undelivered_at.0 = Some(state.now);
+            return Some(LeadershipReason::EntriesLost);
         }
 
         let pause = self.heartbeat_pause(state) + state.overload_allowance() / 2;

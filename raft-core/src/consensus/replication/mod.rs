@@ -7,6 +7,7 @@ mod commit;
 mod follower;
 mod forward;
 mod idle;
+mod lag;
 mod leader;
 mod replay_floor;
 
@@ -125,6 +126,7 @@ impl Leader {
             state.log.agreement_hint(latest, hint.term).index
         };
         progress.become_probe(agreed.next());
+        self.note_lost_entries(state, from);
         self.replicate_to(from, state, out);
     }
 
@@ -259,10 +261,11 @@ impl Leader {
     }
 
     /// The connection to a follower broke, so entries in flight may be lost.
-    pub(super) fn on_unreachable(&mut self, peer: NodeId) {
+    pub(super) fn on_unreachable(&mut self, state: &NodeState, peer: NodeId) {
         if let Some(progress) = self.peers.get_mut(&peer) {
             progress.lose_connection();
         }
+        self.note_lost_entries(state, peer);
     }
 
     /// The index after which followers still need entries, because they are receiving a snapshot or are

@@ -3,6 +3,7 @@
 //! This file has only data, and does not depend on the roles. The documentation of each part names the file
 //! with its functions in backquotes.
 
+pub(super) mod append_times;
 mod dedup;
 pub(super) mod disk_speed;
 pub(super) mod log_view;
@@ -125,6 +126,8 @@ pub(crate) struct NodeState {
     pub(crate) findings: Option<Box<Findings>>,
     /// The number of invalid messages that were dropped.
     pub(crate) dropped: u64,
+    /// The time at which this node last stepped down because its entries were lost (`lag`).
+    pub(crate) undelivered_at: Unhashed<Option<Timestamp>>,
     /// Whether this node has stopped, because going on would lose data.
     pub(crate) halted: bool,
 }
@@ -223,6 +226,8 @@ pub(crate) struct Forwards {
     pub(crate) waiting: BTreeMap<ForwardId, SentForward>,
     /// The size of the commands in those messages, in bytes.
     pub(crate) waiting_bytes: usize,
+    /// The messages whose commands the leader has appended, and that may not be committed yet, the oldest first (`lag`).
+    pub(crate) placed: Unhashed<ShortQueue<PlacedForward>>,
     /// The last term that this node has led.
     pub(crate) led: Term,
     /// The numbers of the messages with commands that this node has received in that term, by sender. A
@@ -238,10 +243,22 @@ pub(crate) struct SentForward {
     /// The number of commands in it.
     pub(crate) count: u32,
     pub(crate) bytes: usize,
+    /// The time at which it was sent.
+    pub(crate) since: Timestamp,
     /// The time at which this node stops waiting for the answer.
     pub(crate) until: Timestamp,
     /// The same if a later term has a leader: the time from which the receiver counts as silent.
     pub(crate) silent_at: Timestamp,
+}
+
+/// A message whose commands the leader of `term` has appended, through the index `last`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PlacedForward {
+    pub(crate) term: Term,
+    pub(crate) last: LogIndex,
+    pub(crate) bytes: usize,
+    /// The time at which it was sent.
+    pub(crate) since: Timestamp,
 }
 
 /// Reads that were requested on this node (`read`). Those that it has to confirm as the leader are in

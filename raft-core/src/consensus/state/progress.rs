@@ -58,6 +58,8 @@ pub(crate) struct Progress {
     /// The time at which the follower was last asked how many of the entries in flight have arrived. `None`
     /// if more entries have arrived since.
     pub(crate) asked_at: Option<Timestamp>,
+    /// The losses of entries since then (`lag`).
+    pub(crate) losses: Unhashed<Losses>,
     /// Whether entries for the follower are being read from disk.
     pub(crate) fetching: bool,
     /// Whether the follower is catching up by a snapshot: one was sent in this term, and the follower has not
@@ -71,6 +73,14 @@ pub(crate) struct Progress {
     snapshot_at: Timestamp,
     /// The time at which the follower was removed from the group. `None` for a member.
     pub(crate) removed_at: Option<Timestamp>,
+}
+
+/// The losses of entries on their way to a follower, without an arrival between them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Losses {
+    pub(crate) first_at: Option<Timestamp>,
+    /// Whether the latest one came a stall timeout after the first.
+    pub(crate) are_lasting: bool,
 }
 
 /// The way in which entries are sent to a follower.
@@ -266,6 +276,7 @@ impl Progress {
     pub(crate) fn note_progress(&mut self, now: Timestamp) {
         self.last_progress = now;
         self.asked_at = None;
+        self.losses.0 = Losses::default();
     }
 
     /// The follower needs a snapshot, which ends with the entry `through`.

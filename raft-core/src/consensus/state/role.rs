@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::ReadBatch;
+use super::append_times::AppendTimes;
 use super::disk_speed::{DiskRace, Unhashed};
 use super::progress::Progress;
 use super::snapshot_attempts::SnapshotAttempts;
@@ -99,6 +100,10 @@ pub(crate) struct Leader {
     pub(crate) unapplied_bytes: usize,
     /// The time of the election, by the clock of this node.
     pub(crate) elected_at: Timestamp,
+    /// The commit index at the election.
+    pub(crate) committed_at_election: Unhashed<LogIndex>,
+    /// The times of the entries that some member lacks (`lag`).
+    pub(crate) append_times: Unhashed<AppendTimes>,
     /// The group's time at the election, which the leader counts on from there.
     pub(crate) time_at_election: ClusterTime,
     /// Until this time the leader does not step down for want of a quorum. Set after a pause of this process,

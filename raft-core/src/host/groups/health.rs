@@ -126,6 +126,12 @@ impl<D: Driver> Groups<D> {
                 && serves(own, voter_sets(membership).flatten().map(evidence))
                 && hosted.replica.start_obstacle().is_none();
             judged.note(Finding::Unavailable, !works);
+            // Only the leader knows that its entries do not arrive.
+            if spare_voters(voter_sets(membership), |id| !evidence(id).is_behind).is_none() {
+                judged.can_serve = false;
+                judged.note(Finding::Unready, true);
+            }
+
             let faults = faulty
                 .iter()
                 .filter_map(|(id, it)| Some((*id, it.fault()?)));

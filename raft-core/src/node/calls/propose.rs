@@ -67,13 +67,13 @@ impl Node {
     /// dropped, the command may or may not be applied.
     ///
     /// # Overload
-    /// A node puts only as many of its commands into the log as its state machine can apply soon. Further ones wait before
-    /// the log, in the order of their arrival. If the future of such a command is dropped, or its deadline passes, the command
+    /// A node puts only as many of its commands into the log as its state machine can apply soon, and none while a commit is late.
+    /// Further ones wait before the log, in the order of their arrival. If the future of such a command is dropped, or its deadline passes, the command
     /// is never applied, and the error is [`ProposeError::Overloaded`].
     ///
     /// While callers give up like that, the node prefers commands whose callers still have time. A caller that waits longer than
     /// those that gave up keeps its turn. The commands of one task keep their order, whoever gives up, and so do all commands
-    /// from outside of Tokio's tasks. So give each independent caller a task of its own.
+    /// from threads without a Tokio runtime. So give each independent caller a task of its own.
     ///
     /// # Errors
     /// [`ProposeError`]. Its [outcome](ProposeError::outcome) says whether the command may still be

@@ -1,7 +1,8 @@
-//! Lets only as many proposals into the log as the state machine can apply soon (rule 398).
+//! Lets only as many proposals into the log as a quorum can store and the state machine can apply soon (rules 398 and 419).
 //!
 //! An entry must be applied even if its caller has left, so a long backlog in the log would be an outage. Each member limits its own
-//! proposals by the pace of its own machine. The others wait outside the log. Entries of the library itself never wait.
+//! proposals by the pace of its own machine, and admits none while commits are late. The others wait outside the log.
+//! Entries of the library itself never wait.
 
 use std::time::Duration;
 
@@ -13,6 +14,9 @@ use crate::node::error::ProposeError;
 use crate::node::requests::held_proposals::{Call, HeldProposals};
 use crate::node::requests::pending_proposals::Responder;
 use crate::node::workers::jobs::Progress;
+
+/// A commit is late after this time, or after an election timeout if that is longer.
+const COMMIT_WAIT_MIN: Duration = Duration::from_secs(1);
 
 impl Replica {
     /// Adds a proposal to those that wait for [`Self::flush`], or holds it until there is room.
@@ -46,12 +50,15 @@ impl Replica {
 
     /// Admits the held proposals for which there is room. Returns whether there were any.
     pub(super) fn release_proposals(&mut self) -> bool {
+        let mut room = self.bytes_for_quorum();
         let mut has_released = false;
         while self.is_holding()
+            && room > 0
             && self.has_room()
             && let Some(held) = &mut self.held
             && let Some(call) = held.next(self.now, &mut self.counters.proposals_refused)
         {
+            room = room.saturating_sub(call.bytes());
             self.admit_call(call.proposals, call.conditions);
             has_released = true;
         }
@@ -102,7 +109,34 @@ impl Replica {
     fn must_hold(&self, conditions: Conditions) -> bool {
         let may_be_accepted =
             || conditions.forward || self.raft.leadership().role == RoleName::Leader;
-        (self.is_holding() || !self.has_room()) && may_be_accepted()
+        // The first proposal of a turn asks for all.
+        let waits_for_quorum = || self.pending.proposals.queued() == 0 && self.is_commit_late();
+        (self.is_holding() || !self.has_room() || waits_for_quorum()) && may_be_accepted()
+    }
+
+    #[inline]
+    fn is_commit_late(&self) -> bool {
+        self.raft.commit_wait(self.now) >= self.commit_wait_max()
+    }
+
+    #[inline]
+    fn commit_wait_max(&self) -> Duration {
+        COMMIT_WAIT_MIN.max(self.raft.config().election_timeout)
+    }
+
+    /// The size of the held proposals that may go to the quorum now. A call that begins within it may exceed it.
+    fn bytes_for_quorum(&mut self) -> usize {
+        // Without a leader they are rejected, and their callers try elsewhere.
+        if self.raft.leadership().leader.is_none() {
+            return usize::MAX;
+        }
+
+        let (is_late, wait_max) = (self.is_commit_late(), self.commit_wait_max());
+        let held = self.held.as_deref_mut();
+        match held.and_then(|held| held.bytes_after_late_commit(is_late, wait_max, self.now)) {
+            Some(limit) => limit.saturating_sub(self.raft.bytes_under_way()),
+            None => usize::MAX,
+        }
     }
 
     /// Whether a further proposal may go to the core. One that will be rejected needs no room.

@@ -196,7 +196,9 @@ impl Replica {
         let (node, role, term) = (&self.identity.node, role.as_str(), term.get());
         let gives_up = matches!(
             reason,
-            LeadershipReason::DiskStalled(_) | LeadershipReason::QuorumLost
+            LeadershipReason::DiskStalled(_)
+                | LeadershipReason::QuorumLost
+                | LeadershipReason::EntriesLost
         );
         if let Some(leader) = leader {
             let is_known = (before.term, before.leader) == (leadership.term, Some(leader));

@@ -162,6 +162,7 @@ impl Replica {
             corrupt,
             lacks_state: self.raft.integrity() == Integrity::Missing,
             catching_up: self.raft.catching_up(),
+            lagging: self.raft.lagging_members(),
             outdated: self.outdated_members(),
             unknown_entry: self.unknown_entry().map(str::to_owned),
             unloadable_snapshot: self.unloadable_snapshot().map(str::to_owned),

@@ -28,6 +28,8 @@ pub(crate) struct HeldProposals {
     commit_time: Duration,
     /// The entry whose commit is being timed, and the time of its append.
     timed: Option<(LogIndex, Timestamp)>,
+    /// The last time at which a commit was late.
+    late_at: Option<Timestamp>,
 }
 
 /// The proposals of one call, which enter the log together. They have one caller and one deadline.
@@ -39,6 +41,11 @@ pub(crate) struct Call {
 
 /// One search looks at this many calls, so that a long line does not delay the event loop.
 const SEARCHED_MAX: usize = 8_192;
+
+/// After a late commit, proposals of this size may be under way: a second's worth on a link of 2 Mbit/s.
+const BYTES_AFTER_LATE_COMMIT: usize = 256 << 10;
+/// That size doubles this often while no commit is late, and then has no limit.
+const DOUBLINGS_MAX: u32 = 8;
 
 impl HeldProposals {
     pub(crate) fn is_empty(&self) -> bool {
@@ -131,6 +138,24 @@ impl HeldProposals {
         2 * self.commit_time
     }
 
+    /// The size of the proposals that may be under way, if a commit is late or was so recently. A commit is late after `wait_max`.
+    /// The size grows step by step, because all that have gathered meanwhile would make the next backlog.
+    pub(crate) fn bytes_after_late_commit(
+        &mut self,
+        is_late: bool,
+        wait_max: Duration,
+        now: Timestamp,
+    ) -> Option<usize> {
+        if is_late {
+            self.late_at = Some(now);
+            return Some(0);
+        }
+
+        let since = now.since(self.late_at?);
+        let doublings = (0..DOUBLINGS_MAX).find(|step| since < (step + 1) * wait_max)?;
+        Some(BYTES_AFTER_LATE_COMMIT << doublings)
+    }
+
     /// A proposal of this node has become the entry at `index`.
     pub(crate) fn appended(&mut self, index: LogIndex, now: Timestamp) {
         self.timed.get_or_insert((index, now));
@@ -170,7 +195,7 @@ impl Call {
         self.proposals.first().map(|(_, responder)| responder)
     }
 
-    fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.proposals.iter().map(|(it, _)| it.len()).sum()
     }
 

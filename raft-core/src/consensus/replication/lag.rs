@@ -1,0 +1,174 @@
+//! The one measure of progress: for how long a member has lacked an entry (rules 417 to 419).
+//!
+//! Heartbeats have their own lane, so contact does not show that entries arrive. Nor does a number of entries show how long they
+//! take. The health verdict, the admission of proposals and the leader's own fitness therefore rest on this time.
+
+use std::time::Duration;
+
+use crate::consensus::Raft;
+use crate::consensus::health::verdict::{BEHIND_MILLIS, MemberLag};
+use crate::consensus::state::progress::{Losses, Progress, Replication};
+use crate::consensus::state::role::Leader;
+use crate::consensus::state::{NodeState, PlacedForward, quorum};
+use crate::id::{LogIndex, NodeId};
+use crate::time::Timestamp;
+
+/// A leader whose entries were lost has the longest log, and would win the next election. So it does not campaign for this many
+/// election timeouts. That ends, because it may be the only node that can lead.
+const ABSTINENCE_TIMEOUTS: u32 = 10;
+/// It takes no leadership by a transfer for this many.
+const UNWILLING_TIMEOUTS: u32 = 200;
+
+impl Leader {
+    /// Entries are about to be appended.
+    #[inline]
+    pub(super) fn time_append(&mut self, state: &NodeState) {
+        let stored_by_all = || stored_by_all(self.peers.values(), state);
+        let last = state.log.last().id.index;
+        self.append_times.0.note(last, state.now, stored_by_all);
+    }
+
+    pub(crate) fn forget_append_times(&mut self, state: &NodeState) {
+        let stored_by_all = stored_by_all(self.peers.values(), state);
+        self.append_times.0.forget_through(stored_by_all);
+    }
+
+    /// The age of the entry after `index`. Zero if there is none.
+    #[inline]
+    fn age_after(&self, state: &NodeState, index: LogIndex) -> Duration {
+        match index < state.log.last().id.index {
+            true => state.now.since(self.append_times.0.after(index)),
+            false => Duration::ZERO,
+        }
+    }
+
+    /// Whether a commit that needs this member would be late.
+    #[inline]
+    pub(crate) fn is_behind(&self, state: &NodeState, progress: &Progress) -> bool {
+        // A new leader does not know the age of the entries that were committed before its election.
+        let lacks_old_entries = progress.matched < self.committed_at_election.0
+            && !matches!(progress.state, Replication::Probe { .. });
+        lacks_old_entries
+            || self.age_after(state, progress.matched) >= Duration::from_millis(BEHIND_MILLIS)
+    }
+
+    /// Entries for `peer` have not arrived, or their connection broke.
+    pub(super) fn note_lost_entries(&mut self, state: &NodeState, peer: NodeId) {
+        let Some(progress) = self.peers.get_mut(&peer) else {
+            return;
+        };
+
+        // The lane of a node that is down fails too.
+        if state.has_heard(progress) && progress.matched < state.log.last().id.index {
+            let losses = &mut progress.losses.0;
+            let first = *losses.first_at.get_or_insert(state.now);
+            let timeout = state.config.stall_timeout() + state.overload_allowance();
+            losses.are_lasting = state.now.since(first) >= timeout;
+        } else {
+            progress.losses.0 = Losses::default();
+        }
+    }
+
+    /// Whether this leader must step down, because its entries keep getting lost on their way to a quorum, and the other voters
+    /// could go on without it. A slow link loses nothing, so its leader stays however long an entry takes.
+    pub(super) fn cannot_deliver(&self, state: &NodeState) -> bool {
+        let heard = |voter| {
+            let progress = self.counted_progress(state, voter);
+            progress.filter(|progress| state.has_heard(progress))
+        };
+        let gets_entries = |voter| {
+            voter == state.id || heard(voter).is_some_and(|peer| !peer.losses.0.are_lasting)
+        };
+
+        let membership = state.membership();
+        state.committed < state.log.last().id.index
+            && !quorum::has_majority(membership, gets_entries)
+            && quorum::has_majority(membership, |voter| heard(voter).is_some())
+    }
+}
+
+fn stored_by_all<'a>(peers: impl Iterator<Item = &'a Progress>, state: &NodeState) -> LogIndex {
+    peers.fold(state.committed, |index, peer| index.min(peer.matched))
+}
+
+impl NodeState {
+    /// Whether this node leaves the election to others, because it could not deliver its entries.
+    pub(crate) fn abstains_for_lost_entries(&self) -> bool {
+        self.has_lost_entries_within(ABSTINENCE_TIMEOUTS)
+    }
+
+    /// Whether no leader should hand over to this node, for the same reason.
+    pub(super) fn declines_for_lost_entries(&self) -> bool {
+        self.has_lost_entries_within(UNWILLING_TIMEOUTS)
+    }
+
+    fn has_lost_entries_within(&self, timeouts: u32) -> bool {
+        let is_recent = |at| self.now.since(at) < timeouts * self.config.election_timeout;
+        self.undelivered_at.0.is_some_and(is_recent)
+    }
+
+    /// The leader has appended forwarded commands.
+    pub(super) fn note_placed(&mut self, forward: PlacedForward) {
+        self.forget_placed();
+        self.forwards.placed.0.push_back(forward);
+    }
+
+    /// Forgets the forwarded commands that are committed, or whose leader is gone.
+    pub(crate) fn forget_placed(&mut self) {
+        let (term, commit) = (self.term(), self.heard_commit());
+        let is_over = |placed: &PlacedForward| placed.term != term || placed.last <= commit;
+        while self.forwards.placed.0.pop_front_if(is_over).is_some() {}
+    }
+
+    /// The time and the size of each message with commands that the present leader has not committed.
+    fn uncommitted_forwards(&self) -> impl Iterator<Item = (Timestamp, usize)> {
+        let (term, commit) = (self.term(), self.heard_commit());
+        let placed = self.forwards.placed.0.iter();
+        let placed = placed.filter(move |placed| placed.term == term && placed.last > commit);
+        let sent = self.forwards.waiting.values();
+        let sent = sent.filter(move |sent| sent.term == term);
+
+        placed
+            .map(|placed| (placed.since, placed.bytes))
+            .chain(sent.map(|sent| (sent.since, sent.bytes)))
+    }
+}
+
+impl Raft {
+    /// On a leader: the members that are behind.
+    #[doc(hidden)]
+    pub fn lagging_members(&self) -> Vec<MemberLag> {
+        let Some(leader) = self.role.as_leader() else {
+            return Vec::new();
+        };
+
+        let state = &self.state;
+        let peers = leader.peers.iter();
+        peers
+            .filter(|(_, progress)| leader.is_behind(state, progress))
+            .map(|(node, progress)| MemberLag {
+                node: *node,
+                lasts: leader.age_after(state, progress.matched),
+            })
+            .collect()
+    }
+
+    /// For how long the oldest proposal has waited for its commit at the time `now`. A leader knows that of all proposals, and any
+    /// other node of those that it has forwarded.
+    #[inline]
+    pub(crate) fn commit_wait(&self, now: Timestamp) -> Duration {
+        let state = &self.state;
+        let since = match self.role.as_leader() {
+            Some(_) if state.committed == state.log.last().id.index => None,
+            Some(leader) => Some(leader.append_times.0.after(state.committed)),
+            None => state.uncommitted_forwards().next().map(|(since, _)| since),
+        };
+        since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    /// The size of those proposals, in bytes. On a leader it includes those that wait for its state machine.
+    pub(crate) fn bytes_under_way(&self) -> usize {
+        let forwarded = self.state.uncommitted_forwards().map(|(_, bytes)| bytes);
+        self.unapplied_bytes() + forwarded.sum::<usize>()
+    }
+}
