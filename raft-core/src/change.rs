@@ -89,8 +89,8 @@ pub enum ChangeError {
     },
     /// None of the voters that would remain is known to have the group's state, so one that leaves may have the only copy.
     #[error(
-        "no remaining voter is known to have the group's state, so a voter that leaves may have the only copy: start that node, \
-         and wait until the others have caught up. To give its data up, remove it with `raftctl remove ID --accept-loss`"
+        "no remaining voter is known to have the group's state, so a voter that leaves may have the only copy: follow \
+         `raftctl status` until the others have caught up. To give its data up, remove it with `raftctl remove ID --accept-loss`"
     )]
     NoState,
     /// A different change is in progress.

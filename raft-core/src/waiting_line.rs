@@ -9,8 +9,10 @@
 //! - The calls of one task keep their order, whoever gives up.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use tokio::runtime::Handle;
 use tokio::task;
 
 use crate::time::Timestamp;
@@ -41,8 +43,10 @@ pub(crate) struct Place {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Origin {
     Task(task::Id),
-    /// All calls from outside of Tokio's tasks, because a different executor may move its task between threads.
-    NoTask,
+    /// A thread that blocks on a Tokio runtime, with a number of its own.
+    Thread(u64),
+    /// All calls from threads without a runtime, because a different executor may move its task between them.
+    NoRuntime,
     /// A call that has no order with any other.
     Unordered,
 }
@@ -67,7 +71,19 @@ impl Origin {
     /// That of the code which calls this.
     #[inline]
     pub(crate) fn current() -> Self {
-        task::try_id().map_or(Self::NoTask, Self::Task)
+        task::try_id().map_or_else(Self::outside_of_task, Self::Task)
+    }
+
+    fn outside_of_task() -> Self {
+        static NEXT_THREAD: AtomicU64 = AtomicU64::new(0);
+        thread_local! {
+            static THREAD: u64 = NEXT_THREAD.fetch_add(1, Ordering::Relaxed);
+        }
+
+        match Handle::try_current() {
+            Ok(_) => Self::Thread(THREAD.with(|number| *number)),
+            Err(_) => Self::NoRuntime,
+        }
     }
 }
 
@@ -297,8 +313,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn each_thread_that_blocks_on_a_runtime_is_an_origin_of_its_own() {
+        let runtime = Handle::current();
+        let of_thread = move || {
+            (
+                Origin::current(),
+                runtime.block_on(async { Origin::current() }),
+            )
+        };
+        let (outside, inside) = std::thread::spawn(of_thread).join().unwrap();
+
+        assert_eq!(outside, Origin::NoRuntime);
+        assert!(inside != outside && inside != Origin::current());
+    }
+
+    #[tokio::test]
     async fn the_calls_of_a_task_keep_their_order_whoever_gives_up() {
-        for origin in [new_task(), Origin::NoTask] {
+        for origin in [new_task(), Origin::current(), Origin::NoRuntime] {
             for (quitter, expected) in [(0, [1, 500, 1_900]), (1, [500, 1_900, 0])] {
                 let mut line = line_of(&[0]);
                 for arrival in [1, 500, 1_900] {

@@ -136,7 +136,10 @@ async fn a_single_foreign_disk_is_replaced_as_the_status_says() {
         discard.env("RAFT_NODES", group.urls.join(","));
         says(&output_of(discard).await, 0, "set aside");
     } else {
-        assert!(status.contains("start them with `join`"), "{status}");
+        assert!(
+            status.contains("lists only itself needs `join`"),
+            "{status}"
+        );
     }
 
     // A host restarts only because the fixture has one state machine for each start.

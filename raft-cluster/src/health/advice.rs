@@ -113,7 +113,7 @@ pub fn two_clusters(nodes: &[NodeView]) -> Option<String> {
              a leader). The hosts keep copies"
         ),
         None => "stop all nodes of the other. Then move their data directories aside, with any database outside them, and start \
-                 them with `join`. Keep the old data"
+                 them. One whose `peers` lists only itself needs `join`. Keep the old data"
             .to_owned(),
     };
     Some(format!(

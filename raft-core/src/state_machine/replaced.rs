@@ -40,20 +40,29 @@ impl DatabaseCopy {
         replaced_at: LogIndex,
     ) -> Result<(), StateMachineError> {
         // A machine may decline until it has its first rows, and must still be able to join.
-        if self.is_new && matches!(view.body(), Body::Declined(_)) {
+        let group = self.group;
+        let is_declined = matches!(view.body(), Body::Declined(_));
+        if self.is_new && is_declined {
+            tracing::warn!(%group, "the group's state replaces a new database, of which the state machine declines a copy");
             return Ok(());
         }
 
+        let remedy = match is_declined {
+            true => {
+                "If it is empty and in the replica's directory, delete that directory, so that it counts as new. Otherwise let the \
+                 machine's `snapshot` succeed on it. Then start the node again"
+            }
+            false => "Fix that cause, and start the node again",
+        };
         let folder = path::absolute(self.data_directory.join(FOLDER))?;
         let copy = self.write(view, &folder).map_err(|error| {
             StateMachineError::new(format!(
                 "cannot keep a copy of its database in {}, before the group's state replaces it: {error}. The database is \
-                 unchanged. Fix that cause, and start the node again",
+                 unchanged. {remedy}",
                 folder.display()
             ))
         })?;
 
-        let group = self.group;
         let group_flag = match self.is_hosted {
             true => format!(" --group {group}"),
             false => String::new(),
@@ -64,12 +73,17 @@ impl DatabaseCopy {
             copy.display(),
             shell_word(&copy),
         );
-        if self.is_new {
+        if self.is_routine() {
             tracing::info!(%group, "the group's state replaces a new database. {remedy}");
         } else {
             tracing::warn!(%group, "the group's state replaces a database that lacks the group's records. {remedy}");
         }
         Ok(())
+    }
+
+    /// A host gets a new database with every group that moves to it.
+    fn is_routine(&self) -> bool {
+        self.is_new && self.is_hosted
     }
 
     /// A copy is named by its content. So a node that keeps failing after the copy does not fill its disk, and the equal new
@@ -90,7 +104,7 @@ impl DatabaseCopy {
             return Err(error);
         }
 
-        let stem = if self.is_new { "new" } else { &of_group };
+        let stem = if self.is_routine() { "new" } else { &of_group };
         let copy = folder.join(format!("{stem}.{:016x}", out.get_ref().hasher.digest()));
         drop(out);
         publish(&aside, &copy).map_err(StateMachineError::new)?;

@@ -142,6 +142,10 @@ impl Replica {
     /// Whether a further proposal may go to the core. One that will be rejected needs no room.
     #[inline]
     fn has_room(&self) -> bool {
+        if self.awaits_choice() {
+            return false;
+        }
+
         let queued = self.pending.proposals.queued();
         let appended = self.pending.proposals.proposals();
         let forwarded = self.pending.forwarding.under_way();

@@ -182,9 +182,17 @@ impl Replica {
         }
 
         let own = self.first_state().database;
-        if own.is_some_and(|own| own.is_same_as(choice.database())) {
+        if let Some(own) = own.filter(|own| own.is_same_as(choice.database())) {
+            if own.snapshot.is_none() && own.digest.is_none() {
+                tracing::warn!(
+                    group = %self.identity.group,
+                    "the voters decline their snapshots and have no digest, so their databases were not compared. Each keeps its own: \
+                     if they were not equal, the members have diverged"
+                );
+            }
             self.adopt_database();
         } else {
+            self.first_state().has_heard_choice = true;
             log!(
                 self,
                 info,
@@ -220,6 +228,20 @@ impl Replica {
         self.output(Output::Apply(Job::Adopt));
         self.raft.adopt_database();
         self.push_event(Event::Applied(LogIndex::ZERO));
+    }
+
+    /// Whether this node's proposals wait before the log, because its group may not have begun. They could otherwise stay in the log
+    /// of a group that cannot begin, and be applied much later, to a different database.
+    #[inline]
+    pub(super) fn awaits_choice(&self) -> bool {
+        let Some(verifying) = &self.verifying else {
+            return false;
+        };
+
+        self.is_new()
+            && !verifying.remedies.first_state.has_heard_choice
+            && self.raft.membership_in_force().0.index <= BOOTSTRAP
+            && self.raft.leadership().leader.is_some()
     }
 
     fn first_state(&mut self) -> &mut FirstState {

@@ -192,7 +192,9 @@ impl ReplyQueues {
             return Route::SameRuntime;
         }
         // Outside of a task, the runtime may not be running.
-        if origin == Origin::NoTask || runtime.runtime_flavor() != RuntimeFlavor::CurrentThread {
+        if !matches!(origin, Origin::Task(_))
+            || runtime.runtime_flavor() != RuntimeFlavor::CurrentThread
+        {
             return Route::Direct;
         }
         let others = self.others.read().unwrap_or_else(PoisonError::into_inner);

@@ -57,6 +57,8 @@ pub(crate) struct FirstState {
     pub(crate) is_measuring: bool,
     /// Whether it has logged that it cannot measure its database.
     pub(crate) has_warned: bool,
+    /// Whether a leader has told it that the group has begun with a different database.
+    pub(crate) has_heard_choice: bool,
     /// The term of its last request.
     pub(crate) asked_in: Option<Term>,
     /// The last term in which it has led, and the time since which it has tried to choose.
@@ -83,15 +85,13 @@ impl Database {
     /// Whether the group must not begin with either of two databases of one rank. Other bytes alone are no reason, because the
     /// snapshots of one state may vary.
     fn conflicts_with(self, other: Self) -> bool {
+        // The snapshots of empty databases may vary in size too, as when they are compressed.
         let are_created = (self.standing, other.standing) == (Standing::Created, Standing::Created);
-        if are_created || self.is_same_as(other) {
-            return false;
-        }
-
-        match self.has_digest_of(other) {
+        let differ = match self.has_digest_of(other) {
             Some(is_equal) => !is_equal,
-            None => self.size() != other.size(),
-        }
+            None => !are_created && self.size() != other.size(),
+        };
+        differ && !self.is_same_as(other)
     }
 
     /// `None` unless both have digests that can be compared.
@@ -196,7 +196,8 @@ impl Undecided {
                 };
                 format!(
                     "the group does not begin, because the databases of its voters differ ({}), and the largest may be the \
-                     oldest. All are unchanged. Stop the other nodes, copy the right database to them, and start them{begin_alone}",
+                     oldest. All are unchanged. Give the other nodes a copy of the right database, one at a time: stop the node, copy, and \
+                     start it{begin_alone}. If only the snapshots of equal rows differ, give the state machine a digest",
                     each.join("; ")
                 )
             }
@@ -300,6 +301,9 @@ mod tests {
         assert_eq!(all(created), Some([false, false, true]));
         // Nothing shows that these databases are in the new directories.
         assert_eq!(all(blank), None);
+
+        let with_rows = [1, 2, 2].map(|sum| declined().with_digest(1, sum).with(created));
+        assert_eq!(kept(with_rows), None);
     }
 
     #[test]

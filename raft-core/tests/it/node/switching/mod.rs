@@ -46,6 +46,8 @@ async fn voters_whose_databases_differ_begin_only_when_the_right_one_is_copied()
     assert_says(&obstacle, "node 1: a snapshot of");
     assert_says(&obstacle, "node 3: a snapshot of");
     assert_eq!(site.served(1).await, None);
+    // It must not wait in the log for a later database.
+    assert!(!site.insert(7).await);
     assert!(
         site.ids()
             .iter()
