@@ -69,7 +69,7 @@ pub use raft_transport_stream::tls::{ClientCertificate, Credentials, TlsConfig, 
 pub use retry::Retry;
 pub use server::HttpServer;
 pub use shared::OpenConnections;
-pub(crate) use shared::TakesSecret;
+pub(crate) use shared::{ServerAddress, TakesSecret};
 pub(crate) use streams::StreamCounts;
 pub use streams::{OpenStream, Streams, TooManyStreams};
 

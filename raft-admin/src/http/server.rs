@@ -34,7 +34,7 @@ use super::http2;
 use super::limits::HttpLimits;
 use super::peers::PeerRoute;
 use super::port_runtime::{self, PortRuntime};
-use super::shared::{Client, ServerTls, Shared};
+use super::shared::{Client, ServerAddress, ServerTls, Shared};
 use super::socket::{self, Stream, WriteLimit};
 use super::trusted::WhileTrusted;
 use crate::erased::boxed;
@@ -301,6 +301,7 @@ impl Shared {
         socket::prepare(&stream)?;
         let mut client = Client {
             address,
+            connected_to: ServerAddress(stream.local_addr()?),
             certificate: None,
         };
 

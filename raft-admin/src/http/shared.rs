@@ -58,9 +58,14 @@ pub(super) struct ServerTls {
 #[derive(Clone, Copy)]
 pub(crate) struct TakesSecret;
 
+/// An extension of a request: the address to which its client has connected.
+#[derive(Clone, Copy)]
+pub(crate) struct ServerAddress(pub(crate) SocketAddr);
+
 /// The other end of a connection.
 pub(super) struct Client {
     pub(super) address: SocketAddr,
+    pub(super) connected_to: ServerAddress,
     pub(super) certificate: Option<ClientCertificate>,
 }
 
@@ -100,6 +105,7 @@ impl Shared {
         extensions.insert(OpenConnections(Arc::downgrade(self)));
         extensions.insert(self.streams.clone());
         extensions.insert(ConnectInfo(client.address));
+        extensions.insert(client.connected_to);
         if let Some(certificate) = &client.certificate {
             extensions.insert(certificate.clone());
         } else if self

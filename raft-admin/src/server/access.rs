@@ -1,6 +1,6 @@
 //! Access control of the admin API.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -20,14 +20,17 @@ use serde::{Deserialize, Deserializer, Serialize};
 use tokio::sync::watch;
 
 use crate::api::Problem;
-use crate::http::{ClientCertificate, TakesSecret};
+use crate::http::{ClientCertificate, ServerAddress, TakesSecret};
 
 /// Decides who may use the admin API, and the other routes of a service that it [guards](Access::guard).
 #[derive(Clone, Debug)]
 pub enum Access {
-    /// Only clients on the same machine may use it. A request with a forwarding header (`Forwarded`, `X-Forwarded-*`,
-    /// `X-Real-IP` or `Via`) has come through a reverse proxy, and is not local. A proxy that adds none of them makes
-    /// every client local.
+    /// Only local clients may use it: both ends of their connection have loopback addresses. A request with a forwarding header
+    /// (`Forwarded`, `X-Forwarded-*`, `X-Real-IP` or `Via`) has come through a reverse proxy, and is not local. A proxy that adds
+    /// none of them, and connects to a loopback address, makes every client local.
+    ///
+    /// Only an [`HttpServer`](crate::http::HttpServer) tells its own end. With a different server, every loopback address of a
+    /// client counts, except 127.0.0.6, which Istio's sidecar uses.
     Loopback,
     /// Every client with a token may use it, from anywhere. Use this only on a server with TLS, because
     /// anybody on the way can read a token that is sent in plain text. Nodes send each other the operate token.
@@ -92,6 +95,8 @@ pub enum Right {
 
 const NO_TOKEN: &str = "no_token";
 const NO_RIGHT: &str = "no_right";
+/// The address from which Istio's sidecar passes on the connections of remote clients.
+const SIDECAR: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 6);
 
 impl Access {
     /// Rejects every request to these routes that lacks the permission. A streamed request or response body fails
@@ -239,6 +244,8 @@ struct Grant {
 #[derive(Clone)]
 struct Proof {
     from: Option<SocketAddr>,
+    /// `None` with a server of a different kind.
+    to: Option<SocketAddr>,
     host: Option<HeaderValue>,
     is_proxied: bool,
     authorization: Option<HeaderValue>,
@@ -254,6 +261,7 @@ impl Proof {
         };
         Self {
             from: extensions.get().map(|ConnectInfo(from)| *from),
+            to: extensions.get().map(|ServerAddress(to)| *to),
             host: host_of(request),
             is_proxied: headers.keys().map(HeaderName::as_str).any(is_forwarding),
             authorization: headers.get(AUTHORIZATION).cloned(),
@@ -262,9 +270,16 @@ impl Proof {
         }
     }
 
-    fn is_from_loopback(&self) -> bool {
-        self.from
-            .is_some_and(|from| from.ip().to_canonical().is_loopback())
+    /// The client's address alone proves nothing, because a sidecar connects from a loopback address to that of its pod.
+    fn is_over_loopback(&self) -> bool {
+        let Some(from) = self.from.map(|from| from.ip().to_canonical()) else {
+            return false;
+        };
+
+        match self.to {
+            Some(to) => from.is_loopback() && to.ip().to_canonical().is_loopback(),
+            None => from.is_loopback() && from != SIDECAR,
+        }
     }
 }
 
@@ -347,7 +362,7 @@ impl Grant {
 /// Whether a request comes from this machine, and not through a proxy.
 pub(super) fn is_local(request: &Request) -> bool {
     let proof = Proof::of(request);
-    proof.is_from_loopback() && !proof.is_proxied
+    proof.is_over_loopback() && !proof.is_proxied
 }
 
 fn check_loopback(proof: &Proof) -> Result<(), Problem> {
@@ -355,7 +370,7 @@ fn check_loopback(proof: &Proof) -> Result<(), Problem> {
     let url = url(proof.host.as_ref());
     let host = url.as_ref().and_then(Uri::host).unwrap_or_default();
     let has_local_name = is_address(host) || host.eq_ignore_ascii_case("localhost");
-    let text = match (proof.is_from_loopback(), has_local_name) {
+    let text = match (proof.is_over_loopback(), has_local_name) {
         (true, _) if proof.is_proxied => "a request through a proxy needs a token or a certificate",
         (true, true) => return Ok(()),
         (true, false) => "without a token or a certificate, use the address 127.0.0.1 in the URL",
@@ -600,6 +615,7 @@ mod tests {
     use tower_service::Service as _;
 
     use super::*;
+    use crate::http::{HttpClient, HttpServer};
 
     const FORBIDDEN: Option<StatusCode> = Some(StatusCode::FORBIDDEN);
     const UNAUTHORIZED: Option<StatusCode> = Some(StatusCode::UNAUTHORIZED);
@@ -643,6 +659,44 @@ mod tests {
         assert_eq!(code(local(&[])), None);
         assert_eq!(code(from("10.0.0.1:9", &[])), FORBIDDEN);
         assert_eq!(code(Request::default()), FORBIDDEN);
+    }
+
+    #[test]
+    fn a_client_is_local_only_if_both_ends_are_loopback() {
+        for (client, server, expected) in [
+            ("127.0.0.1:9", Some("127.0.0.1:1"), None),
+            ("127.0.0.6:9", Some("127.0.0.6:1"), None),
+            ("[::ffff:127.0.0.1]:9", Some("[::ffff:127.0.0.1]:1"), None),
+            ("127.0.0.6:9", Some("10.0.0.1:1"), FORBIDDEN),
+            ("127.0.0.1:9", Some("10.0.0.1:1"), FORBIDDEN),
+            ("10.0.0.1:9", Some("127.0.0.1:1"), FORBIDDEN),
+            ("127.0.0.2:9", None, None),
+            ("127.0.0.6:9", None, FORBIDDEN),
+        ] {
+            let mut request = from(client, &[]);
+            if let Some(server) = server {
+                let server = ServerAddress(server.parse().unwrap());
+                request.extensions_mut().insert(server);
+            }
+
+            let code = code(&Access::Loopback, Right::Operate, &request);
+            assert_eq!(code, expected, "{client} to {server:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn the_server_tells_the_address_to_which_a_client_has_connected() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let echo = async |request: Request| Proof::of(&request).to.unwrap().to_string();
+        let routes = Router::new().fallback(echo);
+        tokio::spawn(HttpServer::new(listener).serve(routes, std::future::pending()));
+
+        let request = Request::get(format!("http://{address}/")).body(Body::empty());
+        let response = HttpClient::new().send(request.unwrap()).await.unwrap();
+
+        let told = axum::body::to_bytes(response.into_body(), usize::MAX).await;
+        assert_eq!(told.unwrap(), address.to_string());
     }
 
     #[test]

@@ -14,7 +14,7 @@ use raft_transport_stream::tls::NodeName;
 use serde::{Deserialize, Serialize};
 
 use super::hop_by_hop;
-use crate::http::{ClientCertificate, HOPS};
+use crate::http::{ClientCertificate, HOPS, ServerAddress};
 use crate::server::access::{Access, is_local};
 use crate::server::routes::forward::Hops;
 
@@ -31,6 +31,8 @@ pub(super) struct Arrival {
 #[serde(default)]
 struct Envelope {
     address: Option<SocketAddr>,
+    /// The address to which the client has connected. A host of 0.1.7 does not tell it.
+    server_address: Option<SocketAddr>,
     certificate: Option<Certificate>,
     version: String,
     /// The scheme and the authority, if the request's target has them, as it does in HTTP/2.
@@ -144,6 +146,7 @@ impl Envelope {
 
         Self {
             address: extensions.get().map(|ConnectInfo(address)| *address),
+            server_address: extensions.get().map(|ServerAddress(address)| *address),
             certificate: extensions.get().map(Certificate::of),
             version: version.to_owned(),
             origin: origin.map(|(scheme, authority)| format!("{scheme}://{authority}")),
@@ -160,6 +163,10 @@ impl Envelope {
         let extensions = request.extensions_mut();
         if let Some(address) = self.address {
             extensions.insert(ConnectInfo(address));
+        }
+        extensions.remove::<ServerAddress>();
+        if let Some(address) = self.server_address {
+            extensions.insert(ServerAddress(address));
         }
         extensions.remove::<ClientCertificate>();
         if let Some(certificate) = self.certificate {
@@ -300,5 +307,36 @@ mod tests {
         assert_eq!(local(Access::Loopback, "via"), "127.0.0.1:2 ");
         assert_eq!(local(Access::Loopback, "x-real-ip"), "127.0.0.1:2 ");
         assert_eq!(local(Access::Any(Vec::new()), "age"), "127.0.0.1:2 ");
+    }
+
+    #[test]
+    fn a_forwarded_client_is_as_local_as_it_was_at_the_first_host() {
+        let at = |request: &mut Request, server: &str| {
+            let server = ServerAddress(server.parse().unwrap());
+            request.extensions_mut().insert(server);
+        };
+
+        for (first, next, expected) in [
+            (Some("127.0.0.1:1"), "192.0.2.2:1", true),
+            (None, "192.0.2.2:1", true),
+            (Some("192.0.2.1:1"), "127.0.0.1:1", false),
+        ] {
+            let mut request = Request::default();
+            connect(&mut request, "127.0.0.1:9", None);
+            if let Some(first) = first {
+                at(&mut request, first);
+            }
+            seal(&mut request, Hops::default());
+
+            connect(&mut request, next, certificate("node", Some("orders")));
+            at(&mut request, next);
+            open(
+                &mut request,
+                &Access::Loopback,
+                ClusterId::from_name("orders"),
+            );
+
+            assert_eq!(is_local(&request), expected, "{first:?}");
+        }
     }
 }
