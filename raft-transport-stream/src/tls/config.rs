@@ -95,6 +95,8 @@ impl TlsConfig {
     ///
     /// A secret has at least 32 ASCII characters, and must be random: `head -c 32 /dev/urandom | base64` makes one. White space
     /// around it is ignored. The file is checked when it is [loaded](super::Credentials::load), and reloaded as certificates are.
+    /// A line that begins with `#` is a comment, unless it is the only line. The path of an existing file and an unexpanded
+    /// placeholder, such as `${NAME}`, are rejected unless a real secret stands beside them.
     ///
     /// During a rotation the file has a secret on each line. A node trusts all of them, and proves the first. So take three
     /// steps, each on all nodes: append the new secret, move it to the front, and remove the old one.
@@ -110,7 +112,7 @@ impl TlsConfig {
     /// this is the key `secret`, which may be a list. `Debug` hides the secret, but `Serialize` writes it.
     pub fn from_secret(secret: impl Into<String>) -> Self {
         Self {
-            secret: Some(SecretText(secret.into())),
+            secret: Some(SecretText::Lines(secret.into())),
             ..Self::new("", "", "")
         }
     }

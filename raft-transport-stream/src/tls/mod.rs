@@ -67,6 +67,7 @@ mod issuer;
 mod material;
 mod names;
 mod peer;
+mod public_text;
 mod revocations;
 mod secret;
 mod secret_failures;

@@ -6,7 +6,8 @@ use super::credentials::Credentials;
 use super::explain::of_ours;
 use crate::auth_failure::{AuthFailure, HandshakeFailed};
 
-const WRONG_SECRET: &str = "wrong secret: the two ends have different secrets, or only one has a secret. Give both the same";
+const WRONG_SECRET: &str = "wrong secret: the two ends have different secrets, or only one has a secret. Give both the same, \
+     and look for stray quotes around it";
 
 impl Credentials {
     /// Restates the [explained](super::explain()) error of a handshake between nodes.
@@ -58,6 +59,7 @@ mod tests {
 
         for (reason, expected) in [
             (AuthFailure::UnknownAuthority, "wrong secret"),
+            (AuthFailure::UnknownAuthority, "stray quotes"),
             (AuthFailure::Misnamed, "wrong cluster name"),
         ] {
             for error in [reason.of_ours(""), reason.of_theirs("")] {
