@@ -51,6 +51,16 @@ pub(super) enum Trust {
     Fixed(Arc<ClientConfig>),
 }
 
+impl Trust {
+    /// Tells when the connections that are made from now on have outdated certificates.
+    pub(super) fn renewals(&self) -> CredentialExpiry {
+        match self {
+            Self::Current(credentials, _) => credentials.renewals(),
+            Self::Nothing | Self::Fixed(_) => CredentialExpiry::never(),
+        }
+    }
+}
+
 impl Service<Uri> for Connector {
     type Response = TokioIo<Box<dyn Stream>>;
     type Error = io::Error;

@@ -18,6 +18,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use raft_transport_stream::CredentialExpiry;
 use raft_transport_stream::tls::Credentials;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
@@ -303,6 +304,7 @@ impl Shared {
             address,
             connected_to: ServerAddress(stream.local_addr()?),
             certificate: None,
+            renewals: CredentialExpiry::never(),
         };
 
         let credentials = tokio::select! {
@@ -323,6 +325,7 @@ impl Shared {
             return Ok(Next::Http1(Box::new(stream), client));
         };
 
+        client.renewals = credentials.renewals();
         let within = self.limits.borrow().handshake_timeout.0;
         let secured = tokio::select! {
             biased;
@@ -422,7 +425,7 @@ impl Shared {
 
             // If the client has left already, hyper never polls the future.
             let unanswered = place.begin_request();
-            let answered = self.answer(request, place, limits.idle_timeout.0);
+            let answered = self.answer(request, client, place, limits.idle_timeout.0);
             let reusable = reusable.clone();
             answered.map(|mut answer| {
                 unanswered.answer();
@@ -472,6 +475,7 @@ impl Shared {
     async fn answer(
         &self,
         request: Request<Incoming>,
+        client: &Client,
         place: &Place,
         idle_timeout: Duration,
     ) -> Response {
@@ -488,7 +492,8 @@ impl Shared {
 
         let mut response = respond(router, request, self.budget.buffers(), idle_timeout).await;
         // Without notice, the client's next request could cross the closing of the connection.
-        if self.capacity.is_crowded() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        let must_close = self.capacity.is_crowded() || client.must_reconnect();
+        if must_close && response.status() != StatusCode::SWITCHING_PROTOCOLS {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
         }

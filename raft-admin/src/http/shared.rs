@@ -8,6 +8,7 @@ use axum::Router;
 use axum::extract::{ConnectInfo, FromRequestParts, Request};
 use axum::http::request::Parts;
 use futures_util::FutureExt as _;
+use raft_transport_stream::CredentialExpiry;
 use raft_transport_stream::tls::{ClientCertificate, Credentials};
 use tokio::runtime::Handle;
 #[cfg(feature = "http2")]
@@ -67,6 +68,15 @@ pub(super) struct Client {
     pub(super) address: SocketAddr,
     pub(super) connected_to: ServerAddress,
     pub(super) certificate: Option<ClientCertificate>,
+    pub(super) renewals: CredentialExpiry,
+}
+
+impl Client {
+    /// Whether this is a node that has been shown a former certificate. It cuts the connection when it stops trusting that one.
+    pub(super) fn must_reconnect(&self) -> bool {
+        let certificate = self.certificate.as_ref();
+        certificate.is_some_and(|shown| shown.node.is_some()) && self.renewals.is_old()
+    }
 }
 
 #[cfg(feature = "http2")]

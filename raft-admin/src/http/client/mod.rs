@@ -8,6 +8,8 @@ mod lease;
 #[cfg(test)]
 mod name_tests;
 #[cfg(test)]
+mod rotation_tests;
+#[cfg(test)]
 #[cfg(feature = "http2")]
 mod tests;
 
@@ -29,6 +31,7 @@ use hyper::body::{Body as _, Incoming};
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::TokioExecutor;
 use raft_core::id::ClusterId;
+use raft_transport_stream::CredentialExpiry;
 use raft_transport_stream::tls::{Credentials, TlsError, https_client};
 use tokio::time::Instant;
 
@@ -56,14 +59,16 @@ struct Pool {
     reuse: Duration,
     /// See [`Connector::unconfirmed_since`].
     unconfirmed_since: Arc<OnceLock<Instant>>,
+    renewals: CredentialExpiry,
 }
 
 impl Pool {
     /// Whether further requests may use it. A name's last known address may lead to a different node, and steady requests
-    /// would keep that connection open after DNS is back.
+    /// would keep that connection open after DNS is back. They would also keep a former certificate in use, until the last step of
+    /// a rotation cuts one of them.
     fn is_usable(&self) -> bool {
         let since = self.unconfirmed_since.get();
-        since.is_none_or(|since| since.elapsed() < REUSE_MAX)
+        !self.renewals.is_old() && since.is_none_or(|since| since.elapsed() < REUSE_MAX)
     }
 
     /// Not `async`, because each crate that awaits such a function compiles its body, and with it Hyper's client.
@@ -323,6 +328,7 @@ impl HttpClient {
             client,
             reuse,
             unconfirmed_since,
+            renewals: self.trust.renewals(),
         }
     }
 

@@ -163,6 +163,9 @@ impl Connection<'_> {
         if self.has_peer() {
             return Due::Never;
         }
+        if self.has_asked && self.closing_since.is_none() && self.client.must_reconnect() {
+            return Due::After(Duration::ZERO);
+        }
         if !self.requests.is_empty() {
             let must_close = self.closing_since.is_none() && (is_stopping || !self.is_regular());
             return if must_close {
