@@ -128,11 +128,19 @@ impl Connector {
             Arc::make_mut(&mut config).alpn_protocols = vec![ALPN_HTTP2.to_vec()];
         }
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let connected = TlsConnector::from(config).connect(name, stream).await;
-        let stream = connected.map_err(|error| match &self.trust {
-            Trust::Current(credentials, _) => credentials.https_in_terms_of_secret(error),
-            Trust::Fixed(_) | Trust::Nothing => error,
-        })?;
+        let stream = match &self.trust {
+            Trust::Current(credentials, _) => {
+                let check_secret = credentials.check_of_secret(Arc::make_mut(&mut config));
+                let connected = TlsConnector::from(config).connect(name, stream).await;
+                let stream =
+                    connected.map_err(|error| credentials.https_in_terms_of_secret(error))?;
+                check_secret()?;
+                stream
+            }
+            Trust::Fixed(_) | Trust::Nothing => {
+                TlsConnector::from(config).connect(name, stream).await?
+            }
+        };
 
         let chain = stream.get_ref().1.peer_certificates();
         let distrusted = match &self.trust {

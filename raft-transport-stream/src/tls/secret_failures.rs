@@ -1,6 +1,13 @@
 //! Restates failed handshakes for an operator who has a secret, and has never seen a certificate.
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use rustls::client::ResolvesClientCert;
+use rustls::sign::CertifiedKey;
+use rustls::{ClientConfig, SignatureScheme};
+use webpki::EndEntityCert;
 
 use super::credentials::Credentials;
 use super::explain::of_ours;
@@ -8,6 +15,16 @@ use crate::auth_failure::{AuthFailure, HandshakeFailed};
 
 const WRONG_SECRET: &str = "wrong secret: the two ends have different secrets, or only one has a secret. Give both the same, \
      and look for stray quotes around it";
+
+const OUT_OF_STEP: &str = "wrong secret: that node does not accept the first secret of this end, but uses a later one. A rotation \
+     has skipped a step: give both the same secrets, in the same order";
+
+/// Presents a client's certificate, and notes whether the server has named its CA among those that it accepts.
+#[derive(Debug)]
+struct Presenter {
+    inner: Arc<dyn ResolvesClientCert>,
+    is_unwanted: AtomicBool,
+}
 
 impl Credentials {
     /// Restates the [explained](super::explain()) error of a handshake between nodes.
@@ -44,6 +61,55 @@ impl Credentials {
             _ => return error,
         };
         io::Error::new(error.kind(), text)
+    }
+
+    /// Prepares `config` for one handshake. Call the result after it: that fails if the server is going to reject the secret.
+    ///
+    /// In TLS 1.3 the rejection itself arrives after the client's handshake, where it races with the first request.
+    #[doc(hidden)]
+    pub fn check_of_secret(
+        &self,
+        config: &mut ClientConfig,
+    ) -> impl FnOnce() -> io::Result<()> + Send + use<> {
+        let presenter = Arc::new(Presenter {
+            inner: Arc::clone(&config.client_auth_cert_resolver),
+            is_unwanted: AtomicBool::new(false),
+        });
+        // Only then is the server known to be a node, which names all its CAs.
+        if self.trusts_only_secret() {
+            config.client_auth_cert_resolver = presenter.clone();
+        }
+
+        move || {
+            if presenter.is_unwanted.load(Ordering::Relaxed) {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, OUT_OF_STEP));
+            }
+            Ok(())
+        }
+    }
+}
+
+impl ResolvesClientCert for Presenter {
+    fn resolve(
+        &self,
+        accepted: &[&[u8]],
+        schemes: &[SignatureScheme],
+    ) -> Option<Arc<CertifiedKey>> {
+        let own = self.inner.resolve(accepted, schemes)?;
+
+        if let Some(Ok(certificate)) = own.cert.first().map(EndEntityCert::try_from) {
+            // The server's names have a DER header, and webpki's have none.
+            let is_named = accepted
+                .iter()
+                .any(|name| name.ends_with(certificate.issuer()));
+            self.is_unwanted
+                .store(!accepted.is_empty() && !is_named, Ordering::Relaxed);
+        }
+        Some(own)
+    }
+
+    fn has_certs(&self) -> bool {
+        self.inner.has_certs()
     }
 }
 

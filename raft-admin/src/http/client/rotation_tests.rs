@@ -121,3 +121,21 @@ async fn a_server_that_has_reloaded_ends_the_connection_of_a_node_between_two_re
         timeout(Duration::from_secs(60), renewed).await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_secret_that_is_a_step_behind_or_ahead_is_named() {
+    for (own, of_server) in [([OLD, NEW], NEW), ([NEW, OLD], OLD)] {
+        let (caller, server) = (Node::new(1, &own), Node::new(2, &[of_server]));
+        let url = server.serve().await;
+        let raftctl = HttpClient::of_secret_holder(
+            Credentials::load(TlsConfig::from_secret(own.join("\n"))).unwrap(),
+        );
+
+        for client in [caller.client(), raftctl] {
+            let error = post(&client, &url, Version::HTTP_11).await.unwrap_err();
+
+            assert!(error.is_unsent, "{error}");
+            assert!(error.to_string().contains("wrong secret"), "{error}");
+        }
+    }
+}
