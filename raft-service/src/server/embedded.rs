@@ -189,6 +189,7 @@ impl Embedded {
     }
 
     /// Reads the file again, and uses the settings that may change while the service runs, as [`Service::run`] does at SIGHUP.
+    /// It reads the secret's file too. If that one is unusable, the node logs why, and keeps its secret.
     ///
     /// # Errors
     /// [`Failure`] if the file is invalid; the former settings then stay. Also if the node stops meanwhile.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::reload::{Reloaded, line};
+use raft_cluster::internal::erased::spawn_blocking;
 use tokio::sync::{mpsc, oneshot};
 use toml::Value;
 
@@ -63,6 +64,12 @@ impl Reload<'_> {
         let tuning = &file.raft.tuning;
         let mut reloaded = self.instance.reload(tuning).await?;
         self.config.server.raft.tuning = tuning.clone();
+
+        if let Some(tls) = self.config.certificate_files().cloned() {
+            let read = spawn_blocking(move || tls.reload_secret_file()).await;
+            read.or_fail(|| "cannot read the secret's file".into())?;
+        }
+
         let mut next = self.config.clone();
         next.server.access = file.access.clone();
         next.server.limits = file.limits.clone();

@@ -6,6 +6,7 @@ use raft_core::units::HumanDuration;
 use serde::{Deserialize, Serialize};
 
 use super::names::NamePattern;
+use super::readers::Readers;
 use super::secret::SecretText;
 
 /// The settings of TLS: three PEM files, or [one secret](Self::from_secret_file) for the whole cluster. Unknown names are
@@ -48,6 +49,8 @@ pub struct TlsConfig {
     /// The time within which all connections are replaced after new certificates were read. Default 10 s:
     /// withdrawn trust ends soon, and not all connections are made at once.
     pub renew_within: HumanDuration,
+    #[serde(skip)]
+    pub(super) readers: Readers,
 }
 
 /// A [`TlsConfig`] as it is written. Which keys it needs depends on the others.
@@ -88,6 +91,7 @@ impl TlsConfig {
             names: NamePattern::default(),
             poll: poll(),
             renew_within: renew_within(),
+            readers: Readers::default(),
         }
     }
 
@@ -120,6 +124,15 @@ impl TlsConfig {
     /// Whether there is a secret, in a file or as a text.
     pub fn has_secret(&self) -> bool {
         self.secret.is_some() || self.secret_file.is_some()
+    }
+
+    /// If the secret is in a file, reloads all credentials that were loaded from this value or from a clone. May block. Each logs
+    /// its result, and keeps the current secret after a failure.
+    #[doc(hidden)]
+    pub fn reload_secret_file(&self) {
+        if self.secret_file.is_some() {
+            self.readers.read_again();
+        }
     }
 
     /// The paths that are set.
@@ -184,6 +197,7 @@ impl TryFrom<Keys> for TlsConfig {
             names: keys.names,
             poll: keys.poll,
             renew_within: keys.renew_within,
+            readers: Readers::default(),
         };
         config.check()?;
         Ok(config)

@@ -20,6 +20,7 @@ use super::error::TlsError;
 use super::files::{Files, Owner, Stamps, authorities};
 use super::material::{Material, provider};
 use super::names::{NamePattern, names_in};
+use super::readers::Reader;
 use crate::stats::TransportStats;
 use crate::streams::PeerIdentity;
 use crate::streams::renewal::CredentialExpiry;
@@ -59,7 +60,7 @@ impl Credentials {
         let provider = provider();
         let stamps = Stamps::of(&config);
         let material = Material::new(&config, Files::read(&config, None)?, &provider)?;
-        Ok(Arc::new(Self {
+        let credentials = Arc::new(Self {
             is_verified: material.verify(&config).is_ok().into(),
             config,
             provider,
@@ -71,7 +72,11 @@ impl Credentials {
             rejection: ArcSwapOption::empty(),
             reloads: AtomicU64::new(0),
             reloads_failed: AtomicU64::new(0),
-        }))
+        });
+
+        let reader = Arc::downgrade(&credentials);
+        credentials.config.readers.add(reader);
+        Ok(credentials)
     }
 
     /// Verifies this node's own chain as a peer with the same CAs and revocation lists does, for use as a server and
@@ -321,6 +326,13 @@ impl Credentials {
             path: self.config.certificate.clone(),
             reason,
         })
+    }
+}
+
+impl Reader for Credentials {
+    fn read_again(&self) {
+        // A failure is logged, counted, and shown in the status.
+        let _ = self.reload();
     }
 }
 

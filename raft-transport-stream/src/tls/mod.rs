@@ -68,6 +68,7 @@ mod material;
 mod names;
 mod peer;
 mod public_text;
+mod readers;
 mod revocations;
 mod secret;
 mod secret_failures;

@@ -227,3 +227,44 @@ async fn with_tcp_a_node_joins_by_the_operate_token() {
         "403 {",
     );
 }
+
+#[tokio::test]
+async fn a_reload_reads_the_secret_again_for_the_api_and_for_the_transport() {
+    for is_host in [false, true] {
+        let placement = if is_host {
+            "placement.replicas = 2"
+        } else {
+            ""
+        };
+        let keys = [WITH_SECRET, APART, "raft.tls.poll = '0s'", placement];
+        let cluster = Cluster::growing(2, "tls", &keys);
+        let tickets = Group::in_memory(Tickets::default).with_timeout(DEADLINE);
+        let hosts = [(); 2].map(|()| Groups::in_memory(|_| Tickets(0)).with_timeout(DEADLINE));
+        let first = if is_host {
+            let service = Service::many_groups("test-secret", hosts[0].clone(), Router::new());
+            cluster.embed(1, service).await
+        } else {
+            cluster.lone(1).await.0
+        };
+
+        fs::write(cluster.place.path().join("secret"), WRONG).unwrap();
+        first.service.reload().await.unwrap();
+
+        let answer = cluster.ask(&holder(SECRET), 1, "/raft/healthz", &[]).await;
+        assert_has(&answer, "wrong secret");
+
+        // The second node knows only the new secret, and needs both ports of the first.
+        if is_host {
+            let service = Service::many_groups("test-secret", hosts[1].clone(), Router::new());
+            let _second = cluster.embed(2, service).await;
+            until(async || hosts[1].get_or_create("a").await.is_ok()).await;
+
+            let has_link = |report: String| report.contains(r#""link":"up""#);
+            until(async || has_link(cluster.ask(&holder(WRONG), 2, "/raft/host", &[]).await)).await;
+        } else {
+            let service = Service::one_group("test-secret", tickets.clone(), Router::new());
+            let _second = cluster.embed(2, service).await;
+            until(async || tickets.read(|tickets| tickets.0).await == Ok(0)).await;
+        }
+    }
+}

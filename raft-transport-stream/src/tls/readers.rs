@@ -1,0 +1,48 @@
+//! Finds the credentials that were loaded from one configuration.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+/// The credentials from a configuration and from its clones. A transport loads its own, and `Transport` gives no access to them.
+#[derive(Clone, Default)]
+pub(super) struct Readers(Arc<Mutex<Vec<Weak<dyn Reader>>>>);
+
+/// Keeps the configuration from depending on the credentials, which contain it.
+pub(super) trait Reader: Send + Sync {
+    /// Reads the files again, and logs the result. May block.
+    fn read_again(&self);
+}
+
+impl Readers {
+    pub(super) fn add(&self, reader: Weak<dyn Reader>) {
+        let mut readers = self.lock();
+        readers.retain(|reader| reader.strong_count() > 0);
+        readers.push(reader);
+    }
+
+    pub(super) fn read_again(&self) {
+        let readers = self.lock().clone();
+        for reader in readers.iter().filter_map(Weak::upgrade) {
+            reader.read_again();
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Weak<dyn Reader>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// They are not a setting, so they make no difference between configurations.
+impl PartialEq for Readers {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Readers {}
+
+impl fmt::Debug for Readers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("..")
+    }
+}
