@@ -94,6 +94,7 @@ pub enum Right {
 }
 
 const NO_TOKEN: &str = "no_token";
+const NO_CERTIFICATE: &str = "no_certificate";
 const NO_RIGHT: &str = "no_right";
 /// The address from which Istio's sidecar passes on the connections of remote clients.
 const SIDECAR: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 6);
@@ -162,6 +163,16 @@ impl Access {
                 let is_of_token = |refusal: &Problem| refusal.code == NO_TOKEN;
                 if proof.authorization.is_some() && refusals.iter().any(is_of_token) {
                     refusals.retain(|refusal| is_of_token(refusal) || refusal.code == NO_RIGHT);
+                }
+
+                // The last refusal gives the code, by which the web UI knows whether to ask for a token.
+                if refusals
+                    .last()
+                    .is_some_and(|last| last.code == NO_CERTIFICATE)
+                    && let Some(position) = refusals.iter().position(is_of_token)
+                {
+                    let of_token = refusals.remove(position);
+                    refusals.push(of_token);
                 }
                 Err(Problem::of_all(&refusals))
             }
@@ -486,7 +497,7 @@ impl Certificates {
             };
             return Err(Problem::new(
                 StatusCode::UNAUTHORIZED,
-                "no_certificate",
+                NO_CERTIFICATE,
                 &text,
             ));
         };
@@ -581,18 +592,25 @@ impl AccessConfig {
                 false => Err(NeedsTls),
             };
         }
-        Ok(Access::Any(vec![
-            Access::Certificates(Certificates {
-                cluster,
-                writers: self.writers.clone(),
-                operators: self.operators.clone(),
-            }),
-            Access::Tokens(Tokens {
+
+        let mut rules = vec![Access::Certificates(Certificates {
+            cluster,
+            writers: self.writers.clone(),
+            operators: self.operators.clone(),
+        })];
+        // A node that has no token must not ask for one.
+        let fields = [&self.read_token, &self.write_token, &self.operate_token];
+        if fields
+            .iter()
+            .any(|field| each_token(field).next().is_some())
+        {
+            rules.push(Access::Tokens(Tokens {
                 read: self.read_token.clone(),
                 write: self.write_token.clone(),
                 operate: self.operate_token.clone(),
-            }),
-        ]))
+            }));
+        }
+        Ok(Access::Any(rules))
     }
 }
 
@@ -890,6 +908,27 @@ mod tests {
         );
         assert!(advice(with_token("look")).contains("may only read"));
         assert!(advice(Request::default()).contains("certificate"));
+    }
+
+    #[test]
+    fn a_rejection_asks_for_a_token_only_if_the_node_has_one() {
+        let code_of = |access: &Access| {
+            access
+                .check(Right::Read, &Request::default())
+                .unwrap_err()
+                .code
+        };
+        let config = AccessConfig {
+            operators: vec!["ann".into()],
+            ..AccessConfig::default()
+        };
+        let without = config.rule(ClusterId::from_name("orders"), true).unwrap();
+        assert_eq!(code_of(&without), NO_CERTIFICATE);
+
+        let mut rules = vec![without, tokens("look", "", "")];
+        assert_eq!(code_of(&Access::Any(rules.clone())), NO_TOKEN);
+        rules.reverse();
+        assert_eq!(code_of(&Access::Any(rules)), NO_TOKEN);
     }
 
     #[test]

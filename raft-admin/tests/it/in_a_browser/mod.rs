@@ -7,6 +7,7 @@
 
 mod browser;
 mod hosts;
+mod secret;
 
 use raft_admin::server::Access;
 use raft_core::change::MembershipChange;
@@ -31,6 +32,7 @@ fn an_operator_watches_a_group_and_changes_it() {
     charts_have_axes_and_gaps(browser);
     large_ids_name_their_nodes(browser);
     hosts::groups_are_searched_and_opened(browser);
+    secret::only_a_token_is_asked_for_and_only_if_there_is_one(browser);
 
     let mut group = wait(Group::start(3, 2, &tokens("look", "change")));
     browser.open(&group.urls[0]);

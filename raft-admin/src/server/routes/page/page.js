@@ -1,8 +1,8 @@
 // The web UI of a cluster: polls the node that serves it, and shows the responses.
 
 /** @import { Cluster, History } from "./ui/types.js" */
-import { act, askForToken, follow } from "./ui/actions.js";
-import { Problem, idOf, messageOf, poll, sleep, token } from "./ui/api.js";
+import { act, askForMissingToken, follow } from "./ui/actions.js";
+import { Problem, explain, idOf, needsToken, poll, sleep, token } from "./ui/api.js";
 import { showCharts } from "./ui/charts.js";
 import { $, fill, make, offerOthers, timeOfDay } from "./ui/dom.js";
 import { showEvents } from "./ui/events.js";
@@ -68,7 +68,7 @@ function showHealth(state, summary, troubles) {
  * @param {unknown} failure
  */
 function showFailure(failure) {
-  showHealth("unknown", failure instanceof Problem ? "This node rejects the request" : "This node does not answer", [messageOf(failure)]);
+  showHealth("unknown", failure instanceof Problem ? "This node rejects the request" : "This node does not answer", explain(failure));
   if (!last) return;
   fill($("progress"), `The data below is from ${timeOfDay(last.at)}.`);
   offerOthers(last.cluster.nodes, "node");
@@ -81,7 +81,7 @@ async function pollCluster() {
       show(await poll("cluster"));
       if (isFirst && !hosted) pollHistory();
     } catch (failure) {
-      if (failure instanceof Problem && failure.status === 401) await askForToken(`This node asks for a token, or for a certificate: ${failure.message}`);
+      if (needsToken(failure)) await askForMissingToken("node");
       else showFailure(failure);
     }
     await sleep(POLL_EVERY);

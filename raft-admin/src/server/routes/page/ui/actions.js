@@ -56,6 +56,12 @@ export async function askForToken(question) {
   if (asked) token.set(asked.token.value);
 }
 
+/** @param {"node" | "host"} server */
+export function askForMissingToken(server) {
+  const problem = token.get() ? "does not accept that token" : "asks for a token";
+  return askForToken(`This ${server} ${problem}. Enter its read_token, or its operate_token to make changes.`);
+}
+
 /** @type {(name: string, label: string, value?: string) => Field} */
 const text = (name, label, value = "") => ({ name, label, type: "text", value });
 /** @type {(label: string) => Field} A field of the type "number" would round a large id. */

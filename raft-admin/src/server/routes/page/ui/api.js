@@ -15,16 +15,37 @@ export const token = {
 export class Problem extends Error {
   /**
    * @param {number} status
-   * @param {{message?: string}} body
+   * @param {{code?: string, message?: string}} body
    */
-  constructor(status, { message = `the node responds with ${status}` }) {
+  constructor(status, { code = "", message = `the node responds with ${status}` }) {
     super(message);
     this.status = status;
+    this.code = code;
   }
 }
 
 /** @param {unknown} failure */
 export const messageOf = (failure) => (failure instanceof Error ? failure.message : String(failure));
+
+/**
+ * Whether a token would help. Nothing else may be typed in, because it is sent as it is.
+ * @param {unknown} failure
+ */
+export const needsToken = (failure) => failure instanceof Problem && failure.code === "no_token";
+
+/**
+ * The message of a failed poll, and the ways in if the node admits no token.
+ * @param {unknown} failure
+ */
+export function explain(failure) {
+  if (!(failure instanceof Problem && ["no_certificate", "not_local"].includes(failure.code))) return [messageOf(failure)];
+
+  return [
+    "To use the web UI from here, set `read_token` in the section `[access]` of the configuration.",
+    "Without `https` and `[access]`, port forwarding to 127.0.0.1 works too, as with `ssh -L` or `kubectl port-forward`.",
+    `For other clients: ${failure.message}`,
+  ];
+}
 
 /** @param {number} ms */
 export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));

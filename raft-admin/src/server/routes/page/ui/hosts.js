@@ -1,8 +1,8 @@
 // The web UI of a cluster of hosts: polls the host that serves it, and shows the responses.
 
 /** @import { Directory, Hosts, HostView, NodeId } from "./types.js" */
-import { askForToken } from "./actions.js";
-import { Problem, call, messageOf, poll, sleep, token } from "./api.js";
+import { askForMissingToken, askForToken } from "./actions.js";
+import { Problem, call, explain, messageOf, needsToken, poll, sleep, token } from "./api.js";
 import { ask, tell } from "./dialog.js";
 import { $, actionButton, bar, bytes, counted, fill, fillTable, linkToNode, make, offerOthers, timeOfDay } from "./dom.js";
 import { showEvents } from "./events.js";
@@ -55,7 +55,7 @@ function showHealth(state, summary, troubles) {
  * @param {unknown} failure
  */
 function showFailure(failure) {
-  showHealth("unknown", failure instanceof Problem ? "This host rejects the request" : "This host does not answer", [messageOf(failure)]);
+  showHealth("unknown", failure instanceof Problem ? "This host rejects the request" : "This host does not answer", explain(failure));
   if (answeredAt) fill($("progress"), `The data below is from ${timeOfDay(answeredAt)}.`);
   offerOthers(hosts, "host");
 }
@@ -155,7 +155,7 @@ async function pollHosts() {
       offerHosts(hosts, own);
       await Promise.all([refreshGroups(), refreshMoves(all.directory?.moves ?? 0)]);
     } catch (failure) {
-      if (failure instanceof Problem && failure.status === 401) await askForToken(`This host asks for a token, or for a certificate: ${failure.message}`);
+      if (needsToken(failure)) await askForMissingToken("host");
       else showFailure(failure);
     }
     await sleep(POLL_EVERY);
