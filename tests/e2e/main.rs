@@ -66,6 +66,8 @@ mod rocksdb_machine;
 #[cfg(feature = "rocksdb")]
 mod rocksdb_state;
 mod rolling;
+#[cfg(all(feature = "sqlite", feature = "wal", feature = "tls"))]
+mod secret;
 #[cfg(all(feature = "wal", feature = "tcp"))]
 mod service;
 mod shards;

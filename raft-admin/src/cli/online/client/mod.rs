@@ -22,6 +22,7 @@ use clap::Args;
 use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, join};
 use futures_util::stream::FuturesUnordered;
+use raft_backends::TomlDocument;
 use raft_core::id::GroupId;
 use raft_core::units::HumanDuration;
 use serde::Serialize;
@@ -311,10 +312,7 @@ impl ClientProof {
         }
 
         let text = std::env::var_os(SECRET_VARIABLE).filter(|text| !text.is_empty())?;
-        Some((
-            SECRET_VARIABLE,
-            TlsConfig::from_secret(text.to_string_lossy()),
-        ))
+        Some((SECRET_VARIABLE, secret_of_variable(&text.to_string_lossy())))
     }
 
     /// The value of the header `Authorization`, if there is a token.
@@ -331,6 +329,17 @@ impl ClientProof {
         value.set_sensitive(true);
         Ok(Some(value))
     }
+}
+
+/// Reads a secret or a list of them, as a node reads its variable.
+fn secret_of_variable(text: &str) -> TlsConfig {
+    let read = TomlDocument::parse("").and_then(|mut section| {
+        section.set(SECRET_VARIABLE, ["secret".to_owned()], text);
+        section.finish()
+    });
+
+    // A secret from a node's file may be in brackets without being a list.
+    read.unwrap_or_else(|_| TlsConfig::from_secret(text))
 }
 
 impl Session<'_> {
