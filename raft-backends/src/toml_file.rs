@@ -75,12 +75,17 @@ impl<'a> TomlDocument<'a> {
     /// [`TomlError`] names the line.
     pub fn parse(text: &'a str) -> Result<Self, TomlError> {
         let root = DeTable::parse(text).map_err(|error| {
-            // Any part of such a line may be a secret.
-            let line = error.span().map(|span| line_at(text, span.start));
-            let hint = line.map_or("", |(_, line)| syntax_hint(line));
-            let line = line.map(|(number, line)| (number, without_value(line)));
-            let message = format!("{}{hint}", error.message());
-            TomlError::from(Problem::Text { line, message })
+            // Any part of such a line may be a secret, even what looks like its key.
+            let message = match error.span().map(|span| line_at(text, span.start)) {
+                Some((number, line)) => {
+                    format!("line {number}: {}{}", error.message(), syntax_hint(line))
+                }
+                None => error.message().to_owned(),
+            };
+            TomlError::from(Problem::Text {
+                line: None,
+                message,
+            })
         })?;
         Ok(Self {
             text,
@@ -232,7 +237,9 @@ impl<'a> TomlDocument<'a> {
 
         let (number, line) = line_at(self.text, span.start);
         let lowercase = line.to_lowercase();
-        let is_secret = SECRETS.iter().any(|word| lowercase.contains(word));
+        // A line that goes on with a list does not have the key that would tell.
+        let is_secret =
+            line.starts_with(['"', '\'']) || SECRETS.iter().any(|word| lowercase.contains(word));
         if is_secret {
             message = without_found(&message);
         }
@@ -298,13 +305,13 @@ fn line_at(text: &str, position: usize) -> (usize, &str) {
     (number, line.trim_start_matches('\u{feff}').trim())
 }
 
-/// The key of a line, or its section header. The key of a bare `dG9rZW4=` would be the secret itself.
+/// The key of a line with valid syntax, or its section header.
 fn without_value(line: &str) -> String {
     match line.split_once('=') {
-        Some((key, value)) if !key.contains([':', '"']) && !value.trim_matches('=').is_empty() => {
+        Some((key, _)) if !key.contains(['"', '\'']) => {
             format!("{} = ...", key.trim())
         }
-        None if line.starts_with('[') && !line.contains(['"', '#']) => line.to_owned(),
+        None if line.starts_with('[') && !line.contains(['"', '\'', '#']) => line.to_owned(),
         Some(_) | None => "...".to_owned(),
     }
 }
@@ -327,7 +334,7 @@ fn syntax_hint(line: &str) -> &'static str {
 /// The ends of serde's messages that ask for a number or a boolean.
 const UNQUOTED: [&str; 4] = ["u32", "u64", "usize", "boolean"];
 /// Errors do not quote the values in a line with one of these words.
-const SECRETS: [&str; 4] = ["token", "secret", "password", "access"];
+const SECRETS: [&str; 5] = ["token", "secret", "password", "access", "tls"];
 
 /// The known name that is most similar to an unknown one, if any is similar.
 ///

@@ -5,9 +5,10 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use raft_examples::config::Address;
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::common::{Killed, bash, free_address, repeat, succeeds};
+use crate::common::{Killed, bash, free_address, mentions, repeat, succeeds, texts};
 
 const SECRET: &str = "MarkedSecretQ3Jx0m7ZkPYw1uVb9TnR4sLd8HcE2aG=";
 const NEXT: &str = "0123456789abcdef0123456789abcdef";
@@ -54,6 +55,17 @@ impl Node {
         bash(self.path(), &format!("exec {} {arguments}", self.program))
     }
 
+    /// Everything that `check` prints.
+    fn check(&self, variables: &[(String, String)]) -> Output {
+        let mut command = self.command("check --config node.toml 2>&1");
+        command.envs(variables.iter().cloned()).output().unwrap()
+    }
+
+    fn await_log(&self, words: &str) -> String {
+        let read = || fs::read_to_string(self.path().join("node.log")).unwrap();
+        repeat(read, |log| log.contains(words))
+    }
+
     fn serve(&self) -> Killed {
         let mut command = self.command("serve --config node.toml > node.log 2>&1");
         Killed(command.env("RUST_LOG", "trace").spawn().unwrap())
@@ -89,5 +101,115 @@ fn raftctl_reads_a_list_of_secrets_as_a_node_does() {
         format!("{bracketed}\n{SECRET}\n{bracketed}"),
     ] {
         node.bundle(&[("RAFT_TLS_SECRET", &text)]);
+    }
+}
+
+/// Mistakes in the configuration. `@` stands for the secret or the token.
+const MISTAKES: &[&str] = &[
+    "KEY = @",
+    "KEY = \"@",
+    "KEY \"@\"",
+    "KEY: @",
+    "KEY = \u{201c}@\u{201d}",
+    "KEY = \"\\q@\"",
+    "KEY = '@' '@'",
+    "KEY =\n@",
+    "KEY =\n'@'",
+    "KEY = [\n  '@',\n  @,\n]",
+    "KEY = [\n  '@'\n  '@'\n]",
+    "KEY = [\n  '@',\n  7,\n]",
+    "KEY = [['@']]",
+    "KEY = { value = '@' }",
+    "KEY = '[@]x'\nKEY = '@'",
+    "KEYs = '@'",
+    "KEYs = [\n  '@',\n]",
+    "@ # The former one.",
+    "[@]",
+    "access = '@'",
+    "raft.tls = '@'",
+    "raft.tls = { secret = '@', poll = 5 }",
+    "raft.tls = { secret = [\n  '@'], poll = 5 }",
+    "raft.tls.secret = '@ @'",
+    "raft.tls.secret = '@'\nraft.tls.secret_file = 'secret'",
+];
+
+#[track_caller]
+fn assert_is_discreet(text: &str) {
+    assert!(!text.contains("Marked"), "{text}");
+}
+
+#[track_caller]
+fn assert_fails_discreetly(output: &Output) {
+    assert!(!output.status.success(), "{output:?}");
+    assert_is_discreet(&format!("{output:?}"));
+}
+
+#[test]
+fn no_error_log_help_or_bundle_shows_the_secret_or_a_token() {
+    for program in PROGRAMS {
+        let node = Node::new(program);
+        errors_of_the_configuration_are_discreet(&node);
+        a_running_node_and_its_clients_are_discreet(&node);
+    }
+}
+
+fn errors_of_the_configuration_are_discreet(node: &Node) {
+    for (key, value) in [("raft.tls.secret", SECRET), ("access.read_token", TOKEN)] {
+        for mistake in MISTAKES {
+            node.configure(&mistake.replace("KEY", key).replace('@', value));
+            assert_fails_discreetly(&node.check(&[]));
+        }
+    }
+
+    node.configure(&format!("raft.tls.secret = [\n  {SECRET},\n]"));
+    mentions(&texts(&node.check(&[])).0, &["line 2: "]);
+
+    node.configure("");
+    for (key, value) in [
+        ("RAFT__TLS", SECRET.to_owned()),
+        ("RAFT__TLS__SECRETS", SECRET.to_owned()),
+        ("RAFT__TLS__SECRET_FILE", SECRET.to_owned()),
+        ("RAFT__TLS__SECRET", format!("[{SECRET}, {NEXT}]")),
+        ("ACCESS", TOKEN.to_owned()),
+        ("ACCESS__READ_TOKEN", format!("['{TOKEN}', 7]")),
+    ] {
+        let name = format!("{}__{key}", node.program.to_uppercase());
+        assert_fails_discreetly(&node.check(&[(name, value)]));
+    }
+}
+
+fn a_running_node_and_its_clients_are_discreet(node: &Node) {
+    let keys = |token: &str| format!("access.read_token = {token}\nraft.tls.secret = '{SECRET}'");
+    node.configure(&keys(&format!("'{TOKEN}'")));
+    let process = node.serve();
+    for proof in [("RAFT_TLS_SECRET", SECRET), ("RAFT_TOKEN", TOKEN)] {
+        assert_is_discreet(&node.bundle(&[proof]));
+    }
+
+    for wrong in [
+        ("RAFT_KEY", SECRET),
+        ("RAFT_TOKEN", SECRET),
+        ("RAFT_TLS_SECRET", TOKEN),
+        ("RAFT_TLS_SECRET", &format!("'{SECRET}'")),
+    ] {
+        assert_fails_discreetly(&node.raftctl("status", &[wrong]));
+    }
+
+    let variables = [
+        ("RAFT_KEY", SECRET),
+        ("RAFT_TLS_SECRET", SECRET),
+        ("RAFT_TOKEN", TOKEN),
+    ];
+    let help = succeeds(&node.raftctl("status --help", &variables));
+    mentions(&help, &["RAFT_KEY"]);
+    assert_is_discreet(&help);
+
+    for (token, logged) in [
+        (format!("['{TOKEN}', '{TOKEN}2']"), "changed: access"),
+        (format!("[\n{TOKEN},\n]"), "keeps its settings"),
+    ] {
+        node.configure(&keys(&token));
+        kill_process(Pid::from_child(&process.0), Signal::HUP).unwrap();
+        assert_is_discreet(&node.await_log(logged));
     }
 }

@@ -79,7 +79,7 @@ pub struct ClientProof {
     /// The private key of your certificate (PEM). Without --cert: the file with the cluster's secret. The variable
     /// `RAFT_TLS_SECRET` takes the secret itself.
     #[arg(id = "private_key", long = "key", env = "RAFT_KEY")]
-    #[arg(value_name = "KEY")]
+    #[arg(value_name = "KEY", hide_env_values = true)]
     pub key: Option<PathBuf>,
 }
 
