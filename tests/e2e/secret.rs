@@ -213,3 +213,29 @@ fn a_running_node_and_its_clients_are_discreet(node: &Node) {
         assert_is_discreet(&node.await_log(logged));
     }
 }
+
+#[test]
+fn check_and_the_start_warn_of_local_operators_and_of_https_without_a_certificate() {
+    const WARNINGS: [&str; 2] = ["is an operator", "HTTPS for clients needs a certificate"];
+
+    for program in PROGRAMS {
+        for (lines, expected) in [
+            ("", [false, false]),
+            ("open = true", [true, false]),
+            ("open = true\naccess.read_token = 'look'", [false, false]),
+            ("open = true\nhttps = true", [false, true]),
+        ] {
+            let node = Node::new(program);
+            node.configure(&format!("{lines}\nraft.tls.secret_file = 'secret'"));
+
+            let checked = succeeds(&node.check(&[]));
+            let _process = node.serve();
+            node.bundle(&[("RAFT_KEY", "secret")]);
+
+            for said in [checked, node.await_log("is up")] {
+                let given = WARNINGS.map(|warning| said.contains(warning));
+                assert_eq!(given, expected, "{lines}: {said}");
+            }
+        }
+    }
+}

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use raft_admin::failure::{Failure, OrFail};
-use raft_admin::http::Credentials;
+use raft_admin::http::{Credentials, TlsConfig};
+use raft_admin::server::AccessConfig;
 use raft_admin::terminal::say;
 use raft_backends::StoreConfig;
 use raft_core::id::ClusterId;
@@ -107,6 +108,16 @@ pub(super) fn warn_of(parts: &Parts, config: &ServiceConfig) {
             config.http
         );
     }
+    if parts.access.is_none() {
+        warn_of_local_operators(config);
+    }
+    let lacks_certificate = |tls: &TlsConfig| tls.certificate.as_os_str().is_empty();
+    if config.https && config.certificate_files().is_some_and(lacks_certificate) {
+        tracing::warn!(
+            "node {id} has https = true and only a secret, so browsers and other clients cannot verify it: HTTPS for \
+             clients needs a certificate. Add certificate, key and authorities to [raft.tls], or remove https"
+        );
+    }
 
     let own = config.own();
     let has_others = config.other_urls().next().is_some();
@@ -141,6 +152,24 @@ pub(super) fn warn_of(parts: &Parts, config: &ServiceConfig) {
             config.raft.transport_name()
         );
     }
+}
+
+/// A node with `open` serves remote clients, and those may well come through a proxy on its machine.
+fn warn_of_local_operators(config: &ServiceConfig) {
+    if !config.open || config.https || config.access != AccessConfig::default() {
+        return;
+    }
+
+    let remedy = if config.has_secret() {
+        "set read_token in [access]"
+    } else {
+        "give the cluster a secret, with secret_file in [raft.tls], and set read_token in [access]"
+    };
+    tracing::warn!(
+        "node {} has open = true and no [access], so every client of 127.0.0.1 is an operator, even one that comes \
+         through a TCP proxy or a tunnel: {remedy}",
+        config.id
+    );
 }
 
 #[cfg(test)]
