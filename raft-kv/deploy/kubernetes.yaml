@@ -2,7 +2,10 @@
 #   kv certs --cluster orders --node 1,2,3 --operator ann --directory certs \
 #     --host kv-client,kv-client.default,kv-client.default.svc,kv-client.default.svc.cluster.local
 #   kubectl create secret generic kv-certs $(ls certs/authority.pem certs/node-* | sed 's/^/--from-file=/')
+#   kubectl create secret generic kv-token --from-literal=read-token="$(head -c 32 /dev/urandom | base64)"
 #   kubectl apply -f raft-kv/deploy/kubernetes.yaml
+# One secret can replace the certificates, if clients may use plain HTTP. The probes stay as they are:
+#   (umask 077; head -c 32 /dev/urandom | base64 > secret) && kubectl create secret generic kv-certs --from-file=secret
 # Clients verify the name of the Service kv-client, so replace `default` with your namespace.
 # More nodes join by themselves: put their certificates (--node 4,5, with the same --host) into the secret, and scale the
 # set to 5. Before you scale it down, remove its last nodes: raftctl remove 5 (for hosts: raftctl hosts remove 5)
@@ -79,7 +82,9 @@ spec:
             - { name: CLUSTER, value: orders }
             - { name: NODES, value: kv-0.kv kv-1.kv kv-2.kv }
             - { name: OPERATORS, value: ann }
-            # For the dashboard of each node: kubectl create secret generic kv-token --from-literal=token=...
+            # For Prometheus and the dashboard of each node.
+            - { name: READ_TOKEN, valueFrom: { secretKeyRef: { name: kv-token, key: read-token, optional: true } } }
+            # For changes in the dashboard: add --from-literal=token=... to kv-token.
             - { name: TOKEN, valueFrom: { secretKeyRef: { name: kv-token, key: token, optional: true } } }
             # For the application: add --from-literal=write-token=...
             - { name: WRITE_TOKEN, valueFrom: { secretKeyRef: { name: kv-token, key: write-token, optional: true } } }

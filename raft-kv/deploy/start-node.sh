@@ -7,7 +7,8 @@
 #                with a later number in its name joins these: kv-3 is node 4
 #   NAME         the host name of this node (default: hostname)
 #   ZONE         the zone of this host, only for a program with many groups
-#   CERTS        the directory with authority.pem, node-1.pem, node-1.key, node-2.pem ... (default: /certs)
+#   CERTS        the directory with authority.pem, node-1.pem, node-1.key, node-2.pem ..., or with only the file `secret`
+#                (default: /certs)
 #   DATA         the directory of this node's data, which must outlive the container (default: /data)
 #   LISTEN       the address to listen on (default: 0.0.0.0)
 #   OPERATORS    the clients that may change the cluster, by the names in their certificates: "ann, ben"
@@ -16,6 +17,8 @@
 #   READ_TOKEN   a secret with read permission, for instance for Prometheus
 #
 # Variables such as KV__RAFT__TUNING__ELECTION_TIMEOUT set any other key. They begin with the name of the service.
+#
+# A node without a certificate uses the cluster's secret, from that file or from KV__RAFT__TLS__SECRET. Clients then use plain HTTP.
 set -euf
 : "${CLUSTER:?}" "${NODES:?}"
 
@@ -69,13 +72,25 @@ export_token OPERATE_TOKEN "${TOKEN:-}"
 export_token WRITE_TOKEN "${WRITE_TOKEN:-}"
 export_token READ_TOKEN "${READ_TOKEN:-}"
 
+https=true
+tls="certificate = $(quote "$certs/node-$id.pem")
+key = $(quote "$certs/node-$id.key")
+authorities = $(quote "$certs/authority.pem")"
+if [ ! -f "$certs/node-$id.pem" ]; then
+  if env | grep -Eq '^[A-Z0-9_]+__RAFT__TLS__SECRET(_FILE)?=.'; then
+    https=false tls=''
+  elif [ -f "$certs/secret" ]; then
+    https=false tls="secret_file = $(quote "$certs/secret")"
+  fi
+fi
+
 umask 077
 mkdir -p -- "$data"
 cat >"$data/node.toml" <<END
 cluster = $(quote "$CLUSTER")
 id = $id
 http = $(quote "$listen:8001")
-https = true
+https = $https
 $join
 $zone
 
@@ -87,9 +102,7 @@ listen = $(quote "$listen:7001")
 directory = $(quote "$data/node")
 
 [raft.tls]
-certificate = $(quote "$certs/node-$id.pem")
-key = $(quote "$certs/node-$id.key")
-authorities = $(quote "$certs/authority.pem")
+$tls
 $peers
 END
 exec "$program" serve --config "$data/node.toml"

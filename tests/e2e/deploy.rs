@@ -20,6 +20,8 @@ const FOURTH: &str = "127.0.71.4";
 const ALONE: &str = "127.0.71.5";
 /// The same for a host.
 const HOST: &str = "127.0.71.6";
+/// The same for a node with the secret in a file, and for one with the secret in a variable.
+const WITH_SECRET: [&str; 2] = ["127.0.71.7", "127.0.71.8"];
 
 /// Starts a container.
 fn start(place: &Path, name: &str) -> Killed {
@@ -155,6 +157,55 @@ fn a_different_program_gets_its_tokens_and_its_zone_whatever_its_file_is_called(
         let mut request = bash(place, &request);
         let printed = || String::from_utf8(request.output().unwrap().stdout).unwrap();
         repeat(printed, |text| text.contains(expected));
+    }
+}
+
+#[test]
+fn a_container_runs_on_a_secret_alone_and_answers_the_probes_of_kubernetes() {
+    const SECRET: &str = "0123456789abcdef0123456789abcdef";
+    let compose = include_str!("../../raft-kv/deploy/compose.yaml");
+    assert!(compose.contains("  KV__RAFT__TLS__SECRET:") && compose.contains("  READ_TOKEN:"));
+    assert!(KUBERNETES.contains("name: READ_TOKEN"));
+
+    for (name, is_mounted) in WITH_SECRET.into_iter().zip([true, false]) {
+        let place = tempfile::tempdir().unwrap();
+        let place = place.path();
+        let mut command = bash(place, &format!("exec sh '{SCRIPT}'"));
+        command
+            .envs([
+                ("CLUSTER", "orders"),
+                ("OPERATORS", "ann"),
+                ("READ_TOKEN", "look"),
+            ])
+            .envs(["NODES", "NAME", "LISTEN"].map(|variable| (variable, name)))
+            .env("CERTS", place)
+            .env("DATA", place.join("data"));
+        if is_mounted {
+            std::fs::write(place.join("secret"), SECRET).unwrap();
+        } else {
+            // Docker makes a folder of a mounted file that is missing.
+            std::fs::create_dir(place.join("node-1.pem")).unwrap();
+            command.env("KV__RAFT__TLS__SECRET", SECRET);
+        }
+        let _node = Killed(command.spawn().unwrap());
+
+        // The probes of Kubernetes verify no certificate.
+        for (request, expected) in [
+            (
+                format!("--insecure https://{name}:8001/raft/healthz"),
+                "200",
+            ),
+            (
+                format!("--oauth2-bearer look http://{name}:8001/raft/metrics"),
+                "200",
+            ),
+            (format!("http://{name}:8001/raft/metrics"), "401"),
+        ] {
+            let curl = format!("curl -s -o /dev/null -w '%{{http_code}}' --noproxy '*' {request}");
+            let mut curl = bash(place, &curl);
+            let status = || String::from_utf8(curl.output().unwrap().stdout).unwrap();
+            repeat(status, |status| status == expected);
+        }
     }
 }
 
