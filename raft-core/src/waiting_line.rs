@@ -321,7 +321,7 @@ mod tests {
                 runtime.block_on(async { Origin::current() }),
             )
         };
-        let (outside, inside) = std::thread::spawn(of_thread).join().unwrap();
+        let (outside, inside) = std::thread::scope(|scope| scope.spawn(of_thread).join().unwrap());
 
         assert_eq!(outside, Origin::NoRuntime);
         assert!(inside != outside && inside != Origin::current());

@@ -674,7 +674,7 @@ mod tests {
     fn a_leader_that_commits_nothing_is_unavailable_and_unready_and_keeps_the_other_advice() {
         let mut leads = leader([0, 9_000]);
         leads.obstacle = Some("no write commits, because of this".into());
-        let unready = crate::health::verdict::readiness(&leads, true, 0);
+        let unready = readiness(&leads, true, 0);
         let health = Health::of(&views_without_third(&[leads, follower(2)]));
 
         assert_eq!(health.state, HealthState::Unavailable);

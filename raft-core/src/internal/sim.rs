@@ -38,6 +38,7 @@ pub use crate::node::requests::restore_order::{Demand, OpenedBackup, RestoreOrde
 pub use crate::node::results::{ProposeResult, ReadResult};
 pub use crate::node::startup::stores::{Recovered, ReplicaSpec};
 pub use crate::node::verification::digesting::{AppliedEntries, DigestJob, Digested};
+pub use crate::node::verification::first_state::Database;
 pub use crate::node::verification::round::VerifyResult;
 pub use crate::node::workers::applier::{Applier, Position};
 pub use crate::node::workers::completion::Completion;

@@ -136,7 +136,7 @@ async fn a_subscription_is_read_on_a_thread_without_a_runtime() {
     let mut subscription = subscribe(at(&groups, 1)).await;
 
     let (tell, is_waiting) = oneshot::channel();
-    let reader = std::thread::spawn(move || {
+    let reader = std::thread::Builder::new().spawn(move || {
         let mut next = Box::pin(subscription.next());
         let mut context = Context::from_waker(Waker::noop());
         tell.send(next.as_mut().poll(&mut context).is_pending())
@@ -146,7 +146,7 @@ async fn a_subscription_is_read_on_a_thread_without_a_runtime() {
     });
     assert!(succeeds(is_waiting).await);
 
-    let mut subscription = reader.join().unwrap();
+    let mut subscription = reader.unwrap().join().unwrap();
     succeeds(at(&groups, 1).execute(7)).await;
     assert_eq!(succeeds(subscription.next()).await.1, 7);
 }

@@ -33,7 +33,7 @@ fn every_released_key_is_read() {
             Some(("placement", rest)) => placement.push(rest),
             // This key excludes `secret_file`.
             Some(_) if line.starts_with("raft.tls.secret =") => {
-                assert_read::<TlsSection>(&[&line.replace("raft.tls.", "")])
+                assert_read::<TlsSection>(&[&line.replace("raft.tls.", "")]);
             }
             // Only a whole service reads these keys.
             Some(_) | None if line.starts_with("accept_") => {

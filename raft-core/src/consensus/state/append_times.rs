@@ -78,7 +78,7 @@ impl AppendTimes {
         if stored_by_all < last {
             let marks = self.marks.get_or_insert_default();
             if marks.len() >= MARKS_MAX {
-                *marks = Box::new(marks.iter().copied().step_by(2).collect());
+                **marks = marks.iter().copied().step_by(2).collect();
             }
             marks.push_back(Mark {
                 through: last,

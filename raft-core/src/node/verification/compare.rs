@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::message::{Answer, Digest};
+use super::digest::Digest;
+use super::message::Answer;
 use super::report::{Agreement, Verification, VerifiedMember};
 use crate::consensus::has_majority;
 use crate::entry::{Findings, Suspect};

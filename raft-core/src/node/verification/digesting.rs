@@ -3,7 +3,8 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::AtomicBool;
 
-use super::message::{Answer, Digest, DigestMessage};
+use super::digest::Digest;
+use super::message::{Answer, DigestMessage};
 use crate::build_id::BuildId;
 use crate::entry::Findings;
 use crate::id::{LogId, LogIndex};

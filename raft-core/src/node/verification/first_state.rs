@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::message::Digest;
+use super::digest::Digest;
 use crate::id::{NodeId, Term};
 use crate::snapshot::ContentDigest;
 use crate::state_machine::ownership::Standing;
@@ -12,7 +12,7 @@ use crate::time::Timestamp;
 
 /// The known facts about a database that has no state of its group yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Database {
+pub struct Database {
     /// `None` if the machine has declined its snapshot.
     pub(crate) snapshot: Option<ContentDigest>,
     pub(crate) digest: Option<Digest>,

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::digest::Digest;
 use super::first_state::{Choice, Offer};
 use crate::entry::Findings;
 use crate::id::{LogId, LogIndex};
@@ -53,21 +54,4 @@ pub(crate) enum Answer {
     Corrupt(String),
     /// It has no digest, for this reason.
     Missing(String),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Digest {
-    /// The latest command version of the program. A program with new commands usually has new parts of the state.
-    pub(crate) command_version: u16,
-    /// The version of the view, mixed with the build if the process knows that (rule 252).
-    pub(crate) version: u32,
-    pub(crate) sum: u128,
-}
-
-impl Digest {
-    pub(super) fn contradicts(self, other: Self) -> bool {
-        self.command_version == other.command_version
-            && self.version == other.version
-            && self.sum != other.sum
-    }
 }

@@ -12,6 +12,7 @@
 //! connects them with the core. A member of an earlier release ignores all of it, and so gives no answer.
 
 mod compare;
+pub(crate) mod digest;
 pub(crate) mod digesting;
 pub(crate) mod first_state;
 pub(crate) mod message;

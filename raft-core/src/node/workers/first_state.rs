@@ -7,7 +7,7 @@ use super::jobs::Progress;
 use crate::id::FoundingId;
 use crate::node::error::StopReason;
 use crate::node::verification::first_state::Database;
-use crate::state_machine::ownership::{BOOTSTRAP, Standing};
+use crate::state_machine::ownership::{BOOTSTRAP, Ownership, Standing};
 use crate::state_machine::{Body, StateMachine};
 
 impl Applier {
@@ -25,7 +25,7 @@ impl Applier {
             progress.measured = Some(Box::new(Err(reason)));
             return Ok(());
         }
-        let standing = ownership.map_or(Standing::Unknown, |ownership| ownership.standing());
+        let standing = ownership.map_or(Standing::Unknown, Ownership::standing);
 
         let view = self.call(StateMachine::snapshot)?;
         let measured = match view.body() {

@@ -66,7 +66,7 @@ pub struct Progress {
     /// The answer to [`Job::LocateState`].
     pub is_on_disk: Option<bool>,
     /// The answer to [`Job::Measure`], or the reason why there is none.
-    pub(crate) measured: Option<Box<Result<Database, String>>>,
+    pub measured: Option<Box<Result<Database, String>>>,
     /// The restore that has begun and not ended.
     pub open_restore: Option<Box<OpenRestore>>,
 }

@@ -1,0 +1,20 @@
+//! The digest of a member's state, as members send it to their leader.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Digest {
+    /// The latest command version of the program. A program with new commands usually has new parts of the state.
+    pub(crate) command_version: u16,
+    /// The version of the view, mixed with the build if the process knows that (rule 252).
+    pub(crate) version: u32,
+    pub(crate) sum: u128,
+}
+
+impl Digest {
+    pub(super) fn contradicts(self, other: Self) -> bool {
+        self.command_version == other.command_version
+            && self.version == other.version
+            && self.sum != other.sum
+    }
+}
