@@ -19,6 +19,7 @@
 # Variables such as KV__RAFT__TUNING__ELECTION_TIMEOUT set any other key. They begin with the name of the service.
 #
 # A node without a certificate uses the cluster's secret, from that file or from KV__RAFT__TLS__SECRET. Clients then use plain HTTP.
+# To move to certificates, add authority.pem, then those of the nodes, and then remove the secret, each with a rolling restart.
 set -euf
 : "${CLUSTER:?}" "${NODES:?}"
 
@@ -72,15 +73,19 @@ export_token OPERATE_TOKEN "${TOKEN:-}"
 export_token WRITE_TOKEN "${WRITE_TOKEN:-}"
 export_token READ_TOKEN "${READ_TOKEN:-}"
 
-https=true
-tls="certificate = $(quote "$certs/node-$id.pem")
-key = $(quote "$certs/node-$id.key")
-authorities = $(quote "$certs/authority.pem")"
-if [ ! -f "$certs/node-$id.pem" ]; then
-  if env | grep -Eq '^[A-Z0-9_]+__RAFT__TLS__SECRET(_FILE)?=.'; then
-    https=false tls=''
-  elif [ -f "$certs/secret" ]; then
-    https=false tls="secret_file = $(quote "$certs/secret")"
+has_tls_variable() {
+  env | grep -Eq "^[A-Z0-9_]+__RAFT__TLS__$1=."
+}
+
+https=true secret=''
+authorities="authorities = $(quote "$certs/authority.pem")"
+own="certificate = $(quote "$certs/node-$id.pem")
+key = $(quote "$certs/node-$id.key")"
+if has_tls_variable 'SECRET(_FILE)?' || [ -f "$certs/secret" ]; then
+  has_tls_variable 'SECRET(_FILE)?' || secret="secret_file = $(quote "$certs/secret")"
+  if [ ! -f "$certs/node-$id.pem" ] && ! has_tls_variable CERTIFICATE; then
+    https=false own=''
+    [ -f "$certs/authority.pem" ] || authorities=''
   fi
 fi
 
@@ -102,7 +107,9 @@ listen = $(quote "$listen:7001")
 directory = $(quote "$data/node")
 
 [raft.tls]
-$tls
+$secret
+$own
+$authorities
 $peers
 END
 exec "$program" serve --config "$data/node.toml"

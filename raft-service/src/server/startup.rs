@@ -163,7 +163,7 @@ fn warn_of_local_operators(config: &ServiceConfig) {
     let remedy = if config.has_secret() {
         "set read_token in [access]"
     } else {
-        "give the cluster a secret, with secret_file in [raft.tls], and set read_token in [access]"
+        "give all nodes a secret, with secret_file in [raft.tls], set read_token in [access], and restart them together"
     };
     tracing::warn!(
         "node {} has open = true and no [access], so every client of 127.0.0.1 is an operator, even one that comes \

@@ -126,7 +126,7 @@ impl TlsConfig {
         self.secret.is_some() || self.secret_file.is_some()
     }
 
-    /// If the secret is in a file, reloads all credentials that were loaded from this value or from a clone. May block. Each logs
+    /// If the secret is in a file that has changed, reloads all credentials that were loaded from this value or from a clone. May block. Each logs
     /// its result, and keeps the current secret after a failure.
     #[doc(hidden)]
     pub fn reload_secret_file(&self) {

@@ -331,8 +331,8 @@ impl Credentials {
 
 impl Reader for Credentials {
     fn read_again(&self) {
-        // A failure is logged, counted, and shown in the status.
-        let _ = self.reload();
+        // Operators wait for the log line of a reload, so it must mean a change. A failure is logged, counted, and shown in the status.
+        let _ = self.reload_if_changed();
     }
 }
 

@@ -1,14 +1,15 @@
 //! Recognises a text that stands for a secret, and was given in its place.
 //!
 //! A real secret may have any characters, and may be wrapped in the brackets of a template. So brackets or a scheme alone prove
-//! nothing: a placeholder has only words inside.
+//! nothing: a placeholder has mostly words inside.
 
 use std::path::Path;
 
-const BRACKETS: [(&str, &str); 3] = [("${", "}"), ("{{", "}}"), ("<", ">")];
-const SEPARATORS: &[char] = &['_', '-', '.', '/', ':', '#', '@', '?', '{', '}'];
-/// Anything this short counts as a word, such as `k8s` or `v2`.
+const BRACKETS: [(&str, &str); 4] = [("${", "}"), ("$(", ")"), ("{{", "}}"), ("<", ">")];
+/// A part this short, such as `k8s` or `v2`, is common in names and in random text alike.
 const ABBREVIATION_MAX: usize = 3;
+/// One word may be chance.
+const WORDS_MIN: usize = 2;
 /// A longer run of letters in one case may be random.
 const LETTERS_MAX: usize = 16;
 /// At the end of a word, as in `cluster01`.
@@ -36,25 +37,34 @@ fn is_placeholder(text: &str) -> bool {
         let inner = text
             .strip_prefix(open)
             .and_then(|rest| rest.strip_suffix(close));
-        inner.is_some_and(has_only_words)
+        inner.is_some_and(has_mostly_words)
     };
     let is_reference = text.split_once("://").is_some_and(|(scheme, rest)| {
-        scheme.split('+').all(has_only_words) && has_only_words(rest)
+        let is_of_scheme = |char: char| char.is_ascii_alphanumeric() || "+-.".contains(char);
+        scheme.chars().all(is_of_scheme) && has_mostly_words(rest)
     });
 
     is_reference || BRACKETS.iter().any(is_bracketed)
 }
 
-fn has_only_words(text: &str) -> bool {
-    text.split(SEPARATORS).all(is_word)
+fn has_mostly_words(text: &str) -> bool {
+    let (words, others): (Vec<&str>, Vec<&str>) = text
+        .split(|char: char| !char.is_ascii_alphanumeric())
+        .filter(|part| part.len() > ABBREVIATION_MAX)
+        .partition(|part| is_word(part));
+
+    let is_all = others.is_empty() && !words.is_empty() && !text.contains(is_unusual);
+    let is_most = words.len() >= WORDS_MIN && words.concat().len() > others.concat().len();
+    is_all || is_most
+}
+
+/// Whether names lack this character.
+fn is_unusual(char: char) -> bool {
+    !char.is_ascii_alphanumeric() && !"_-./:".contains(char)
 }
 
 /// Whether this is a word in capitals, or one or more in camel case.
 fn is_word(part: &str) -> bool {
-    if part.len() <= ABBREVIATION_MAX {
-        return part.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    }
-
     let letters = part.trim_end_matches(|char: char| char.is_ascii_digit());
     if part.len() - letters.len() > DIGITS_MAX
         || !letters.bytes().all(|byte| byte.is_ascii_alphabetic())
@@ -91,6 +101,12 @@ mod tests {
             "op://Production/orders/cluster-secret",
             "ref+vault://secret/data/orders#/secret",
             "file:///run/secrets/orders/cluster-secret",
+            "${RAFT_CLUSTER_SECRET_ORDERS_PROD_2027}",
+            "$(ORDERS_K8SPROD_RAFT_CLUSTER_SECRET)",
+            "{{raftClusterSecretOfTheOrdersService}}",
+            "{{.Values.raft.clusterSecret|b64dec}}",
+            "${random_password.raft_secret[0].result}",
+            "sm://projects/123456789012/secrets/raft/versions/latest",
         ] {
             assert!(fault_of(text).is_some(), "{text}");
         }
@@ -108,10 +124,12 @@ mod tests {
             "4821-9930-1174-5526-0387-6641-2059",
             "k!7$p^2&z*9(q)4=w+1~e|8;r,3%t`6]",
         ] {
-            for (before, after) in BRACKETS
-                .into_iter()
-                .chain([("", ""), ("/", ""), ("psk://", "")])
-            {
+            for (before, after) in BRACKETS.into_iter().chain([
+                ("", ""),
+                ("/", ""),
+                ("psk://", ""),
+                ("psk://orders/raft/", ""),
+            ]) {
                 let secret = format!("{before}{random}{after}");
                 assert_eq!(fault_of(&secret), None, "{secret}");
             }

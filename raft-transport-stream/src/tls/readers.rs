@@ -9,7 +9,7 @@ pub(super) struct Readers(Arc<Mutex<Vec<Weak<dyn Reader>>>>);
 
 /// Keeps the configuration from depending on the credentials, which contain it.
 pub(super) trait Reader: Send + Sync {
-    /// Reads the files again, and logs the result. May block.
+    /// Reads the files again if one has changed, and logs the result. May block.
     fn read_again(&self);
 }
 
@@ -44,5 +44,29 @@ impl Eq for Readers {}
 impl fmt::Debug for Readers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("..")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tls::{Credentials, TlsConfig};
+
+    #[test]
+    fn only_a_changed_file_counts_as_a_reload() {
+        const SECRET: &str = "0123456789abcdef0123456789abcdef";
+        let place = tempfile::tempdir().unwrap();
+        let file = place.path().join("secret");
+        std::fs::write(&file, SECRET).unwrap();
+
+        let config = TlsConfig::from_secret_file(&file);
+        let credentials = Credentials::load(config.clone()).unwrap();
+        let renewals = credentials.renewals();
+
+        config.reload_secret_file();
+        assert!(!renewals.is_old());
+
+        std::fs::write(&file, format!("{SECRET}\n{SECRET}0")).unwrap();
+        config.reload_secret_file();
+        assert!(renewals.is_old());
     }
 }

@@ -149,21 +149,19 @@ fn fault_of(secret: &str) -> Option<String> {
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> TlsError {
-    // The secret itself may have been given in place of its file. Base64 has slashes, so it may span several components.
-    let text = path.to_string_lossy();
-    let is_of_base64 = |char: char| char.is_ascii_alphanumeric() || "+/=-_".contains(char);
-    let tail = text.rsplit(|char| !is_of_base64(char)).next();
-    let may_be_secret = tail.is_some_and(|tail| {
-        let last = tail.rsplit('/').next().unwrap_or_default();
-        last.len() >= CHARACTERS_MIN || (tail.len() >= CHARACTERS_MIN && tail.ends_with('='))
-    });
+    // The secret itself may have been given in place of its file. Only a part that exists, or is too short, cannot be one.
+    let existing = path.ancestors().find(|part| part.exists());
+    let existing = existing.unwrap_or(Path::new(""));
+    let missing = path.as_os_str().len() - existing.as_os_str().len();
 
-    TlsError::Secret(if may_be_secret {
-        format!(
-            "cannot read the secret's file: {error}. Its path looks like a secret: give the path of a file"
-        )
-    } else {
+    TlsError::Secret(if missing < CHARACTERS_MIN {
         format!("cannot read the secret from {path:?}: {error}")
+    } else {
+        format!(
+            "cannot read the secret from {:?}: {error}. The rest of its path is not shown, because it may be a secret: give the \
+             path of a file",
+            existing.join("...")
+        )
     })
 }
 
@@ -304,7 +302,12 @@ mod tests {
         };
 
         assert!(error("run/secrets/orders").contains("run/secrets/orders"));
-        for secret in [SECRET, "0123456789abcdef01234/6789abcdef0123456789a="] {
+        for secret in [
+            SECRET,
+            "0123456789abcdef01234/6789abcdef0123456789a=",
+            "[\"0123456789abcdef0123456789abcdef\", \"\"]",
+            "0123456789abcdef!0123456789abcdef\n# a comment",
+        ] {
             assert!(!error(secret).contains("0123"), "{secret}");
         }
     }

@@ -247,7 +247,8 @@ async fn a_reload_reads_the_secret_again_for_the_api_and_for_the_transport() {
             cluster.lone(1).await.0
         };
 
-        fs::write(cluster.place.path().join("secret"), WRONG).unwrap();
+        // The new size shows the change, even if the file system's clock is coarse.
+        fs::write(cluster.place.path().join("secret"), format!("{WRONG}\n\n")).unwrap();
         first.service.reload().await.unwrap();
 
         let answer = cluster.ask(&holder(SECRET), 1, "/raft/healthz", &[]).await;

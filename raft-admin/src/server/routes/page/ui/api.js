@@ -41,7 +41,7 @@ export function explain(failure) {
   if (!(failure instanceof Problem && ["no_certificate", "not_local"].includes(failure.code))) return [messageOf(failure)];
 
   return [
-    "To use the web UI from here, set `read_token` in the section `[access]` of the configuration.",
+    "To use the web UI from here, set `read_token` in the section `[access]` of the configuration. That needs a secret or `https`.",
     "Without `https` and `[access]`, port forwarding to 127.0.0.1 works too, as with `ssh -L` or `kubectl port-forward`.",
     `For other clients: ${failure.message}`,
   ];
