@@ -36,7 +36,7 @@ pub(super) const OUTAGE: Duration = Duration::from_secs(6);
 pub(super) enum Mutation {
     /// Reports never show a full disk.
     FullDiskIgnored,
-    /// Reports show no silence.
+    /// Reports show no silence, nor the lag that it causes.
     SilenceIgnored,
     /// Reports show no membership change in progress.
     ChangeIgnored,
@@ -311,7 +311,10 @@ impl Group {
         if self.mutation != Some(Mutation::BacklogIgnored) {
             report.note_backlogs(&self.sim.catching_up(id));
         }
-        if self.mutation != Some(Mutation::LagIgnored) {
+        if !matches!(
+            self.mutation,
+            Some(Mutation::LagIgnored | Mutation::SilenceIgnored)
+        ) {
             report.note_lags(&self.sim.lagging(id));
         }
 

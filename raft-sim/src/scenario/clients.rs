@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::entry::Proposal;
 use raft_core::id::NodeId;
-use raft_core::internal::sim::{ProposeResult, Responder};
+use raft_core::internal::sim::ProposeResult;
 use raft_core::node::{Applied, ProposeError};
 use raft_core::sessions::{Proposer, SessionClient, SessionError, SessionLimits};
 use raft_core::time::Timestamp;
@@ -280,12 +280,10 @@ impl Clients {
                 drop(reply.send(Err(ProposeError::NotLeader { leader: None })));
                 continue;
             }
-            let (sender, answer) = oneshot::channel();
-            let responder = Responder {
-                reply: sender.into(),
-                deadline: None,
+            let Some(answer) = script.propose_for(node, Proposal::command(command)) else {
+                drop(reply.send(Err(ProposeError::Overloaded)));
+                continue;
             };
-            script.propose_for(node, responder, Proposal::command(command));
             self.waiting.push(Waiting {
                 client,
                 answer,

@@ -11,10 +11,11 @@ use raft_core::config::Config;
 use raft_core::consensus::{Conditions, Effect, Event};
 use raft_core::entry::Proposal;
 use raft_core::id::{Incarnation, LogId, NodeId, RecoveryEpoch};
-use raft_core::internal::sim::{Job, Progress, Responder};
+use raft_core::internal::sim::{Job, Progress, ProposeResult, Responder};
 use raft_core::membership::Membership;
 use raft_core::node::StopReason;
 use raft_core::wire::{Hello, Lane};
+use tokio::sync::oneshot;
 
 use super::failure::require;
 use super::history::History;
@@ -231,7 +232,12 @@ impl Script {
 
     /// Lets the cluster do something at `node`, and then everything that is due at once.
     pub(crate) fn act(&mut self, node: NodeId, act: impl FnOnce(&mut Cluster) -> CheckResult) {
-        for note in self.notes_of(node, act) {
+        let notes = self.notes_of(node, act);
+        self.go_on_from(notes);
+    }
+
+    fn go_on_from(&mut self, notes: Vec<Note>) {
+        for note in notes {
             self.read(note);
         }
         let unanswered = self.proposed.len();
@@ -274,15 +280,38 @@ impl Script {
         self.accepted
     }
 
-    /// Proposes at a running node for a caller that waits for the answer.
-    pub(crate) fn propose_for(&mut self, node: NodeId, responder: Responder, it: Proposal) {
-        self.proposed.push_back(it.shared_bytes());
-        self.act(node, |cluster| {
+    /// Proposes at a running node for a caller that waits for the answer. `None` if the node holds the proposal before the log.
+    /// The caller then gives up at once, because the checks must know which commands the core answers.
+    pub(crate) fn propose_for(
+        &mut self,
+        node: NodeId,
+        it: Proposal,
+    ) -> Option<oneshot::Receiver<ProposeResult>> {
+        let command = it.shared_bytes();
+        let (sender, answer) = oneshot::channel();
+        let responder = Responder {
+            reply: sender.into(),
+            deadline: None,
+        };
+
+        let mut answer = Some(answer);
+        let notes = self.notes_of(node, |cluster| {
             cluster.turn(node, |replica| {
+                let before = replica.unapplied_bytes();
                 replica.propose(it, responder, Conditions::default());
+                // The core gets an admitted proposal only with the flush.
+                if replica.unapplied_bytes() > before {
+                    answer = None;
+                }
                 replica.flush();
             })
         });
+
+        if answer.is_some() {
+            self.proposed.push_back(command);
+        }
+        self.go_on_from(notes);
+        answer
     }
 
     /// Makes the oldest `count` writes of `node` durable. Returns false if there are none.

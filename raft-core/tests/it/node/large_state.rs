@@ -170,12 +170,15 @@ async fn a_new_member_gets_a_snapshot_that_is_taken_for_it() {
         let member = cluster.members[&2].replica().await;
         let read = ReadMode::AtLeast(last);
         soon(async { while member.read_barrier(read).await.is_err() {} }).await;
-        assert_eq!((copy.count(), copy.snapshots_and_restores()), (3, (0, 1)));
+        // A store on a disk keeps a copy of the database that is replaced.
+        let (kept, restores) = copy.snapshots_and_restores();
+        assert!(kept <= 1, "{kept} snapshots");
+        assert_eq!((copy.count(), restores), (3, 1));
         assert_eq!(shelf.snapshots_and_restores(), (before + 1, 0));
         soon(member.shutdown()).await.unwrap();
         let member = cluster.builder_that_joins(2, copy.machine());
         member.start().await.unwrap();
-        assert_eq!(copy.snapshots_and_restores(), (0, 1));
+        assert_eq!(copy.snapshots_and_restores(), (kept, 1));
     }
 }
 
