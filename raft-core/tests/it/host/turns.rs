@@ -79,9 +79,11 @@ fn no_timeout_takes_effect_before_the_last_input_of_a_turn() {
     let (key, replica, _) = host.replica(group(1)).unwrap();
     let status = replica.raft().status();
     let id = LogId::new(status.leadership.term, status.committed);
-    let mut progress = Progress::default();
-    progress.through = Some(id);
-    progress.responses = vec![(id, Bytes::new())];
+    let progress = Progress {
+        through: Some(id),
+        responses: vec![(id, Bytes::new())],
+        ..Progress::default()
+    };
 
     host.set_time(DEADLINE);
     let _later = propose_to_all(&mut host, None);
