@@ -249,11 +249,21 @@ impl IncomingStreams {
             .find((hello.from.node, link.lone_group()));
         let contact = contact.filter(|_| hello.lane == Lane::Control);
         let mut next_sign = Instant::now();
+        let look = sleep(config.keepalive.0);
+        tokio::pin!(look);
         loop {
             let frame = tokio::select! {
                 biased;
                 () = &mut due => return self.see_off(link, hello).await.map(|()| None),
                 frame = link.next_frame() => frame?,
+                // On a slow link the dialer's keepalive waits behind its entries, and it would cut a connection that delivers.
+                () = &mut look, if hello.lane == Lane::Bulk => {
+                    look.as_mut().reset(Instant::now() + config.keepalive.0);
+                    if link.has_read_since_ping() {
+                        link.ping().await?;
+                    }
+                    continue;
+                }
             };
             if let Some(contact) = &contact {
                 contact.heard().note(frame.kind());
@@ -280,8 +290,7 @@ impl IncomingStreams {
                 && Instant::now() >= next_sign
             {
                 next_sign = Instant::now() + config.answer_timeout.0 / 4;
-                link.out.put_ping(link.local.group);
-                link.flush().await?;
+                link.ping().await?;
             }
         }
     }
@@ -317,10 +326,7 @@ impl IncomingStreams {
                     .host_message(hello.from.node, frame.host_message()?)
                     .await
             }
-            FrameKind::Ping => {
-                link.out.put_ping(link.local.group);
-                return link.flush().await;
-            }
+            FrameKind::Ping => return link.ping().await,
             FrameKind::Refusal => return Err(LinkError::RefusedByPeer(frame.refusal()?)),
             kind => return Err(LinkError::unexpected(kind)),
         };

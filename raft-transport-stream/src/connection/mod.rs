@@ -58,6 +58,8 @@ pub(crate) struct Progress(Arc<Moves>);
 #[derive(Debug, Default)]
 struct Moves {
     reads: AtomicU64,
+    /// That number at the last [`Connection::ping`].
+    reads_at_ping: AtomicU64,
     /// Whether this node keeps the other end waiting.
     busy: AtomicBool,
 }
@@ -109,6 +111,21 @@ impl<'a> Connection<'a> {
             }
             self.fill().await?;
         }
+    }
+
+    /// Tells the other end that its bytes arrive.
+    pub(crate) async fn ping(&mut self) -> Result<(), LinkError> {
+        let moves = &self.progress.0;
+        let reads = moves.reads.load(Ordering::Relaxed);
+        moves.reads_at_ping.store(reads, Ordering::Relaxed);
+
+        self.out.put_ping(self.local.group);
+        self.flush().await
+    }
+
+    pub(crate) fn has_read_since_ping(&self) -> bool {
+        let moves = &self.progress.0;
+        moves.reads.load(Ordering::Relaxed) != moves.reads_at_ping.load(Ordering::Relaxed)
     }
 
     /// Waits until there are bytes that no frame has taken yet.

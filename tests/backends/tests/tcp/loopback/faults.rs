@@ -6,13 +6,14 @@ use raft_core::id::NodeId;
 use raft_core::memory::MemoryStores;
 use raft_core::transport::{Inbox, Transport};
 use raft_core::units::HumanDuration;
-use raft_core::wire::{Hello, Lane};
+use raft_core::wire::{FrameKind, Hello, Lane};
 use raft_test_support::sampled;
+use tokio::io::AsyncWriteExt as _;
 
 use super::end::two_at;
 use super::kind::{self, Listener, TransportConfig};
-use super::strangers::{Raw, hello};
-use super::{End, identity};
+use super::strangers::{Raw, encoded, hello};
+use super::{End, append, identity};
 
 /// Long enough for one turn of the runtime.
 const SOON: HumanDuration = HumanDuration::from_millis(1);
@@ -98,6 +99,22 @@ async fn a_connection_at_rest_shows_that_it_is_alive() {
         ),
         (1, 1)
     );
+}
+
+#[tokio::test]
+async fn a_node_shows_that_the_parts_of_a_large_entry_arrive() {
+    let two = End::start_with(2, |config| {
+        config.keepalive = HumanDuration::from_millis(50);
+    });
+    let mut slow = Raw::introduced(&two, Lane::Bulk).await;
+    let entry = append(1, NodeId::new(2), 4_000);
+    let bytes = encoded(|out| out.put_message(&entry).unwrap());
+
+    for part in bytes.chunks(1_000).take(3) {
+        slow.stream.write_all(part).await.unwrap();
+        slow.stream.flush().await.unwrap();
+        assert_eq!(slow.frame().await.kind(), FrameKind::Ping);
+    }
 }
 
 #[tokio::test]
