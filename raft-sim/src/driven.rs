@@ -19,6 +19,7 @@ use raft_core::internal::sim::{Replica, Responder};
 use raft_core::membership::Membership;
 use raft_core::node::ReadMode;
 use raft_core::time::Timestamp;
+use raft_core::transport::Inbound;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::check::CheckResult;
@@ -28,7 +29,7 @@ use crate::plan::Plan;
 use crate::plan::hosting::{Hosting, Layout};
 use crate::rng::{Chance, Stream};
 use crate::workload::Write;
-use crate::world::{Cluster, Fault, Happening, MachinePace, Occasion, Work};
+use crate::world::{Cluster, Fault, Happening, Input, MachinePace, Occasion, Work};
 
 pub use crate::world::LinkFault;
 
@@ -257,6 +258,14 @@ impl Driven {
     pub fn break_link(&mut self, from: u64, to: u64, fault: LinkFault) {
         let link = (from.into(), to.into());
         self.cluster.network.link_faults.insert(link, fault);
+    }
+
+    /// Tells a node that its connection to `peer` has broken, as its transport does after a timeout.
+    pub fn time_out_connection(&mut self, id: u64, peer: u64) {
+        if self.answers(id) {
+            let broken = Input::Inbound(Inbound::Unreachable(peer.into()));
+            self.act(|cluster| cluster.give(id.into(), broken));
+        }
     }
 
     /// Kills all nodes, recovers the group from a random minority if that has data, and starts all nodes.

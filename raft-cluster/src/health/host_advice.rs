@@ -177,7 +177,10 @@ fn of_findings(
         let groups = some(verdict.count(*finding), "group")?;
         let text = match finding {
             Finding::Unavailable => {
-                format!("leads {groups} in which no quorum can store a write, or no voter can serve: fix the voters")
+                format!(
+                    "leads {groups} in which no quorum can store a write, or no voter can serve: fix the voters. If they are only \
+                     behind, this host's links may be too slow, or lose large packets, as with a wrong MTU"
+                )
             }
             Finding::Changing => {
                 format!("leads {groups} with a membership change in progress: wait for it")

@@ -83,6 +83,26 @@ fn check_step_down(group: &mut Group) -> Outcome {
     Ok(())
 }
 
+/// A stream delivers nothing after a lost packet, so the leader learns of the loss only from the end of its connections.
+fn check_blocked_stream(group: &mut Group) -> Outcome {
+    group.begin()?;
+    let (leader, _) = group.leader().ok_or("bootstrap: no leader")?;
+    break_links_from(group, leader, LinkFault::LaneDown);
+    write_large(group, 1, SECOND)?;
+
+    for _ in 0..2 {
+        for peer in group.ids().into_iter().filter(|id| *id != leader) {
+            group.sim.time_out_connection(leader, peer);
+        }
+        group.run_for(5 * SECOND)?;
+    }
+
+    match group.leader() {
+        Some((id, _)) if id != leader => Ok(()),
+        _ => Err(format!("{MOVES_ON}: none of them leads")),
+    }
+}
+
 /// All followers but a bare quorum get few entries, which are large, over slow links.
 fn check_stop(group: &mut Group) -> Outcome {
     group.begin()?;
@@ -229,6 +249,12 @@ fn hosts_that_count_as_available_commit() {
 fn a_leader_that_loses_large_messages_makes_way() {
     holds(Layout::Lone, check_step_down, 4, &[]);
     holds(Layout::Hosts, check_step_down, 4, &[]);
+}
+
+#[test]
+fn a_leader_whose_connections_keep_timing_out_makes_way() {
+    holds(Layout::Lone, check_blocked_stream, 4, &[]);
+    holds(Layout::Hosts, check_blocked_stream, 4, &[]);
 }
 
 #[test]

@@ -332,20 +332,18 @@ impl Raft {
         progress.map_or(0, |progress| progress.in_flight().1)
     }
 
-    /// On a leader: the members that do not answer, or that are catching up from the disk or by a snapshot.
+    /// On a leader: the members that do not answer, have lacked an entry for long, or are catching up from the disk or by a snapshot.
     pub(crate) fn members_behind(&self) -> impl Iterator<Item = NodeId> {
         let state = &self.state;
-        let keeps_up = |progress: &Progress| {
+        let leader = self.role.as_leader();
+        let keeps_up = move |progress: &Progress| {
             let has_all = progress.next > state.log.last().id.index;
             matches!(progress.state, Replication::Replicate(_))
                 && state.has_heard(progress)
                 && (has_all || state.log.is_cached(progress.next))
+                && leader.is_some_and(|leader| !leader.is_behind(state, progress))
         };
-        let peers = self
-            .role
-            .as_leader()
-            .into_iter()
-            .flat_map(|it| it.peers.iter());
+        let peers = leader.into_iter().flat_map(|it| it.peers.iter());
         let members = peers.filter(|(_, progress)| progress.removed_at.is_none());
         members
             .filter(move |(peer, progress)| state.is_down(**peer) || !keeps_up(progress))

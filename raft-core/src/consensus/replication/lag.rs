@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::consensus::Raft;
 use crate::consensus::health::verdict::{BEHIND_MILLIS, MemberLag};
 use crate::consensus::state::progress::{Losses, Progress, Replication};
-use crate::consensus::state::role::Leader;
+use crate::consensus::state::role::{Leader, Role};
 use crate::consensus::state::{NodeState, PlacedForward, quorum};
 use crate::id::{LogIndex, NodeId};
 use crate::time::Timestamp;
@@ -52,20 +52,20 @@ impl Leader {
             || self.age_after(state, progress.matched) >= Duration::from_millis(BEHIND_MILLIS)
     }
 
-    /// Entries for `peer` have not arrived, or their connection broke.
-    pub(super) fn note_lost_entries(&mut self, state: &NodeState, peer: NodeId) {
+    /// Entries for `peer` have not arrived, or their connection broke, at the time `at`.
+    pub(super) fn note_lost_entries(&mut self, state: &NodeState, peer: NodeId, at: Timestamp) {
         let Some(progress) = self.peers.get_mut(&peer) else {
             return;
         };
 
         // The lane of a node that is down fails too.
-        if state.has_heard(progress) && progress.matched < state.log.last().id.index {
-            let losses = &mut progress.losses.0;
-            let first = *losses.first_at.get_or_insert(state.now);
-            let timeout = state.config.stall_timeout() + state.overload_allowance();
-            losses.are_lasting = state.now.since(first) >= timeout;
-        } else {
+        if !state.has_heard(progress) || progress.matched >= state.log.last().id.index {
             progress.losses.0 = Losses::default();
+        } else if self.append_times.0.after(progress.matched) <= at {
+            let losses = &mut progress.losses.0;
+            let first = *losses.first_at.get_or_insert(at);
+            let timeout = state.config.stall_timeout() + state.overload_allowance();
+            losses.are_lasting |= at.since(first) >= timeout;
         }
     }
 
@@ -151,6 +151,13 @@ impl Raft {
                 lasts: leader.age_after(state, progress.matched),
             })
             .collect()
+    }
+
+    /// A connection between this host and that of `peer` broke at the time `at`. A repetition changes nothing.
+    pub(crate) fn note_broken_connection(&mut self, peer: NodeId, at: Timestamp) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.note_lost_entries(&self.state, peer, at);
+        }
     }
 
     /// For how long the oldest proposal has waited for its commit at the time `now`. A leader knows that of all proposals, and any

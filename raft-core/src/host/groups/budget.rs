@@ -21,6 +21,7 @@ impl<D: Driver> Groups<D> {
         let bytes_max = self.settings.limits.unapplied_bytes_max;
         let share = (self.sums.unapplied).share(hosted.counted.unapplied_bytes, bytes_max);
         hosted.replica.raft_mut().set_unapplied_share(share);
+        hosted.replica.share_links(self.sums.unapplied.users);
     }
 
     /// Counts the proposals at once, because the next replica's share depends on them.

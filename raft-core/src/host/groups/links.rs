@@ -202,6 +202,23 @@ impl<D: Driver> Groups<D> {
         if let Some(neighbor) = self.neighbors.get_mut(&peer) {
             neighbor.broken = host_change.unwrap_or(neighbor.broken);
             neighbor.link.doubt(self.now);
+            if neighbor.link.is_up() {
+                neighbor.broken_at = Some(self.now);
+            }
+        }
+    }
+
+    /// Tells a leader whose commit is late of broken connections (rule 418). To tell every replica at once would wake the idle ones.
+    #[inline]
+    pub(super) fn tell_broken_connections(&self, hosted: &mut Hosted<D::Workers>) {
+        if !hosted.replica.is_commit_late() {
+            return;
+        }
+
+        for peer in hosted.peer_states.iter().map(|it| it.peer) {
+            if let Some(at) = self.neighbors.get(&peer).and_then(|it| it.broken_at) {
+                hosted.replica.raft_mut().note_broken_connection(peer, at);
+            }
         }
     }
 

@@ -32,6 +32,8 @@ pub(super) struct Neighbor {
     pub(super) changed: (u64, Timestamp),
     /// The host change in which a connection with a lone node broke.
     pub(super) broken: u64,
+    /// The last time at which a connection broke while the link was up.
+    pub(super) broken_at: Option<Timestamp>,
     /// The flags of its last heartbeat.
     pub(super) needs_link: bool,
     pub(super) is_draining: bool,
@@ -75,6 +77,7 @@ impl Neighbor {
             told: (LinkState::Down, None),
             changed: (0, now),
             broken: 0,
+            broken_at: None,
             needs_link: false,
             is_draining: false,
             revision: 0,

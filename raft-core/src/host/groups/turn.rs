@@ -288,6 +288,7 @@ impl<D: Driver> Groups<D> {
         if self.lone.is_none() {
             self.share_unapplied(hosted);
             self.tell_overload(hosted);
+            self.tell_broken_connections(hosted);
             self.hold_election(hosted);
             self.campaign_as_founder(hosted);
         }

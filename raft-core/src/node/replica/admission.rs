@@ -48,6 +48,14 @@ impl Replica {
         self.raft.unapplied_bytes() + held
     }
 
+    /// Tells how many replicas of its host have proposals under way.
+    #[inline]
+    pub(crate) fn share_links(&mut self, busy_replicas: usize) {
+        if let Some(held) = &mut self.held {
+            held.busy_replicas = busy_replicas;
+        }
+    }
+
     /// Admits the held proposals for which there is room. Returns whether there were any.
     pub(super) fn release_proposals(&mut self) -> bool {
         let mut room = self.bytes_for_quorum();
@@ -115,7 +123,7 @@ impl Replica {
     }
 
     #[inline]
-    fn is_commit_late(&self) -> bool {
+    pub(crate) fn is_commit_late(&self) -> bool {
         self.raft.commit_wait(self.now) >= self.commit_wait_max()
     }
 

@@ -30,6 +30,8 @@ pub(crate) struct HeldProposals {
     timed: Option<(LogIndex, Timestamp)>,
     /// The last time at which a commit was late.
     late_at: Option<Timestamp>,
+    /// The number of busy replicas that share the links of this one's host. Zero on a lone node.
+    pub(crate) busy_replicas: usize,
 }
 
 /// The proposals of one call, which enter the log together. They have one caller and one deadline.
@@ -153,7 +155,7 @@ impl HeldProposals {
 
         let since = now.since(self.late_at?);
         let doublings = (0..DOUBLINGS_MAX).find(|step| since < (step + 1) * wait_max)?;
-        Some(BYTES_AFTER_LATE_COMMIT << doublings)
+        Some((BYTES_AFTER_LATE_COMMIT << doublings).div_ceil(self.busy_replicas.max(1)))
     }
 
     /// A proposal of this node has become the entry at `index`.
@@ -208,6 +210,27 @@ impl Call {
     fn fail(self, error: &ProposeError) {
         for (_, responder) in self.proposals {
             responder.answer(Err(error.clone()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_busy_replicas_of_a_host_share_the_bytes_after_a_late_commit() {
+        let second = Duration::from_secs(1);
+        let mut held = HeldProposals::default();
+        assert_eq!(
+            held.bytes_after_late_commit(true, second, Timestamp::ZERO),
+            Some(0)
+        );
+
+        for (busy_replicas, expected) in [(0, 256 << 10), (64, 4 << 10), (1 << 20, 1)] {
+            held.busy_replicas = busy_replicas;
+            let bytes = held.bytes_after_late_commit(false, second, Timestamp::ZERO);
+            assert_eq!(bytes, Some(expected));
         }
     }
 }
