@@ -200,6 +200,40 @@ fn check_peak(group: &mut Group) -> Outcome {
     }
 }
 
+/// A follower's caller repeats a command whenever it has no answer, on a link that takes 2 s for each.
+fn check_repetitions(group: &mut Group) -> Outcome {
+    group.begin()?;
+    group.sim.silence_clients();
+    // The hosts first balance their leaders.
+    group.run_for(20 * SECOND)?;
+    let (leader, _) = group.leader().ok_or("bootstrap: no leader")?;
+    let follower = group.ids().into_iter().find(|id| *id != leader);
+    let follower = follower.ok_or("bootstrap: no follower")?;
+    group.sim.break_link(follower, leader, SLOW_LINK);
+
+    let last = |group: &Group| {
+        group
+            .sim
+            .status(leader)
+            .map_or(0, |it| it.1.last.index.get())
+    };
+    let before = last(group);
+    for _ in 0..20 {
+        let _caller = group.sim.write_bytes(follower, LARGE);
+        group.run_for(7 * SECOND / 10)?;
+    }
+    group.run_for(6 * SECOND)?;
+
+    let drained = last(group);
+    group.run_for(30 * SECOND)?;
+    match last(group) - drained {
+        0 if drained > before => Ok(()),
+        late => Err(format!(
+            "{RECOVERS}: {late} commands were still on their way"
+        )),
+    }
+}
+
 fn stays_calm(group: &mut Group, time: Duration) -> Outcome {
     let has_alarm = |group: &mut Group| {
         let (state, text) = group.health();
@@ -273,6 +307,12 @@ fn a_sound_group_raises_no_alarm_and_a_slow_link_causes_no_election() {
 fn writes_are_served_soon_after_a_peak_on_slow_links() {
     holds(Layout::Lone, check_peak, 2, &[]);
     holds(Layout::Hosts, check_peak, 2, &[]);
+}
+
+#[test]
+fn commands_without_an_answer_do_not_pile_up_on_a_slow_link() {
+    holds(Layout::Lone, check_repetitions, 2, &[]);
+    holds(Layout::Hosts, check_repetitions, 2, &[]);
 }
 
 #[test]

@@ -276,6 +276,7 @@ impl NodeState {
     /// The leader of `term` has answered. The answer is valid even if this node has a later term now.
     fn on_forward_answer(&mut self, from: NodeId, term: Term, answer: Answer, out: &mut Effects) {
         let forward = answer.forward;
+        self.note_answered(forward);
         let Some(sent) = self.forwards.waiting.get(&forward).copied() else {
             return; // The answer is repeated, or the question was given up.
         };
@@ -309,6 +310,7 @@ impl NodeState {
     /// `peer` no longer leads. It counts as silent from `silent_at` on.
     pub(crate) fn doubt_forwards(&mut self, peer: NodeId, silent_at: Timestamp) {
         let soon = self.now + forward_timeout(&self.config);
+        self.forwards.unanswered.0 = None;
         for sent in self.forwards.waiting.values_mut() {
             if sent.to == peer {
                 sent.until = sent.until.min(soon);
@@ -321,15 +323,18 @@ impl NodeState {
     /// Gives up commands that were not answered in time.
     pub(crate) fn expire_forwards(&mut self, out: &mut Effects) {
         let now = self.now;
-        let forwards = &mut self.forwards;
-        forwards.waiting.retain(|&forward, sent| {
+        let mut lost = Vec::new();
+        self.forwards.waiting.retain(|&forward, sent| {
             let is_lost = sent.until <= now;
-            if is_lost {
-                forwards.waiting_bytes -= sent.bytes;
-                out.push(Effect::ForwardLost { forward });
-            }
+            lost.extend(is_lost.then_some((forward, *sent)));
             !is_lost
         });
+
+        for (forward, sent) in lost {
+            self.forwards.waiting_bytes -= sent.bytes;
+            self.note_unanswered(forward, &sent);
+            out.push(Effect::ForwardLost { forward });
+        }
         self.set_forwards_timer();
     }
 

@@ -9,8 +9,9 @@ use crate::consensus::Raft;
 use crate::consensus::health::verdict::{BEHIND_MILLIS, MemberLag};
 use crate::consensus::state::progress::{Losses, Progress, Replication};
 use crate::consensus::state::role::{Leader, Role};
-use crate::consensus::state::{NodeState, PlacedForward, quorum};
+use crate::consensus::state::{NodeState, PlacedForward, SentForward, UnansweredForwards, quorum};
 use crate::id::{LogIndex, NodeId};
+use crate::message::ForwardId;
 use crate::time::Timestamp;
 
 /// A leader whose entries were lost has the longest log, and would win the next election. So it does not campaign for this many
@@ -18,6 +19,8 @@ use crate::time::Timestamp;
 const ABSTINENCE_TIMEOUTS: u32 = 10;
 /// It takes no leadership by a transfer for this many.
 const UNWILLING_TIMEOUTS: u32 = 200;
+/// Forwarded commands without an answer count as on their way for this long, because a transport may lose them silently.
+const UNANSWERED_MAX: Duration = Duration::from_secs(5);
 
 impl Leader {
     /// Entries are about to be appended.
@@ -107,6 +110,33 @@ impl NodeState {
         self.undelivered_at.0.is_some_and(is_recent)
     }
 
+    /// This node has stopped waiting for the answer to forwarded commands.
+    pub(super) fn note_unanswered(&mut self, forward: ForwardId, sent: &SentForward) {
+        if sent.term != self.term() {
+            return;
+        }
+
+        let earlier = self.unanswered();
+        self.forwards.unanswered.0 = Some(Box::new(UnansweredForwards {
+            term: sent.term,
+            first: earlier.map_or(forward, |earlier| earlier.first),
+            last: forward,
+            since: earlier.map_or(sent.since, |earlier| earlier.since),
+        }));
+    }
+
+    /// An answer has come, in time or not. So the messages before it are no longer on their way.
+    pub(super) fn note_answered(&mut self, forward: ForwardId) {
+        let is_awaited = self.forwards.waiting.contains_key(&forward);
+        let unanswered = &mut self.forwards.unanswered.0;
+        unanswered.take_if(|it| is_awaited || it.last == forward);
+    }
+
+    fn unanswered(&self) -> Option<UnansweredForwards> {
+        let unanswered = self.forwards.unanswered.0.as_deref().copied();
+        unanswered.filter(|it| it.term == self.term() && self.now.since(it.since) < UNANSWERED_MAX)
+    }
+
     /// The leader has appended forwarded commands.
     pub(super) fn note_placed(&mut self, forward: PlacedForward) {
         self.forget_placed();
@@ -128,8 +158,12 @@ impl NodeState {
         let sent = self.forwards.waiting.values();
         let sent = sent.filter(move |sent| sent.term == term);
 
+        // One message without an answer is an ordinary loss.
+        let unanswered = self.unanswered().filter(|it| it.first != it.last);
+
         placed
             .map(|placed| (placed.since, placed.bytes))
+            .chain(unanswered.map(|it| (it.since, 0)))
             .chain(sent.map(|sent| (sent.since, sent.bytes)))
     }
 }
@@ -157,6 +191,9 @@ impl Raft {
     pub(crate) fn note_broken_connection(&mut self, peer: NodeId, at: Timestamp) {
         if let Role::Leader(leader) = &mut self.role {
             leader.note_lost_entries(&self.state, peer, at);
+        } else if self.leadership().leader == Some(peer) {
+            let unanswered = &mut self.state.forwards.unanswered.0;
+            unanswered.take_if(|it| it.since <= at);
         }
     }
 

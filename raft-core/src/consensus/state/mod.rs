@@ -228,6 +228,8 @@ pub(crate) struct Forwards {
     pub(crate) waiting_bytes: usize,
     /// The messages whose commands the leader has appended, and that may not be committed yet, the oldest first (`lag`).
     pub(crate) placed: Unhashed<ShortQueue<PlacedForward>>,
+    /// The messages that were given up since the last answer (`lag`).
+    pub(crate) unanswered: Unhashed<Option<Box<UnansweredForwards>>>,
     /// The last term that this node has led.
     pub(crate) led: Term,
     /// The numbers of the messages with commands that this node has received in that term, by sender. A
@@ -249,6 +251,16 @@ pub(crate) struct SentForward {
     pub(crate) until: Timestamp,
     /// The same if a later term has a leader: the time from which the receiver counts as silent.
     pub(crate) silent_at: Timestamp,
+}
+
+/// Messages to the leader of `term` that were given up. On a slow link they are still on their way.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UnansweredForwards {
+    pub(crate) term: Term,
+    pub(crate) first: ForwardId,
+    pub(crate) last: ForwardId,
+    /// The time at which the first was sent.
+    pub(crate) since: Timestamp,
 }
 
 /// A message whose commands the leader of `term` has appended, through the index `last`.

@@ -208,7 +208,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Tells a leader whose commit is late of broken connections (rule 418). To tell every replica at once would wake the idle ones.
+    /// Tells a replica whose commit is late of broken connections (rule 418). To tell every replica at once would wake the idle ones.
     #[inline]
     pub(super) fn tell_broken_connections(&self, hosted: &mut Hosted<D::Workers>) {
         if !hosted.replica.is_commit_late() {
