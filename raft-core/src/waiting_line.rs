@@ -1,7 +1,7 @@
 //! Decides which waiting caller is served next (rule 399).
 //!
 //! Callers are served in the order of their arrival, until the line is longer than their timeout. In that order each would now be
-//! served just as it gives up, and so none would succeed. Therefore the line skips those that have used more than a third of that
+//! served just as it gives up, and so none would succeed. Therefore the line skips those that have used more than a sixth of that
 //! timeout. They are served when nobody else waits.
 //!
 //! The line learns the timeout from the most patient callers that give up. Two exceptions protect others, such as a bulk load:
@@ -59,6 +59,10 @@ struct Timeout {
     /// The last time at which such a caller has left a line that was too long for it.
     last_overlong: Timestamp,
 }
+
+/// A caller is fresh for one of this many parts of the timeout. One that is skipped as a peak ends must wait for all fresh ones,
+/// and then for those that arrive meanwhile. With a third, that takes about its whole timeout at half the capacity.
+const FRESH_PARTS: u32 = 6;
 
 /// Skipped callers give up even if the order of arrival would serve all in time. So a line that has not been too long for this many
 /// timeouts tries that order again. In a slight overload, each attempt wastes the work of about one timeout.
@@ -190,7 +194,7 @@ impl<T> WaitingLine<T> {
             return Some(oldest);
         };
 
-        let fresh = Place::first_since(now.before(timeout / 3));
+        let fresh = Place::first_since(now.before(timeout / FRESH_PARTS));
         let oldest_fresh = self.callers.range(fresh..).next();
         oldest_fresh.or_else(|| self.callers.last_key_value())
     }
@@ -270,9 +274,9 @@ mod tests {
 
     #[tokio::test]
     async fn after_a_caller_has_given_up_those_with_time_left_go_first() {
-        let mut line = line_of(&[0, 100, 1_000, 2_100, 2_900]);
+        let mut line = line_of(&[0, 100, 1_000, 2_550, 2_900]);
         give_up(&mut line, 0, 3_000);
-        assert_eq!(served(line, 3_000), [2_100, 2_900, 1_000, 100]);
+        assert_eq!(served(line, 3_000), [2_550, 2_900, 1_000, 100]);
     }
 
     #[tokio::test]
@@ -291,10 +295,10 @@ mod tests {
 
     #[tokio::test]
     async fn an_impatient_caller_changes_nothing_for_those_that_wait_longer() {
-        let mut line = line_of(&[0, 100, 2_100, 2_500, 2_950]);
+        let mut line = line_of(&[0, 100, 2_550, 2_600, 2_950]);
         give_up(&mut line, 0, 3_000);
         give_up(&mut line, 2_950, 3_000);
-        assert_eq!(served(line, 3_000), [2_100, 2_500, 100]);
+        assert_eq!(served(line, 3_000), [2_550, 2_600, 100]);
     }
 
     #[tokio::test]

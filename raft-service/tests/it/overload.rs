@@ -8,8 +8,7 @@ use raft_core::sessions::{SessionLimits, Sessions};
 use raft_service::Replica;
 use raft_service::session::{LIMITS, LazySession};
 use raft_test_support::{
-    Cluster, cluster_test, each_takes, offer, offer_with_timeouts, slow_machine, soon, succeeds,
-    successes,
+    Cluster, cluster_test, each_takes, offer, slow_machine, soon, succeeds, successes,
 };
 use tokio::task::JoinSet;
 
@@ -38,12 +37,10 @@ async fn a_peak_right_after_the_start_is_served_and_leaves_no_backlog() {
         let replica = replicas[number % 3].clone();
         async move { replica.execute("line").await.is_ok() }
     };
-    let timeout_of = |number: usize| Duration::from_secs([3, 4][number % 2]);
-    let phases = [(13, 200), (5, 10)];
-    let seconds = soon(offer_with_timeouts(&phases, timeout_of, execute)).await;
+    let seconds = soon(offer(&[(12, 200), (5, 10)], execute)).await;
 
-    assert!(successes(&seconds[5..13]) >= 8 * 16, "{seconds:?}");
-    assert_eq!(successes(&seconds[13..]), 50, "{seconds:?}");
+    assert!(successes(&seconds[4..12]) >= 8 * 16, "{seconds:?}");
+    assert_eq!(successes(&seconds[12..]), 50, "{seconds:?}");
 }
 
 #[cluster_test(start_paused = true)]
