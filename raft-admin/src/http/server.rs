@@ -52,9 +52,9 @@ pub struct HttpServer {
 /// The rest of a connection after its protocol is known.
 enum Next {
     Close,
-    Http1(Box<dyn Stream>, Client),
+    Http1(Box<dyn Stream>, Box<Client>),
     #[cfg(feature = "http2")]
-    Http2(Box<dyn Stream>, Client),
+    Http2(Box<dyn Stream>, Box<Client>),
 }
 
 /// The first byte of a TLS record that begins a handshake.
@@ -284,10 +284,10 @@ impl Shared {
             Next::Http1(stream, client) if place.is_surplus() => {
                 Box::pin(self.converse(stream, &client, &place)).await
             }
-            Next::Http1(stream, client) => self.serve_http1(stream, client, place).await,
+            Next::Http1(stream, client) => self.serve_http1(stream, *client, place).await,
             #[cfg(feature = "http2")]
             Next::Http2(stream, client) => {
-                Box::pin(http2::serve(&self, stream, client, place)).await
+                Box::pin(http2::serve(&self, stream, *client, place)).await
             }
         }
     }
@@ -317,12 +317,12 @@ impl Shared {
             tokio::select! {
                 biased;
                 is_http2 = http2::has_preface(&stream) => if is_http2? {
-                    return Ok(Next::Http2(Box::new(stream), client));
+                    return Ok(Next::Http2(Box::new(stream), Box::new(client)));
                 },
                 () = self.gives_up_on(place) => return Ok(Next::Close),
             }
             self.prepare_http1(&mut stream, place)?;
-            return Ok(Next::Http1(Box::new(stream), client));
+            return Ok(Next::Http1(Box::new(stream), Box::new(client)));
         };
 
         client.renewals = credentials.renewals();
@@ -349,12 +349,12 @@ impl Shared {
         #[cfg(feature = "http2")]
         if stream.get_ref().1.alpn_protocol() == Some(ALPN_HTTP2) {
             let stream = WhileTrusted::new(stream, distrusted);
-            return Ok(Next::Http2(Box::new(stream), client));
+            return Ok(Next::Http2(Box::new(stream), Box::new(client)));
         }
 
         self.prepare_http1(stream.get_mut().0, place)?;
         let stream = WhileTrusted::new(stream, distrusted);
-        Ok(Next::Http1(Box::new(stream), client))
+        Ok(Next::Http1(Box::new(stream), Box::new(client)))
     }
 
     /// `None` if the connection stays in plain text.
