@@ -54,8 +54,11 @@ fn has_mostly_words(text: &str) -> bool {
         .partition(|part| is_word(part));
 
     let is_all = others.is_empty() && !words.is_empty() && !text.contains(is_unusual);
-    let is_most = words.len() >= WORDS_MIN && words.concat().len() > others.concat().len();
-    is_all || is_most
+    let in_words = words.concat().len();
+    let is_most = words.len() >= WORDS_MIN && in_words > others.concat().len();
+
+    // Random punctuation leaves only short parts, which count on neither side.
+    is_all || (is_most && 3 * in_words >= text.len())
 }
 
 /// Whether names lack this character.
