@@ -350,6 +350,10 @@ impl<D: Driver> Groups<D> {
 
         hosted.replica.end_turn();
         self.advance(hosted);
+        // Held proposals may have expired just now.
+        if self.lone.is_none() {
+            self.count_unapplied(hosted);
+        }
         if let Some(lineage) = hosted.replica.take_lineage() {
             self.driver.set_lineage(&mut hosted.workers, lineage);
         }
