@@ -21,7 +21,7 @@ arguments=" $* "
 build() {
   local programs=(--bin bench)
   if [[ "$arguments" == *" service "* ]]; then
-    programs+=(--bin kv)
+    programs+=(--bin kv --bin counter)
     if grep -q '^sqlite =' "$1/examples/Cargo.toml"; then programs+=(--bin sqlite --features sqlite); fi
   fi
   cargo build --locked --release --manifest-path "$1/Cargo.toml" --target-dir "$2" -p raft-examples "${programs[@]}"

@@ -27,7 +27,7 @@ use super::options::BenchOptions;
 use super::report::{OURS, Report, Subject};
 use super::setting::Setting;
 
-/// Measures `kv`, `sqlite` and etcd in turn: each as three processes on loopback, with clients at the leader.
+/// Measures `kv`, etcd, `sqlite` and `counter` in turn: each as three processes on loopback, with clients at the leader.
 #[derive(Clone, Debug, Args)]
 pub struct ServiceOptions {
     /// The servers to measure. Default: all whose programs exist.
@@ -42,16 +42,16 @@ pub struct ServiceOptions {
     /// The number of keys. Each is written once before the measurement.
     #[arg(long, default_value_t = 1_000, value_parser = value_parser!(u32).range(1..))]
     keys: u32,
-    /// The directory with the programs `kv` and `sqlite`. Default: that of this program.
+    /// The directory with the programs `kv`, `sqlite` and `counter`. Default: that of this program.
     #[arg(long, value_name = "DIRECTORY")]
     programs: Option<PathBuf>,
     /// The program of etcd, version 3.4 or later.
     #[arg(long, default_value = "etcd", value_name = "PROGRAM")]
     etcd: PathBuf,
-    /// Run `kv` and `sqlite` on one port, with the transport `grpc`. They need the feature of that name.
+    /// Run all servers but etcd on one port, with the transport `grpc`. They need the feature of that name.
     #[arg(long)]
     one_port: bool,
-    /// Let the clients of `kv` and `sqlite` share one HTTP/2 connection. The servers need the feature `grpc`.
+    /// Let the clients of each server share one HTTP/2 connection. The servers need the feature `grpc`.
     #[arg(long)]
     http2: bool,
     /// The election timeout of all servers.
@@ -73,6 +73,7 @@ pub(crate) enum Server {
     Kv,
     Etcd,
     Sqlite,
+    Counter,
 }
 
 /// One request for the next key.
@@ -181,6 +182,10 @@ impl ServiceOptions {
                 self.load(Own::start(Api::Sql, plan, self.http2).await?)
                     .await
             }
+            Server::Counter => {
+                self.load(Own::start(Api::Counter, plan, self.http2).await?)
+                    .await
+            }
             Server::Etcd => self.load(Etcd::start(plan).await?).await,
         }
     }
@@ -219,6 +224,8 @@ impl ServiceOptions {
                 (Server::Kv | Server::Etcd, Call::Get) => "linearizable gets",
                 (Server::Sqlite, Call::Put) => "SQL writes",
                 (Server::Sqlite, Call::Get) => "linearizable SQL reads",
+                (Server::Counter, Call::Put) => "additions",
+                (Server::Counter, Call::Get) => "linearizable reads of a counter",
             },
             kind: String::new(),
             setting: Setting::Wal,
@@ -255,12 +262,13 @@ impl Server {
             Self::Kv => "kv",
             Self::Etcd => "etcd",
             Self::Sqlite => "sqlite",
+            Self::Counter => "counter",
         }
     }
 
     fn library(self) -> &'static str {
         match self {
-            Self::Kv | Self::Sqlite => OURS,
+            Self::Kv | Self::Sqlite | Self::Counter => OURS,
             Self::Etcd => "etcd",
         }
     }
@@ -268,7 +276,7 @@ impl Server {
     /// How to get the program.
     fn advice(self) -> &'static str {
         match self {
-            Self::Kv | Self::Sqlite => {
+            Self::Kv | Self::Sqlite | Self::Counter => {
                 "run `cargo build --release -p raft-examples --features sqlite`"
             }
             Self::Etcd => {

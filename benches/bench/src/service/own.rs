@@ -1,4 +1,4 @@
-//! The programs `kv` and `sqlite`, with a connection for each client, or with one of HTTP/2 for all.
+//! The programs `kv`, `sqlite` and `counter`, with a connection for each client, or with one of HTTP/2 for all.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -17,6 +17,7 @@ use crate::load::Counts;
 pub(super) enum Api {
     Kv,
     Sql,
+    Counter,
 }
 
 pub(super) struct Own {
@@ -107,8 +108,11 @@ impl Store for Own {
                 let sql = format!(r#"[["SELECT v FROM t WHERE k=?",{key}]]"#);
                 self.send("POST", "/query", sql).await?
             }
+            (Api::Counter, Call::Put) => self.send("POST", "/add/1", String::new()).await?,
+            (Api::Counter, Call::Get) => self.send("GET", "/value", String::new()).await?,
         };
-        if call == Call::Get && bytes < value.len() {
+
+        if self.api != Api::Counter && call == Call::Get && bytes < value.len() {
             return Err(Failure::new(format!("the value of key {key} is missing")));
         }
         Ok(())
