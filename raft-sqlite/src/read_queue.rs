@@ -1,148 +1,328 @@
 //! Runs the reads of tasks on a bounded number of blocking threads.
 //!
-//! Waking a thread costs more than a point read, so a thread takes all waiting reads before it sleeps again.
+//! Waking a thread costs more than a point read, and so does a transaction. So one worker takes all waiting reads, and those that
+//! were queued together share a transaction. A further thread stands by, and becomes a worker if a read has waited too long.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
+use std::thread;
+use std::time::{Duration, Instant};
 
+use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 
 /// Further callers wait outside of the queue, so those that give up leave nothing behind.
 const QUEUED_MAX: usize = 1_024;
+/// The time for which a read waits behind others before it gets a thread of its own.
+const WAIT_MAX: Duration = Duration::from_millis(2);
 
-type Job = Box<dyn FnOnce() + Send>;
-
-pub(crate) struct ReadQueue {
+/// `T` is the transaction that reads may share.
+pub(crate) struct ReadQueue<T> {
     workers_max: usize,
+    wait_max: Duration,
     room: Arc<Semaphore>,
-    state: Mutex<State>,
+    /// Each caller holds a clone until it has its result.
+    callers: Arc<()>,
+    state: Mutex<State<T>>,
 }
 
-#[derive(Default)]
-struct State {
-    jobs: VecDeque<Job>,
+struct State<T> {
+    jobs: VecDeque<Job<T>>,
+    /// The number of jobs that have left the queue, and so the position of its first one.
+    taken: u64,
     /// Includes those that wait for a thread.
     workers: usize,
+    has_standby: bool,
+    /// The times at which the workers have taken their current jobs.
+    running_since: Vec<Instant>,
 }
 
-/// A place among the workers. It has the queue until its thread begins.
-struct Worker(Option<Arc<ReadQueue>>);
+struct Job<T> {
+    queued_at: Instant,
+    run: Run<T>,
+}
 
-impl ReadQueue {
+type Run<T> = Box<dyn FnOnce(&mut Shared<T>, &ReadQueue<T>) + Send>;
+
+/// What a worker keeps from one read to the next.
+struct Shared<T> {
+    transaction: Option<T>,
+    /// The jobs before this position were queued before the transaction began. A later one could miss a commit in it.
+    until: u64,
+    /// The time at which the worker has taken its current job.
+    running_since: Option<Instant>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Worker,
+    /// A thread and no timer, because a caller's runtime may have none.
+    Standby,
+}
+
+/// A role that waits for its thread.
+struct Vacancy<T: 'static> {
+    /// `None` once the thread has begun.
+    queue: Option<Arc<ReadQueue<T>>>,
+    role: Role,
+}
+
+/// Finds a thread for the queued jobs when it is dropped, and so also if a caller gives up.
+struct Unattended<'a, T: 'static> {
+    queue: &'a Arc<ReadQueue<T>>,
+    runtime: Handle,
+}
+
+impl<T: 'static> ReadQueue<T> {
     pub(crate) fn new(workers_max: usize) -> Arc<Self> {
+        Self::with_wait_max(workers_max, WAIT_MAX)
+    }
+
+    fn with_wait_max(workers_max: usize, wait_max: Duration) -> Arc<Self> {
+        let state = State {
+            jobs: VecDeque::new(),
+            taken: 0,
+            workers: 0,
+            has_standby: false,
+            running_since: Vec::new(),
+        };
+
         Arc::new(Self {
             workers_max,
+            wait_max,
             room: Arc::new(Semaphore::new(QUEUED_MAX)),
-            state: Mutex::default(),
+            callers: Arc::default(),
+            state: Mutex::new(state),
         })
     }
 
     /// Returns the result of `read`, or resumes its panic. `None` if the runtime shuts down first.
-    pub(crate) async fn run<T: Send + 'static>(
+    ///
+    /// `read` gets the transaction that an earlier read has left, if that began after this one was queued.
+    pub(crate) async fn run<R: Send + 'static>(
         self: &Arc<Self>,
-        read: impl FnOnce() -> T + Send + 'static,
-    ) -> Option<T> {
+        read: impl FnOnce(&mut Option<T>) -> R + Send + 'static,
+    ) -> Option<R> {
         let place = Arc::clone(&self.room).acquire_owned().await;
         let (reply, result) = oneshot::channel();
-        self.push(Box::new(move || {
+        let run: Run<T> = Box::new(move |shared, queue| {
             drop(place);
-            if !reply.is_closed() {
-                // Fails if the caller has given up meanwhile.
-                let _ = reply.send(panic::catch_unwind(AssertUnwindSafe(read)));
+            if reply.is_closed() {
+                return;
             }
-        }));
+
+            let result = panic::catch_unwind(AssertUnwindSafe(|| read(&mut shared.transaction)));
+
+            // Before the answer, so that a lone read has left nothing open when it returns.
+            let is_wanted = queue.lock().taken < shared.until;
+            if !is_wanted {
+                shared.transaction = None;
+            }
+            // Fails if the caller has given up meanwhile.
+            let _ = reply.send(result);
+        });
+
+        let unattended = Unattended {
+            queue: self,
+            runtime: Handle::current(),
+        };
+        let caller = Arc::clone(&self.callers);
+        let is_alone = Arc::strong_count(&caller) <= 2;
+        if self.push(run) == 0 && !is_alone {
+            // A barrier releases its reads together. A worker that began now would sleep between any two of them.
+            yield_once().await;
+        }
+        drop(unattended);
+
         let result = result.await.ok()?;
         Some(result.unwrap_or_else(|payload| panic::resume_unwind(payload)))
     }
 
-    fn push(self: &Arc<Self>, job: Job) {
+    /// Returns the number of workers.
+    fn push(&self, run: Run<T>) -> usize {
+        let queued_at = now();
         let mut state = self.lock();
-        state.jobs.push_back(job);
-        if state.workers < self.workers_max {
+        state.jobs.push_back(Job { queued_at, run });
+        state.workers
+    }
+
+    /// Starts a worker unless one may be free soon, and a standby if one of them may have to wait.
+    fn attend(self: &Arc<Self>, runtime: &Handle) {
+        while let Some(role) = self.next_vacancy() {
+            let vacancy = Vacancy {
+                queue: Some(Arc::clone(self)),
+                role,
+            };
+            runtime.spawn_blocking(move || vacancy.fill());
+
+            if role == Role::Standby || self.lock().jobs.len() <= 1 {
+                return;
+            }
+        }
+    }
+
+    fn next_vacancy(&self) -> Option<Role> {
+        let mut state = self.lock();
+        let newest = state
+            .jobs
+            .back()
+            .filter(|_| state.workers < self.workers_max)?;
+        let is_slow = |since: &&Instant| newest.queued_at.duration_since(**since) >= self.wait_max;
+
+        if state.workers == state.running_since.iter().filter(is_slow).count() {
             state.workers += 1;
-            drop(state);
-            let worker = Worker(Some(Arc::clone(self)));
-            tokio::task::spawn_blocking(move || worker.run());
+            Some(Role::Worker)
+        } else if !state.has_standby {
+            state.has_standby = true;
+            Some(Role::Standby)
+        } else {
+            None
+        }
+    }
+
+    /// Returns true if the calling thread has become a worker, and false if no job is left.
+    fn stand_by(&self) -> bool {
+        // It pauses even if no job is left, so that frequent reads start this thread only once in that time.
+        let waited = self.lock().waited().unwrap_or_default();
+        let mut pause = self.wait_max.saturating_sub(waited);
+
+        loop {
+            thread::park_timeout(pause);
+
+            let mut state = self.lock();
+            let waited = state.waited().filter(|_| state.workers < self.workers_max);
+            match waited {
+                Some(waited) if waited < self.wait_max => pause = self.wait_max - waited,
+                _ => {
+                    state.has_standby = false;
+                    state.workers += usize::from(waited.is_some());
+                    return waited.is_some();
+                }
+            }
+        }
+    }
+
+    fn work(self: &Arc<Self>, mut was_standby: bool) {
+        let mut shared = Shared {
+            transaction: None,
+            until: 0,
+            running_since: None,
+        };
+
+        while let Some(run) = self.next_job(&mut shared) {
+            // This job may be slow too.
+            if std::mem::take(&mut was_standby) {
+                self.attend(&Handle::current());
+            }
+            // Dropping a result that nobody awaits may panic too.
+            let _ = panic::catch_unwind(AssertUnwindSafe(|| run(&mut shared, self)));
         }
     }
 
     /// Ends the calling worker if there is no job. Both happen under one lock, so that no job is left without a worker.
-    fn next_job(&self) -> Option<Job> {
+    fn next_job(&self, shared: &mut Shared<T>) -> Option<Run<T>> {
         let mut state = self.lock();
+        let may_share = state.taken < shared.until;
+        let ended = shared.transaction.take_if(|_| !may_share);
+        if shared.transaction.is_none() {
+            shared.until = state.taken + state.jobs.len() as u64;
+        }
+
+        let is_own = |since: &Instant| shared.running_since == Some(*since);
+        if let Some(own) = state.running_since.iter().position(is_own) {
+            state.running_since.swap_remove(own);
+        }
+
         let job = state.jobs.pop_front();
-        if job.is_none() {
+        if job.is_some() {
+            let since = *shared.running_since.insert(now());
+            state.running_since.push(since);
+            state.taken += 1;
+        } else {
             state.workers -= 1;
         }
-        job
+
+        drop(state);
+        drop(ended);
+        job.map(|job| job.run)
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, State<T>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Worker {
-    fn run(mut self) {
-        let Some(queue) = self.0.take() else { return };
-        while let Some(job) = queue.next_job() {
-            // Dropping a result that nobody awaits may panic too.
-            let _ = panic::catch_unwind(AssertUnwindSafe(job));
+impl<T> State<T> {
+    /// The time for which the first job has waited.
+    fn waited(&self) -> Option<Duration> {
+        self.jobs.front().map(|job| job.queued_at.elapsed())
+    }
+}
+
+impl<T: 'static> Vacancy<T> {
+    fn fill(mut self) {
+        let Some(queue) = self.queue.take() else {
+            return;
+        };
+
+        let is_standby = self.role == Role::Standby;
+        if !is_standby || queue.stand_by() {
+            queue.work(is_standby);
         }
     }
 }
 
-impl Drop for Worker {
-    /// A runtime that shuts down drops the workers that have not begun.
+impl<T: 'static> Drop for Vacancy<T> {
+    /// A runtime that shuts down drops the work that has not begun.
     fn drop(&mut self) {
-        let Some(queue) = self.0.take() else { return };
+        let Some(queue) = self.queue.take() else {
+            return;
+        };
+
         let mut state = queue.lock();
-        state.workers -= 1;
+        match self.role {
+            Role::Worker => state.workers -= 1,
+            Role::Standby => state.has_standby = false,
+        }
+
         if state.workers == 0 {
             let abandoned = std::mem::take(&mut state.jobs);
+            state.taken += abandoned.len() as u64;
             drop(state);
             drop(abandoned);
         }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use std::pin::pin;
-    use std::sync::mpsc;
-    use std::task::{Context, Poll, Waker};
-
-    use super::*;
-
-    fn poll_once<T>(future: impl Future<Output = T>) -> Poll<T> {
-        pin!(future).poll(&mut Context::from_waker(Waker::noop()))
-    }
-
-    #[tokio::test]
-    async fn a_worker_takes_the_waiting_reads_except_those_without_a_caller() {
-        let queue = ReadQueue::new(1);
-        let (release, released) = mpsc::channel();
-        let (note, noted) = mpsc::channel();
-        let mut first = pin!(queue.run(move || released.recv().map(|()| tokio::task::id())));
-        let mut last = pin!(queue.run(tokio::task::id));
-        assert!(poll_once(&mut first).is_pending());
-        assert!(poll_once(queue.run(move || note.send(()))).is_pending());
-        assert!(poll_once(&mut last).is_pending());
-        release.send(()).unwrap();
-        assert_eq!(first.await.unwrap().unwrap(), last.await.unwrap());
-        assert!(noted.try_recv().is_err());
-    }
-
-    #[test]
-    fn a_runtime_that_has_shut_down_fails_its_read_and_keeps_no_worker() {
-        let runtime = || {
-            tokio::runtime::Builder::new_current_thread()
-                .build()
-                .unwrap()
-        };
-        let queue = ReadQueue::new(1);
-        let ended = runtime().handle().clone();
-        assert_eq!(ended.block_on(queue.run(|| 1)), None);
-        assert_eq!(runtime().block_on(queue.run(|| 2)), Some(2));
+impl<T: 'static> Drop for Unattended<'_, T> {
+    fn drop(&mut self) {
+        self.queue.attend(&self.runtime);
     }
 }
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "threads wait in real time, also if a test has paused the runtime's clock"
+)]
+fn now() -> Instant {
+    Instant::now()
+}
+
+/// Lets the other ready tasks of this thread run. [`tokio::task::yield_now`] would add a system call.
+async fn yield_once() {
+    let mut has_yielded = false;
+    let once = poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    });
+    once.await;
+}
+
+#[cfg(test)]
+mod tests;

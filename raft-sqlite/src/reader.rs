@@ -7,6 +7,8 @@ use rusqlite::Connection;
 
 use crate::error::Error;
 pub(crate) use crate::open::pool::Reporter;
+use crate::open::pool::Transaction;
+use crate::open::set::Lease;
 use crate::open::slot::Slot;
 use crate::read_queue::ReadQueue;
 
@@ -18,7 +20,13 @@ use crate::read_queue::ReadQueue;
 pub struct Reader {
     slot: Arc<Slot>,
     /// Lets tasks wait for a connection without a thread each.
-    queue: Arc<ReadQueue>,
+    queue: Arc<ReadQueue<OpenRead>>,
+}
+
+/// A transaction, in a database that stays open until the transaction has ended.
+struct OpenRead {
+    transaction: Transaction,
+    _lease: Option<Lease>,
 }
 
 impl Reader {
@@ -47,7 +55,8 @@ impl Reader {
         F: FnOnce(&mut Connection) -> Result<T, Error> + Send + 'static,
     {
         let reader = self.clone();
-        self.in_background(move || reader.run(read, reporter)).await
+        self.in_background(move |open| reader.run(open, read, reporter))
+            .await
     }
 
     /// Runs a short read of the library's own between two batches, on the connection for writes. That one has loaded the schema
@@ -58,7 +67,10 @@ impl Reader {
         F: FnOnce(&Connection) -> Result<T, Error> + Send + 'static,
     {
         let slot = Arc::clone(&self.slot);
-        let inspect = move || {
+        let inspect = move |open: &mut Option<OpenRead>| {
+            // The writer may be waiting for the end of that read.
+            *open = None;
+
             let result = slot.write(|writer| {
                 read(writer.committed()?).inspect_err(|error| slot.pool.note_corruption(error))
             });
@@ -69,7 +81,7 @@ impl Reader {
 
     async fn in_background<T: Send + 'static>(
         &self,
-        work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+        work: impl FnOnce(&mut Option<OpenRead>) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let result = self.queue.run(work).await;
         result.unwrap_or_else(|| Err(Error::Failed("the runtime is shutting down".into())))
@@ -83,22 +95,35 @@ impl Reader {
         &self,
         read: impl FnOnce(&mut Connection) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.run(read, Reporter::NextCommand)
+        self.run(&mut None, read, Reporter::NextCommand)
     }
 
+    /// Calls `read` in the `open` transaction, or in a new one. Leaves that there after a success.
     fn run<T>(
         &self,
+        open: &mut Option<OpenRead>,
         read: impl FnOnce(&mut Connection) -> Result<T, Error>,
         reporter: Reporter,
     ) -> Result<T, Error> {
-        let slot = &self.slot;
-        let result = slot
-            .prepare_read()
-            .and_then(|_lease| slot.pool.run(read, reporter));
+        let reusable = open.take().filter(|open| open.transaction.is_reusable());
+        let current = reusable.map_or_else(|| self.begin(reporter), Ok);
+        let result = current.and_then(|mut current| {
+            let value = current.transaction.run(read, reporter)?;
+            *open = Some(current);
+            Ok(value)
+        });
 
         result.map_err(|error| match error {
             Error::Rejected(_) => error,
-            Error::Corrupt(_) | Error::Failed(_) => slot.files.blame(error),
+            Error::Corrupt(_) | Error::Failed(_) => self.slot.files.blame(error),
+        })
+    }
+
+    fn begin(&self, reporter: Reporter) -> Result<OpenRead, Error> {
+        let lease = self.slot.prepare_read()?;
+        Ok(OpenRead {
+            transaction: self.slot.pool.begin(reporter)?,
+            _lease: lease,
         })
     }
 }

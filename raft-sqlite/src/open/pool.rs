@@ -27,6 +27,8 @@ struct State {
     /// The reads in progress. Reads are numbered in the order in which they begin.
     running: BTreeMap<u64, InterruptHandle>,
     next_read: u64,
+    /// The number of threads that may wait for the end of a read.
+    waiters: usize,
     /// Earlier reads have connections to a file that was replaced or closed.
     reusable_from: u64,
     /// Earlier reads were interrupted, unless they had ended.
@@ -61,9 +63,16 @@ struct Pooled {
 }
 
 /// A place in the pool, which a panic gives back too.
-struct Place<'a> {
-    pool: &'a Pool,
+struct Place {
+    pool: Arc<Pool>,
     read: u64,
+}
+
+/// A read-only transaction on a connection of the pool. It ends when this is dropped.
+pub(crate) struct Transaction {
+    /// `None` while a read runs, so that its panic closes the connection.
+    pooled: Option<Pooled>,
+    place: Place,
 }
 
 /// An interrupt has no effect between two statements, so it is repeated.
@@ -72,12 +81,11 @@ const INTERRUPT_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) const STOPPED: &str = "the replica has stopped: read at a different node";
 
-/// `BEGIN` alone reads nothing. A statement on a table fixes the state, and makes SQLite reload a schema that has changed.
-const BEGIN: &str = "BEGIN; SELECT 1 FROM sqlite_schema LIMIT 0";
-
 impl Pooled {
     fn begin(&mut self) -> Result<(), Error> {
-        self.sql.execute_batch(BEGIN)?;
+        // `BEGIN` alone reads nothing. A statement on a table fixes the state, and makes SQLite reload a schema that has changed.
+        cached(&self.sql, "BEGIN")?.execute([])?;
+        cached(&self.sql, "SELECT 1 FROM sqlite_schema LIMIT 0")?.exists([])?;
 
         // A cached statement would report its former columns until it has run.
         let version =
@@ -100,21 +108,18 @@ impl Pool {
         }
     }
 
-    /// Calls `read` in a read-only transaction.
-    pub(crate) fn run<T>(
-        &self,
-        read: impl FnOnce(&mut Connection) -> Result<T, Error>,
-        reporter: Reporter,
-    ) -> Result<T, Error> {
+    /// Begins a transaction. Waits for a connection, and while the pool is paused.
+    pub(crate) fn begin(self: &Arc<Self>, reporter: Reporter) -> Result<Transaction, Error> {
         let (place, mut pooled) = self.take()?;
-
-        let result = pooled
+        let begun = pooled
             .begin()
-            .and_then(|()| pooled.guard.run(|| read(&mut pooled.sql)).0)
             .map_err(|error| place.on_error(error, reporter));
 
-        place.give_back(pooled);
-        result
+        let transaction = Transaction {
+            pooled: Some(pooled),
+            place,
+        };
+        begun.map(|()| transaction)
     }
 
     /// Lets the next command fail if `error`, of a read outside of the pool, is corruption.
@@ -168,10 +173,13 @@ impl Pool {
         let mut state = self.lock();
         let mut timeout = self.options.read_grace;
         for _ in 0..INTERRUPTS_MAX {
+            state.waiters += 1;
             let waited = self
                 .changed
                 .wait_timeout_while(state, timeout, |state| !state.running.is_empty());
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
+            state.waiters -= 1;
+
             if state.running.is_empty() {
                 return;
             }
@@ -181,15 +189,17 @@ impl Pool {
         }
     }
 
-    fn take(&self) -> Result<(Place<'_>, Pooled), Error> {
-        let waited = self
-            .changed
-            .wait_while(self.lock(), |state| match state.mode {
-                Mode::Open => state.running.len() >= self.options.readers_max.get(),
-                Mode::Paused => true,
-                Mode::Closed => false,
-            });
+    fn take(self: &Arc<Self>) -> Result<(Place, Pooled), Error> {
+        let mut state = self.lock();
+        state.waiters += 1;
+        let waited = self.changed.wait_while(state, |state| match state.mode {
+            Mode::Open => state.running.len() >= self.options.readers_max.get(),
+            Mode::Paused => true,
+            Mode::Closed => false,
+        });
         let mut state = waited.unwrap_or_else(PoisonError::into_inner);
+        state.waiters -= 1;
+
         if state.mode == Mode::Closed {
             return Err(Error::Failed(STOPPED.into()));
         }
@@ -200,7 +210,8 @@ impl Pool {
         state
             .running
             .insert(read, pooled.sql.get_interrupt_handle());
-        Ok((Place { pool: self, read }, pooled))
+        let pool = Arc::clone(self);
+        Ok((Place { pool, read }, pooled))
     }
 
     fn connect(&self) -> Result<Pooled, Error> {
@@ -218,7 +229,39 @@ impl Pool {
     }
 }
 
-impl Place<'_> {
+impl Transaction {
+    /// Calls `read` under the rules for reads.
+    pub(crate) fn run<T>(
+        &mut self,
+        read: impl FnOnce(&mut Connection) -> Result<T, Error>,
+        reporter: Reporter,
+    ) -> Result<T, Error> {
+        let mut pooled = self.pooled.take().expect("a panic ends the transaction");
+        let (result, _) = pooled.guard.run(|| read(&mut pooled.sql));
+        self.pooled = Some(pooled);
+
+        result.map_err(|error| self.place.on_error(error, reporter))
+    }
+
+    /// Whether a further read may use it: it is still open, its file is the state, and nobody waits for its end.
+    pub(crate) fn is_reusable(&self) -> bool {
+        let is_open = |pooled: &Pooled| !pooled.sql.is_autocommit();
+        let state = self.place.pool.lock();
+        let is_current = self.place.read >= state.reusable_from.max(state.uninterrupted_from);
+
+        state.mode == Mode::Open && is_current && self.pooled.as_ref().is_some_and(is_open)
+    }
+}
+
+impl Drop for Transaction {
+    fn drop(&mut self) {
+        if let Some(pooled) = self.pooled.take() {
+            self.place.give_back(pooled);
+        }
+    }
+}
+
+impl Place {
     fn on_error(&self, error: Error, reporter: Reporter) -> Error {
         let mut state = self.pool.lock();
         match error {
@@ -236,8 +279,10 @@ impl Place<'_> {
         }
     }
 
-    fn give_back(self, pooled: Pooled) {
-        let has_ended = pooled.sql.execute_batch("ROLLBACK").is_ok();
+    fn give_back(&self, pooled: Pooled) {
+        let rollback = cached(&pooled.sql, "ROLLBACK");
+        let has_ended = rollback.and_then(|mut end| end.execute([])).is_ok();
+
         let mut state = self.pool.lock();
         if has_ended && self.read >= state.reusable_from {
             // A later interrupt must not reach the next user of the connection.
@@ -247,9 +292,16 @@ impl Place<'_> {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for Place {
     fn drop(&mut self) {
-        self.pool.lock().running.remove(&self.read);
-        self.pool.changed.notify_all();
+        let mut state = self.pool.lock();
+        state.running.remove(&self.read);
+        let has_waiters = state.waiters > 0;
+        drop(state);
+
+        // A notification is a system call even if nobody waits.
+        if has_waiters {
+            self.pool.changed.notify_all();
+        }
     }
 }

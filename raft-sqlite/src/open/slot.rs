@@ -31,7 +31,7 @@ pub(crate) struct Owner {
 pub(crate) struct Slot {
     pub(crate) files: Arc<Files>,
     pub(crate) options: Arc<Options>,
-    pub(crate) pool: Pool,
+    pub(crate) pool: Arc<Pool>,
     /// `None` for a lone database.
     link: Option<HostLink>,
     state: Mutex<State>,
@@ -119,7 +119,7 @@ impl Slot {
     fn new(files: Files, options: Arc<Options>, link: Option<HostLink>) -> Arc<Self> {
         let files = Arc::new(files);
         Arc::new(Self {
-            pool: Pool::new(Arc::clone(&files), Arc::clone(&options)),
+            pool: Arc::new(Pool::new(Arc::clone(&files), Arc::clone(&options))),
             files,
             options,
             link,

@@ -6,7 +6,9 @@ use raft_sqlite::Error;
 use raft_sqlite::rusqlite::hooks::{AuthAction, AuthContext};
 use raft_sqlite::rusqlite::limits::Limit;
 use raft_sqlite::rusqlite::types::ValueRef;
-use raft_sqlite::rusqlite::{self, Connection, ErrorCode, params_from_iter};
+use raft_sqlite::rusqlite::{
+    self, Connection, ErrorCode, MAIN_DB, StatementStatus, params_from_iter,
+};
 
 use super::json::Statement;
 
@@ -16,6 +18,8 @@ const VALUE_BYTES_MAX: i32 = 1 << 20;
 const ROWS_MAX: usize = 10_000;
 /// `Connection::prepare` recurses at each semicolon.
 const SEMICOLONS_MAX: usize = 99;
+/// Longer statements seldom repeat, and would fill the cache.
+const CACHED_BYTES_MAX: usize = 1_024;
 
 /// Converts a value of a result to JSON.
 type WriteValue = fn(ValueRef<'_>) -> Result<String, Error>;
@@ -63,7 +67,23 @@ fn run_one(sql: &Connection, statement: &Statement, write: WriteValue) -> Result
             "it has more than {SEMICOLONS_MAX} semicolons: send one SQL statement, with its text values as parameters"
         )));
     }
-    let mut prepared = sql.prepare(&statement.text)?;
+
+    // Commands are compiled each time, so that their results cannot depend on a node's cache.
+    if statement.text.len() > CACHED_BYTES_MAX || !sql.is_readonly(MAIN_DB)? {
+        return rows_of(&mut sql.prepare(&statement.text)?, statement, write);
+    }
+
+    let mut cached = sql.prepare_cached(&statement.text)?;
+    // The steps of earlier runs would count towards the limit.
+    cached.reset_status(StatementStatus::VmStep);
+    rows_of(&mut cached, statement, write)
+}
+
+fn rows_of(
+    prepared: &mut rusqlite::Statement<'_>,
+    statement: &Statement,
+    write: WriteValue,
+) -> Result<String, Error> {
     let mut rows = prepared.query(params_from_iter(&statement.parameters))?;
     let mut written = Vec::new();
     while let Some(row) = rows.next().map_err(explain)? {
