@@ -20,6 +20,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use raft_transport_stream::CredentialExpiry;
 use raft_transport_stream::tls::Credentials;
+use socket2::SockRef;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, oneshot, watch};
@@ -62,14 +63,19 @@ const HANDSHAKE: u8 = 22;
 /// The pause after the system has refused to accept a connection, most likely because it has no file
 /// descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// The connections that can wait for a listener of Tokio, with a margin. The bound lets a stop end while more keep arriving.
-const BACKLOG: usize = 1024;
+/// The connections that can wait to be accepted. Tokio's 128 are too few for a pool that connects at once: the system drops the
+/// further attempts, and their clients repeat them only after a second. It is the default maximum of Linux.
+const BACKLOG: u16 = 4096;
 /// The time for the frames by which clients and peers learn that their calls have ended.
 const LAST_FRAMES_WITHIN: Duration = Duration::from_millis(250);
 
 impl HttpServer {
-    /// Serves plain HTTP on this listener, with the default limits.
+    /// Serves plain HTTP on this listener, with the default limits. The listener gets a backlog of 4,096 connections, as far as the
+    /// system allows.
     pub fn new(listener: TcpListener) -> Self {
+        // A system that refuses keeps the former backlog.
+        let _ = SockRef::from(&listener).listen(BACKLOG.into());
+
         Self {
             listener,
             peers: PeerRoute::default(),
@@ -241,7 +247,9 @@ fn close(listener: TcpListener) -> Vec<(TcpStream, SocketAddr)> {
         stream.set_nonblocking(true).ok()?;
         Some((TcpStream::from_std(stream).ok()?, address))
     };
-    std::iter::from_fn(next).take(BACKLOG).collect()
+
+    // The bound lets a stop end while more keep arriving.
+    std::iter::from_fn(next).take(BACKLOG.into()).collect()
 }
 
 /// Aborts the connections that have not ended `within` this time.

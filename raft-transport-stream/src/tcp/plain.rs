@@ -26,6 +26,9 @@ pub struct PlainStreams {
     listener: OnceLock<Arc<TcpListener>>,
 }
 
+/// After a restart, all hosts of a large cluster connect at once, each with several lanes.
+const BACKLOG: i32 = 1_024;
+
 impl PlainStreams {
     /// Binds the address to listen at.
     ///
@@ -37,6 +40,9 @@ impl PlainStreams {
         };
         let listener = std::net::TcpListener::bind(listen).map_err(cannot)?;
         listener.set_nonblocking(true).map_err(cannot)?;
+        // A system that refuses keeps the former backlog.
+        let _ = SockRef::from(&listener).listen(BACKLOG);
+
         Ok(Self {
             local_address: listener.local_addr().map_err(cannot)?,
             options: SocketOptions::new(config),
