@@ -6,7 +6,7 @@ FROM rust:1-bookworm AS build
 WORKDIR /source
 COPY . .
 # scripts/check-image.sh reads this line and the COPY lines.
-RUN cargo build --locked --release -p raft-examples -p raft-admin --features raft-examples/redb,raft-examples/quic,raft-examples/grpc,raft-examples/s3,raft-examples/mimalloc --bin kv --bin raftctl
+RUN cargo build --locked --release -p raft-examples -p raft-admin --features raft-examples/redb,raft-examples/quic,raft-examples/grpc,raft-examples/s3 --bin kv --bin raftctl
 
 FROM debian:bookworm-slim
 # Backups to S3 verify the server with the system's CAs.
