@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::entry::HEADER_BYTES;
 use crate::message::MESSAGE_BYTES;
-use crate::units::{duration, optional_duration, size};
+use crate::units::{automatic_duration, duration, optional_duration, size};
 
 /// How a node behaves. Every field has a default; [`Config::validate`] checks their relations.
 ///
@@ -66,14 +66,16 @@ pub struct Config {
     /// Lets each fsync of entries or votes block the event loop for at most this long. One thread then receives,
     /// stores and acknowledges an entry, which saves two hops between threads on each node. Durability is the same.
     ///
-    /// Default off, because heartbeats, votes and reads may wait for the fsync in progress and
-    /// for the next one. If an fsync takes longer, another thread runs the event loop until an fsync is fast again.
-    /// So a disk that hangs is still noticed. Try 5 ms on a disk whose fsync takes well under a millisecond. At
-    /// most a fifth of [`Config::heartbeat_interval`].
+    /// Heartbeats, votes and reads may wait for the fsync in progress and for the next one. If an fsync takes longer, another
+    /// thread runs the event loop until an fsync is fast again. So a disk that hangs is still noticed. At most a fifth of
+    /// [`Config::heartbeat_interval`]. Zero turns it off, as does `"off"` in a file.
+    ///
+    /// Default `None`, or `"auto"` in a file: it is on with up to 5 ms while the node has a single writer and no readers, and its
+    /// fsyncs take less than 1 ms. With more callers it would cost throughput.
     ///
     /// Has no effect on a node that runs on a [runtime of the application](crate::node::NodeBuilder::runtime), or whose
     /// stores never block.
-    #[serde(with = "optional_duration", skip_serializing_if = "Option::is_none")]
+    #[serde(with = "automatic_duration", skip_serializing_if = "Option::is_none")]
     pub blocking_sync_timeout: Option<Duration>,
     /// When a node has answered callers on other threads and has nothing else to do, it waits this long for their next
     /// calls before its thread sleeps. To sleep and be woken takes about as much time, and as much CPU time.

@@ -2,6 +2,7 @@
 //!
 //! Only those crates of the same version may use this module. Anything in it may change in any release.
 
+pub mod batches;
 pub mod cluster;
 pub mod program;
 pub mod sim;

@@ -182,6 +182,30 @@ pub(crate) mod optional_duration {
     }
 }
 
+/// For `#[serde(with = "automatic_duration")]`: as [`duration`], where `"off"` is zero, and `"auto"` leaves the choice to the node.
+pub(crate) mod automatic_duration {
+    pub(crate) use super::optional_duration::serialize;
+    use super::*;
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<Duration>, D::Error> {
+        Ok(Option::<Choice>::deserialize(from)?.and_then(|choice| choice.0))
+    }
+
+    struct Choice(Option<Duration>);
+
+    impl<'de> Deserialize<'de> for Choice {
+        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            Ok(Self(match Quoted::DURATION.read(from)?.as_str() {
+                "auto" => None,
+                "off" => Some(Duration::ZERO),
+                text => Some(text.parse::<HumanDuration>().map_err(D::Error::custom)?.0),
+            }))
+        }
+    }
+}
+
 /// For `#[serde(with = "size")]`: a number of bytes that is written as a [`ByteSize`].
 pub(crate) mod size {
     use super::*;

@@ -103,7 +103,6 @@ pub mod config;
 mod deprecated;
 mod dev;
 mod executable;
-mod gather;
 mod group;
 mod host_app;
 pub mod logging;

@@ -14,6 +14,7 @@ use raft_core::TypedStateMachine;
 use raft_core::codec::{self, CodecError};
 use raft_core::consensus::RoleName;
 use raft_core::id::Term;
+use raft_core::internal::batches::{in_batch, read_point_in_batch};
 use raft_core::internal::program::{decode_response, hooks_of_node};
 use raft_core::node::{
     Applied, Node, Outcome, ProposeError, ProposeOptions, ReadError, ReadMode, ReadPoint,
@@ -26,7 +27,6 @@ use raft_core::sessions::{
 use raft_core::time::ClusterTime;
 use tokio::time::{Instant, timeout_at};
 
-use crate::gather::gather;
 use crate::request::{Name, note_effect, note_failure};
 use crate::session::{LIMITS, LazySession};
 
@@ -133,7 +133,6 @@ impl Replica {
     /// command has no session, so the answer to a later one does not settle that.
     pub async fn execute(&self, command: impl Into<Bytes>) -> Result<Bytes, SessionError> {
         let command = hooks_of_node(self.node()).adapt(command.into());
-        gather().await;
 
         let time = || self.node().estimated_time();
         let executed = self.session.execute_or_name(&command, self.timeout, time);
@@ -200,7 +199,6 @@ impl Replica {
 
     /// Applies a command at least once, without a session.
     pub(crate) async fn execute_idempotent(&self, command: Bytes) -> Result<Bytes, SessionError> {
-        gather().await;
         let node = self.session.proposer();
         let command = plain(command);
         let retry = Retry::within(self.timeout);
@@ -236,10 +234,6 @@ impl Replica {
     }
 
     async fn read_with_retries(&self, mode: ReadMode) -> Result<ReadPoint, ReadError> {
-        // The other modes rarely need a round of messages.
-        if mode == ReadMode::Linearizable {
-            gather().await;
-        }
         let retry = Retry::within(self.timeout);
         let limit = if self.timeout.is_zero() {
             Retry::TIMEOUT
@@ -248,7 +242,7 @@ impl Replica {
         };
         let deadline = Instant::now() + limit;
         let mut last = ReadError::TimedOut;
-        while let Ok(read) = timeout_at(deadline, self.node().read_point(mode)).await {
+        while let Ok(read) = timeout_at(deadline, read_point_in_batch(self.node(), mode)).await {
             match read {
                 Err(
                     error @ (ReadError::NotLeader { .. }
@@ -290,7 +284,6 @@ impl NamedRequests<'_> {
         command: Bytes,
     ) -> Result<Bytes, SessionError> {
         let command = hooks_of_node(self.replica.node()).adapt(command);
-        gather().await;
         let mut executed = self.execute_at(self.now, name, &command).await;
 
         // The estimate of the time was too early. A new deadline is safe only if no attempt can have been applied, because the
@@ -386,7 +379,7 @@ impl Proposer for Local {
             None => options.forward(),
         };
 
-        let proposed = self.node.propose_with(command, options).await;
+        let proposed = self.node.propose_with(command, in_batch(options)).await;
         if proposed.as_ref().is_err_and(ProposeError::is_held_back) {
             // Fails outside of `unless_too_new`.
             let _ = IS_TOO_NEW.try_with(|is| is.set(true));

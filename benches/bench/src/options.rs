@@ -46,7 +46,7 @@ pub struct BenchOptions {
     /// The election timeout of the nodes, for machines that pause for longer than the default one.
     #[arg(long)]
     pub election_timeout: Option<HumanDuration>,
-    /// The `blocking_sync_timeout` of the nodes: an fsync may block the event loop for at most this long.
+    /// The `blocking_sync_timeout` of the nodes: an fsync may block the event loop for at most this long. `0s` turns it off.
     #[arg(long)]
     pub blocking_sync_timeout: Option<HumanDuration>,
     /// The `spin_timeout` of the nodes. With `0s` no node spins.

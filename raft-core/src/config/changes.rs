@@ -12,7 +12,7 @@ pub struct Setting {
     /// The name of the field, which is also its key in a configuration file.
     pub name: &'static str,
     /// The value as a configuration file writes it, without quotes. `off` for an optional value that is not
-    /// set.
+    /// set, or `auto` if the node chooses it then.
     pub value: String,
     /// Whether the value is fixed while the node runs.
     pub needs_restart: bool,
@@ -79,7 +79,7 @@ impl Config {
             free("slow_disk_handover", slow_disk_handover),
             Setting {
                 needs_restart: true,
-                ..free("blocking_sync_timeout", or_off(*blocking_sync_timeout))
+                ..free("blocking_sync_timeout", or_auto(*blocking_sync_timeout))
             },
             free("spin_timeout", HumanDuration(*spin_timeout)),
             free("rejoin_with_empty_stores", rejoin_with_empty_stores),
@@ -134,6 +134,13 @@ fn or_off(duration: Option<Duration>) -> String {
     duration.map_or("off".to_owned(), |it| HumanDuration(it).to_string())
 }
 
+fn or_auto(duration: Option<Duration>) -> String {
+    match duration {
+        Some(duration) => or_off(Some(duration).filter(|duration| !duration.is_zero())),
+        None => "auto".to_owned(),
+    }
+}
+
 /// A setting that may change while the node runs.
 fn free(name: &'static str, value: impl fmt::Display) -> Setting {
     Setting {
@@ -150,6 +157,20 @@ fn in_memory(bytes: usize) -> ByteSize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn blocking_syncs_are_shown_as_they_are_written() {
+        for (text, timeout) in [
+            ("auto", None),
+            ("off", Some(Duration::ZERO)),
+            ("5ms", Some(Duration::from_millis(5))),
+        ] {
+            let file = serde_json::json!({ "blocking_sync_timeout": text });
+            let config: Config = serde_json::from_value(file).unwrap();
+            assert_eq!(config.blocking_sync_timeout, timeout);
+            assert_eq!(or_auto(timeout), text);
+        }
+    }
     use serde_json::Value;
 
     /// As a configuration file writes the value.

@@ -36,6 +36,7 @@ impl ManualNode {
             transport: None,
             is_new_to_network: false,
             replies: ReplyQueues::without_runtime(),
+            batch: None,
             hooks: HookSlot::default(),
             loss_hook: LossHookSlot::default(),
             links_heard: Mutex::default(),

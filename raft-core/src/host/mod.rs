@@ -105,9 +105,8 @@
 //! A pool begins with one thread, and uses a further one when a job has waited for 2 ms. Beyond the usual number it adds one
 //! whenever no job has begun for 10 ms, up to 512, and these end after a second without work. A lone node has at most one of each,
 //! and no `open`. Calls that never block are made on the event loop itself, so a write to stores in memory needs no other
-//! thread. A thread takes all queued work at once, and is woken once for it. Nothing waits for a batch to fill. With
-//! [`blocking_sync_timeout`](crate::config::Config::blocking_sync_timeout), the log thread also runs the event loop as long as
-//! the disk is fast.
+//! thread. A thread takes all queued work at once, and is woken once for it. Nothing waits for a batch to fill. For a single writer on a fast
+//! disk, the log thread also runs the event loop: see [`blocking_sync_timeout`](crate::config::Config::blocking_sync_timeout).
 
 pub(crate) mod builder;
 pub(crate) mod catalog;

@@ -16,6 +16,7 @@ use super::error::{
 use super::events::{EVENTS_MAX, EventStream, NodeEvent, Signals};
 use super::program::HookSlot;
 use super::replica::published::{DELEGATED, Published};
+use super::requests::call_batch::{CallBatch, Caller, Handover};
 use super::requests::check_config::SetConfigError;
 use super::requests::loss_hook::LossHookSlot;
 use super::requests::pending_snapshots::SNAPSHOT_TIMEOUT;
@@ -60,6 +61,8 @@ pub(crate) struct Surroundings {
     /// Whether the transport knows that no other node can have this one as a member.
     pub(crate) is_new_to_network: bool,
     pub(crate) replies: ReplyQueues,
+    /// `None` in the simulator.
+    pub(crate) batch: Option<Arc<CallBatch>>,
     pub(crate) hooks: HookSlot,
     pub(crate) loss_hook: LossHookSlot,
     /// The time at which the link with each host has last worked.
@@ -96,6 +99,14 @@ pub(crate) struct Shared {
     /// Limits the proposals that wait for the event loop.
     pub(crate) gate: ProposalLimit,
     pub(crate) signals: Arc<Signals<NodeEvent>>,
+}
+
+/// What has become of a request. Keep this until the answer has come.
+pub(crate) enum Sent<'a> {
+    AtOnce,
+    InBatch(Caller<'a>),
+    /// The node has stopped, or is about to. The responders were dropped, so that no caller waits for them.
+    Refused,
 }
 
 impl Surroundings {
@@ -144,6 +155,14 @@ impl Node {
     /// # Errors
     /// As [`Node::read_barrier`].
     pub async fn read_point(&self, mode: ReadMode) -> Result<ReadPoint, ReadError> {
+        self.read_point_by(mode, Handover::AtOnce).await
+    }
+
+    pub(crate) async fn read_point_by(
+        &self,
+        mode: ReadMode,
+        handover: Handover,
+    ) -> Result<ReadPoint, ReadError> {
         if matches!(mode, ReadMode::Bounded { lag } if lag.is_zero()) {
             return Err(ReadError::ZeroLag);
         }
@@ -153,10 +172,17 @@ impl Node {
             tokio::task::coop::consume_budget().await;
             return Ok(point);
         }
+
         let (reply, answer) = self.shared.host.replies.channel();
-        self.ask(Request::Read(mode, reply), answer)
-            .await
-            .unwrap_or_else(|reason| Err(ReadError::Stopped(reason)))
+        let mut sent = self.send_by(Request::Read(mode, reply), handover);
+        if let Sent::InBatch(caller) = &mut sent {
+            caller.gather().await;
+        }
+
+        match answer.await {
+            Ok(answer) => answer,
+            Err(_) => Err(ReadError::Stopped(self.stopped().await)),
+        }
     }
 
     /// An estimate of the group's current time, as `now` for a [named request](crate::sessions::execute_named). It costs no message,
@@ -464,6 +490,23 @@ impl Node {
     pub(crate) fn send(&self, request: Request) -> bool {
         !self.shared.is_closed.load(Ordering::Relaxed)
             && self.requests.send((self.shared.key, request)).is_ok()
+    }
+
+    /// As [`Self::send`], by the given way.
+    #[inline]
+    pub(crate) fn send_by(&self, request: Request, handover: Handover) -> Sent<'_> {
+        let shared = &self.shared;
+        match &shared.host.batch {
+            Some(batch) if handover == Handover::InBatch => {
+                let is_open = !shared.is_closed.load(Ordering::Relaxed);
+                let caller = is_open.then(|| batch.add(shared.key, request));
+                caller.flatten().map_or(Sent::Refused, Sent::InBatch)
+            }
+            Some(_) | None => match self.send(request) {
+                true => Sent::AtOnce,
+                false => Sent::Refused,
+            },
+        }
     }
 
     /// Sends a request to the event loop, and waits for its answer or its end.

@@ -2,6 +2,7 @@
 
 mod any_host;
 mod application;
+mod batches;
 mod changed_commands;
 mod changed_names;
 mod corrupt_state;

@@ -10,6 +10,9 @@
 //! ```
 //!
 //! The node's thread also takes the runtime back when the log thread ends, in whatever way.
+//!
+//! Nothing else happens on the node during a write, which costs throughput as soon as there is something else to do. So without
+//! the setting, the runtime is lent only while the recent commits were [solitary](Commit::is_solitary).
 
 use std::pin::pin;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock};
@@ -18,6 +21,7 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 
+use crate::config::Config;
 use crate::node::clock::Clock;
 use crate::time::Timestamp;
 
@@ -48,6 +52,31 @@ struct State {
 pub(super) struct RuntimeLoan {
     shared: Arc<SharedRuntime>,
     timeout: Duration,
+    /// A bit for each recent commit, which is set if that was solitary. `None` if the loan does not depend on them.
+    solitary: Option<u16>,
+}
+
+/// What the log thread knows of one commit.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Commit {
+    pub(super) entries: usize,
+    /// Whether the event loop has served reads since the previous commit.
+    pub(super) follows_reads: bool,
+    pub(super) took: Duration,
+}
+
+/// The timeout if none is set, unless the heartbeat interval permits less. The node's thread wakes up once in this time.
+const DEFAULT_TIMEOUT: Duration = Duration::from_millis(5);
+/// The two hops that a loan saves are no noticeable part of a longer commit.
+const FAST_COMMIT: Duration = Duration::from_millis(1);
+/// Of the last 16 commits. The exceptions allow for regular heartbeats, and for an occasional slow fsync.
+const SOLITARY_COMMITS_MIN: u32 = 14;
+
+impl Commit {
+    /// Whether it is like those of a single writer on a fast disk.
+    fn is_solitary(self) -> bool {
+        self.entries == 1 && !self.follows_reads && self.took < FAST_COMMIT
+    }
 }
 
 impl SharedRuntime {
@@ -61,10 +90,26 @@ impl SharedRuntime {
         })
     }
 
+    /// The access for the log thread of a node with these settings. `None` if its writes must never hold up the runtime.
+    pub(super) fn loan_for(self: &Arc<Self>, config: &Config) -> Option<RuntimeLoan> {
+        match config.blocking_sync_timeout {
+            Some(Duration::ZERO) => None,
+            Some(timeout) => Some(self.loan(timeout)),
+            None => {
+                let mut loan = self.loan(DEFAULT_TIMEOUT.min(config.heartbeat_interval / 5));
+                loan.solitary = Some(0);
+                Some(loan)
+            }
+        }
+    }
+
     /// The access for a log thread, each of whose writes may hold up the runtime for `timeout`.
-    pub(super) fn loan(self: &Arc<Self>, timeout: Duration) -> RuntimeLoan {
-        let shared = Arc::clone(self);
-        RuntimeLoan { shared, timeout }
+    fn loan(self: &Arc<Self>, timeout: Duration) -> RuntimeLoan {
+        RuntimeLoan {
+            shared: Arc::clone(self),
+            timeout,
+            solitary: None,
+        }
     }
 
     /// Runs `node` to its end, and then shuts the runtime down within `shutdown_max`. Called once, on the node's thread.
@@ -125,6 +170,24 @@ impl SharedRuntime {
 }
 
 impl RuntimeLoan {
+    /// Records the latest commit, and gives the runtime back if the loan no longer pays.
+    pub(super) fn note(&mut self, commit: Commit) {
+        let has_paid = self.pays();
+        if let Some(solitary) = &mut self.solitary {
+            *solitary = *solitary << 1 | u16::from(commit.is_solitary());
+        }
+
+        if has_paid && !self.pays() {
+            self.give_back();
+        }
+    }
+
+    /// Whether the log thread should wait in [`Self::between_writes`].
+    pub(super) fn pays(&self) -> bool {
+        self.solitary
+            .is_none_or(|solitary| solitary.count_ones() >= SOLITARY_COMMITS_MIN)
+    }
+
     /// Waits for `next`, from the end of one write to the beginning of the next one. If the write was fast, this thread
     /// runs the runtime meanwhile. `None` if the runtime was shut down; `next` has not run then.
     ///
@@ -155,12 +218,16 @@ impl RuntimeLoan {
             self.shared.changed.notify_one();
         }
     }
+
+    fn give_back(&self) {
+        self.shared.state().is_lent = false;
+        self.shared.changed.notify_one();
+    }
 }
 
 impl Drop for RuntimeLoan {
     fn drop(&mut self) {
-        self.shared.state().is_lent = false;
-        self.shared.changed.notify_one();
+        self.give_back();
     }
 }
 
@@ -207,6 +274,59 @@ mod tests {
         let (sender, has_run) = mpsc::channel();
         runtime.spawn(async move { sender.send(()) });
         assert_eq!(has_run.recv_timeout(PATIENCE), Ok(()));
+    }
+
+    const SOLITARY: Commit = Commit {
+        entries: 1,
+        follows_reads: false,
+        took: Duration::from_micros(200),
+    };
+
+    fn loan_with(blocking_sync_timeout: Option<Duration>) -> Option<RuntimeLoan> {
+        let config = Config {
+            blocking_sync_timeout,
+            ..Config::default()
+        };
+        let runtime = Builder::new_current_thread().build().unwrap();
+        SharedRuntime::new(runtime).loan_for(&config)
+    }
+
+    #[test]
+    fn without_a_setting_the_runtime_is_lent_only_for_a_single_writer_on_a_fast_disk() {
+        let of_many_writers = Commit {
+            entries: 2,
+            ..SOLITARY
+        };
+        let beside_readers = Commit {
+            follows_reads: true,
+            ..SOLITARY
+        };
+        let on_a_slow_disk = Commit {
+            took: FAST_COMMIT,
+            ..SOLITARY
+        };
+
+        for other in [of_many_writers, beside_readers, on_a_slow_disk] {
+            let mut loan = loan_with(None).unwrap();
+            assert!(!loan.pays());
+            (0..16).for_each(|_| loan.note(SOLITARY));
+            loan.note(other);
+            assert!(loan.pays(), "after one {other:?}");
+
+            loan.shared.state().is_lent = true;
+            (0..2).for_each(|_| loan.note(other));
+            assert!(!loan.pays(), "after three {other:?}");
+            assert!(!loan.shared.state().is_lent);
+        }
+    }
+
+    #[test]
+    fn a_setting_decides_whatever_the_commits_are() {
+        assert!(loan_with(Some(Duration::ZERO)).is_none());
+
+        let mut loan = loan_with(Some(DEFAULT_TIMEOUT)).unwrap();
+        (0..16).for_each(|_| loan.note(Commit::default()));
+        assert!(loan.pays());
     }
 
     #[test]

@@ -52,7 +52,11 @@ impl EventLoop {
             }
 
             let shell = &self.groups.driver;
-            let due = [self.groups.deadline(), shell.callers.deadline()];
+            let due = [
+                self.groups.deadline(),
+                shell.callers.deadline(),
+                self.sources.gathered.deadline(),
+            ];
             let due = due.into_iter().flatten().min();
             // The end of a turn may leave work: the last jobs of a replica that has stopped.
             let is_due = due.is_some_and(|due| due <= self.now) || shell.log.has_work_in_place();
@@ -71,16 +75,21 @@ impl EventLoop {
     /// Spins until the callers that were answered have called again, unless there is other work.
     fn await_callers(&mut self, answered: usize) {
         if self.groups.has_no_callers() && !self.sources.have_more() {
-            (self.groups.driver.spin).wait(answered, || self.sources.requests.len());
+            (self.groups.driver.spin).wait(answered, || self.sources.requests_waiting());
         }
     }
 
     /// Handles all waiting input. Control messages come first, so that heartbeats are not delayed (rule 7).
     fn turn(&mut self) {
         self.set_time(self.groups.driver.clock.now());
+        self.sources.take_gathered(self.now);
 
         let groups = &mut self.groups;
         let batch = &mut self.sources.batch;
+        if batch.has_reads() {
+            groups.driver.log.note_reads();
+        }
+
         for inbound in batch.control.drain(..) {
             groups.receive(inbound);
             groups.finish_some();
@@ -150,6 +159,9 @@ impl EventLoop {
         // Closed first, so that no further request is accepted.
         self.sources.requests.close();
         while let Ok((_, request)) = self.sources.requests.try_recv() {
+            request.fail(reason);
+        }
+        for (_, request) in self.sources.gathered.close() {
             request.fail(reason);
         }
     }

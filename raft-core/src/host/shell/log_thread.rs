@@ -4,7 +4,7 @@ use std::io;
 
 use tokio::sync::mpsc;
 
-use super::blocking_sync::RuntimeLoan;
+use super::blocking_sync::{Commit, RuntimeLoan};
 use super::disk_space::WrittenBytes;
 use super::threads::{Reports, Threads};
 use crate::host::log::HostLog;
@@ -14,7 +14,15 @@ use crate::node::clock::Clock;
 pub(super) enum Log {
     InPlace(HostLog),
     /// With the jobs of the present turn. The thread ends when this is dropped, after its last job.
-    Thread(Vec<LogJob>, mpsc::UnboundedSender<Vec<LogJob>>),
+    Thread(Jobs, mpsc::UnboundedSender<Jobs>),
+}
+
+/// The jobs of one turn of the event loop.
+#[derive(Default)]
+pub(super) struct Jobs {
+    list: Vec<LogJob>,
+    /// Whether the event loop has served reads since it last had jobs.
+    follow_reads: bool,
 }
 
 impl Log {
@@ -28,15 +36,22 @@ impl Log {
     ) -> io::Result<Self> {
         let (jobs, queue) = mpsc::unbounded_channel();
         threads.start("log", move |reports| {
-            run(log, queue, &clock, written, loan.as_ref(), reports);
+            run(log, queue, &clock, written, loan, reports);
         })?;
-        Ok(Self::Thread(Vec::new(), jobs))
+        Ok(Self::Thread(Jobs::default(), jobs))
     }
 
     pub(super) fn push(&mut self, job: LogJob) {
         match self {
             Self::InPlace(log) => log.push(job),
-            Self::Thread(jobs, _) => jobs.push(job),
+            Self::Thread(jobs, _) => jobs.list.push(job),
+        }
+    }
+
+    /// The event loop has served reads, which would have waited if it ran on the thread of the log.
+    pub(super) fn note_reads(&mut self) {
+        if let Self::Thread(jobs, _) = self {
+            jobs.follow_reads = true;
         }
     }
 
@@ -56,7 +71,7 @@ impl Log {
     /// Gives the jobs of a turn to the thread, with one wake-up.
     pub(super) fn hand_off(&mut self) {
         if let Self::Thread(jobs, thread) = self
-            && !jobs.is_empty()
+            && !jobs.list.is_empty()
         {
             // A thread that has failed reports it.
             let _ = thread.send(std::mem::take(jobs));
@@ -66,10 +81,10 @@ impl Log {
 
 fn run(
     mut log: HostLog,
-    mut queue: mpsc::UnboundedReceiver<Vec<LogJob>>,
+    mut queue: mpsc::UnboundedReceiver<Jobs>,
     clock: &Clock,
     mut written: Option<WrittenBytes>,
-    loan: Option<&RuntimeLoan>,
+    mut loan: Option<RuntimeLoan>,
     reports: &Reports,
 ) {
     // If the event loop has ended, the queue ends as well.
@@ -77,20 +92,33 @@ fn run(
     let (mut done, mut next) = (Vec::new(), queue.blocking_recv());
 
     while let Some(jobs) = next {
-        let more = std::iter::from_fn(|| queue.try_recv().ok()).flatten();
-        jobs.into_iter().chain(more).for_each(|job| log.push(job));
-        if log.has_work() {
-            let bytes = log.commit(|| clock.awake(), &mut done);
-            written.iter_mut().for_each(|written| written.add(bytes));
+        let mut commit = Commit::default();
+        let more = std::iter::from_fn(|| queue.try_recv().ok());
+        for jobs in std::iter::once(jobs).chain(more) {
+            commit.follows_reads |= jobs.follow_reads;
+            for job in jobs.list {
+                if let LogJob::Write(_, write) = &job {
+                    commit.entries += write.append.len();
+                }
+                log.push(job);
+            }
         }
 
-        next = match loan {
+        if log.has_work() {
+            let began = clock.now();
+            let bytes = log.commit(|| clock.awake(), &mut done);
+            commit.took = clock.now().since(began);
+            written.iter_mut().for_each(|written| written.add(bytes));
+        }
+        loan.iter_mut().for_each(|loan| loan.note(commit));
+
+        next = match loan.as_ref().filter(|loan| loan.pays()) {
             _ if log.has_work() => {
                 if queue.is_closed() {
                     log.stop_reclaiming();
                 }
                 report(&mut done);
-                Some(Vec::new())
+                Some(Jobs::default())
             }
             Some(loan) => {
                 // From inside the runtime, the reports need no call to the system.

@@ -8,7 +8,9 @@ use tokio::sync::mpsc;
 use super::timer::Timer;
 use super::wake_flag::WakeFlag;
 use crate::host::work::Report;
+use crate::message::Body;
 use crate::node::clock::Clock;
+use crate::node::requests::call_batch::BatchReceiver;
 use crate::node::requests::request::{ReplicaKey, Request};
 use crate::time::Timestamp;
 use crate::transport::{Inbound, InboxReceiver};
@@ -18,6 +20,7 @@ pub(super) struct Sources<Call> {
     inbox: InboxReceiver,
     reports: mpsc::UnboundedReceiver<Report>,
     pub(super) requests: mpsc::UnboundedReceiver<(ReplicaKey, Request)>,
+    pub(super) gathered: BatchReceiver,
     /// `None` if there is no handle of a host.
     calls: Option<mpsc::UnboundedReceiver<Call>>,
     timer: Timer,
@@ -31,6 +34,7 @@ struct Flags {
     reports: WakeFlag,
     bulk: WakeFlag,
     requests: WakeFlag,
+    gathered: WakeFlag,
     calls: WakeFlag,
     timer: WakeFlag,
 }
@@ -58,6 +62,7 @@ impl<Call> Sources<Call> {
         inbox: InboxReceiver,
         reports: mpsc::UnboundedReceiver<Report>,
         requests: mpsc::UnboundedReceiver<(ReplicaKey, Request)>,
+        gathered: BatchReceiver,
         calls: Option<mpsc::UnboundedReceiver<Call>>,
         timer: Timer,
     ) -> Self {
@@ -65,6 +70,7 @@ impl<Call> Sources<Call> {
             inbox,
             reports,
             requests,
+            gathered,
             calls,
             timer,
             flags: Flags::new(Waker::noop()),
@@ -109,6 +115,10 @@ impl<Call> Sources<Call> {
         });
         batch.deserted |= requests == Some(0);
 
+        let gathered = flags
+            .gathered
+            .poll(|context| self.gathered.poll_due(context));
+
         let calls = flags.calls.poll(|it| match &mut self.calls {
             Some(calls) => calls.poll_recv_many(it, &mut batch.calls, MESSAGES_A_TURN),
             None => Poll::Pending,
@@ -117,6 +127,7 @@ impl<Call> Sources<Call> {
 
         let has_fired = flags.timer.poll(|it| self.timer.poll(it)).is_some();
         has_fired
+            || gathered.is_some()
             || control
                 .or(reports)
                 .or(bulk)
@@ -125,12 +136,27 @@ impl<Call> Sources<Call> {
                 .is_some()
     }
 
+    /// Adds the gathered calls to the input of the turn that begins `now`, if they are due.
+    pub(super) fn take_gathered(&mut self, now: Timestamp) {
+        self.gathered
+            .take(now, REQUESTS_A_TURN, &mut self.batch.requests);
+    }
+
+    /// The number of requests that wait. A batch counts as any number, because no further call will join it.
+    pub(super) fn requests_waiting(&self) -> usize {
+        match self.gathered.is_due() {
+            true => usize::MAX,
+            false => self.requests.len(),
+        }
+    }
+
     /// Whether the next call of [`Self::wait`] would return at once.
     pub(super) fn have_more(&self) -> bool {
         !self.inbox.control.is_empty()
             || !self.reports.is_empty()
             || !self.inbox.bulk.is_empty()
             || !self.requests.is_empty()
+            || self.gathered.is_due()
             || self.calls.as_ref().is_some_and(|calls| !calls.is_empty())
     }
 }
@@ -142,9 +168,26 @@ impl Flags {
             reports: WakeFlag::new(task),
             bulk: WakeFlag::new(task),
             requests: WakeFlag::new(task),
+            gathered: WakeFlag::new(task),
             calls: WakeFlag::new(task),
             timer: WakeFlag::new(task),
         }
+    }
+}
+
+impl<Call> Batch<Call> {
+    /// Whether it has a read, or a message that may confirm one.
+    pub(super) fn has_reads(&self) -> bool {
+        let may_confirm = |inbound: &Inbound| match inbound {
+            Inbound::Message(message, _) | Inbound::Envelope { message, .. } => matches!(
+                message.body,
+                Body::Heartbeat { .. } | Body::ReadIndex { .. }
+            ),
+            _ => false,
+        };
+        let is_read = |(_, request): &(_, Request)| matches!(request, Request::Read(..));
+
+        self.control.iter().any(may_confirm) || self.requests.iter().any(is_read)
     }
 }
 

@@ -43,6 +43,7 @@ use crate::node::error::panic_message;
 use crate::node::events::Signals;
 use crate::node::handle::Surroundings;
 use crate::node::program::HookSlot;
+use crate::node::requests::call_batch::BatchReceiver;
 use crate::node::requests::check_config::inbox_bytes_max;
 use crate::node::requests::loss_hook::LossHookSlot;
 use crate::node::requests::reply_queue::ReplyQueues;
@@ -207,7 +208,7 @@ fn run_on(executor: Executor, launch: Launch, caller: Caller) {
         }
         Executor::Own(own) => {
             let own = SharedRuntime::new(own);
-            let loan = launch.config.blocking_sync_timeout.map(|it| own.loan(it));
+            let loan = own.loan_for(&launch.config);
             let host = serve(launch, loan, Timer::of_system, caller);
             own.run(host, RUNTIME_END_MAX).join();
         }
@@ -366,6 +367,7 @@ fn assemble(
         reception.inbound,
         reports,
         requested,
+        BatchReceiver::new(common.surroundings.batch.clone().unwrap_or_default()),
         lone.is_none().then_some(called),
         timer,
     );
@@ -430,6 +432,7 @@ fn common(launch: &Launch, reception: &Reception) -> Arc<Common> {
             transport: Some(Arc::downgrade(transport)),
             is_new_to_network: reception.inbox.is_new_to_network(),
             replies: ReplyQueues::new(),
+            batch: Some(Arc::default()),
             hooks,
             loss_hook: LossHookSlot::default(),
             links_heard: Mutex::default(),

@@ -11,8 +11,9 @@ use crate::consensus::Conditions;
 use crate::entry::Proposal;
 use crate::id::Term;
 use crate::node::error::{Outcome, ProposeError};
-use crate::node::handle::Node;
+use crate::node::handle::{Node, Sent};
 use crate::node::program::Admission;
+use crate::node::requests::call_batch::Handover;
 use crate::node::requests::pending_proposals::Responder;
 use crate::node::requests::request::Request;
 use crate::node::results::{Applied, ProposeResult};
@@ -24,6 +25,7 @@ use crate::time::Timestamp;
 pub struct ProposeOptions {
     deadline: Option<Duration>,
     conditions: Conditions,
+    pub(crate) handover: Handover,
 }
 
 impl ProposeOptions {
@@ -120,8 +122,12 @@ impl Node {
 
         let (proposal, responder, answer) = self.admit(command, deadline)?;
         let request = Request::Propose(proposal, responder, options.conditions);
-        let lost = self.send_proposals(request);
-        self.answer(answer, lost).await
+        let mut sent = self.send_by(request, options.handover);
+        if let Sent::InBatch(caller) = &mut sent {
+            caller.gather().await;
+        }
+
+        self.answer(answer, &sent).await
     }
 
     /// Replicates several commands together, in order. There is one result for each. Accepted commands are
@@ -177,12 +183,16 @@ impl Node {
         };
         let admitted: Vec<_> = commands.into_iter().enumerate().map(admit).collect();
 
-        let lost = self.send_proposals(Request::ProposeMany(batch, options.conditions));
+        let request = Request::ProposeMany(batch, options.conditions);
+        let mut sent = self.send_by(request, options.handover);
+        if let Sent::InBatch(caller) = &mut sent {
+            caller.gather().await;
+        }
 
         let mut results = Vec::with_capacity(admitted.len());
         for one in admitted {
             results.push(match one {
-                Ok(answer) => self.answer(answer, lost).await,
+                Ok(answer) => self.answer(answer, &sent).await,
                 Err(error) => Err(error),
             });
         }
@@ -234,26 +244,20 @@ impl Node {
         Ok((proposal, Responder { reply, deadline }, answer))
     }
 
-    /// Sends proposals. Returns their outcome for the case that no answer comes. If they cannot be sent,
-    /// their responders are dropped, so that no caller waits for them.
-    fn send_proposals(&self, request: Request) -> Outcome {
-        match self.send(request) {
-            true => Outcome::Unknown,
-            false => Outcome::NeverApplied,
-        }
-    }
-
-    /// Waits for the answer to a proposal. `lost` is the outcome if there will be none.
+    /// Waits for the answer to a proposal.
     async fn answer(
         &self,
         answer: oneshot::Receiver<ProposeResult>,
-        lost: Outcome,
+        sent: &Sent<'_>,
     ) -> ProposeResult {
         let result = match answer.await {
             Ok(result) => result,
             Err(_) => Err(ProposeError::Stopped {
                 reason: self.stopped().await,
-                outcome: lost,
+                outcome: match sent {
+                    Sent::AtOnce | Sent::InBatch(_) => Outcome::Unknown,
+                    Sent::Refused => Outcome::NeverApplied,
+                },
             }),
         };
         if let Err(error) = &result

@@ -2,6 +2,7 @@
 //!
 //! The replica passes every effect of the core and all progress of the state machine to this one place.
 
+pub(crate) mod call_batch;
 pub(crate) mod check_config;
 mod forwarding;
 pub(crate) mod held_proposals;

@@ -36,9 +36,11 @@ impl Device {
 
 /// The id of no node.
 const NOBODY: u64 = 0;
+/// The `blocking_sync_timeout` with which no sync blocks the event loop.
+const OFF: Option<Duration> = Some(Duration::ZERO);
 
-/// Three nodes with threads of their own, and the disks of their logs. If `blocking_sync_timeout` is set, they have made enough
-/// fast writes for their syncs to block their event loops.
+/// Three nodes with threads of their own, and the disks of their logs. They have made enough fast writes for their
+/// syncs to block their event loops, if `blocking_sync_timeout` allows that.
 async fn start_three(
     blocking_sync_timeout: Option<Duration>,
 ) -> (Cluster, BTreeMap<u64, Arc<Device>>) {
@@ -64,8 +66,8 @@ async fn start_three(
             .await;
     }
 
-    if blocking_sync_timeout.is_some() {
-        for _ in 0..20 {
+    if blocking_sync_timeout != OFF {
+        for _ in 0..40 {
             write(&cluster, NOBODY, "early").await;
         }
     }
@@ -86,7 +88,7 @@ async fn write(cluster: &Cluster, not: u64, line: &'static str) -> u64 {
 /// although this node's own disk does not respond.
 #[cluster_test]
 async fn a_write_through_a_node_whose_disk_hangs_is_answered_by_the_leader() {
-    let (cluster, disks) = start_three(None).await;
+    let (cluster, disks) = start_three(OFF).await;
     let leader = write(&cluster, NOBODY, "first").await;
     let slow = cluster.other_than(leader);
     cluster.book(slow).has(1).await;
@@ -102,7 +104,12 @@ async fn a_write_through_a_node_whose_disk_hangs_is_answered_by_the_leader() {
 /// Syncs run on a thread of their own, so the event loop notices that they do not end.
 #[cluster_test]
 async fn a_leader_whose_disk_hangs_is_replaced_and_comes_back() {
-    hang_the_disk_of_the_leader(None).await;
+    hang_the_disk_of_the_leader(OFF).await;
+}
+
+#[cluster_test]
+async fn a_leader_whose_disk_hangs_under_a_single_writer_is_replaced_and_comes_back() {
+    hang_the_disk_of_the_leader(Config::default().blocking_sync_timeout).await;
 }
 
 #[cluster_test]
@@ -138,7 +145,7 @@ async fn hang_the_disk_of_the_leader(blocking_sync_timeout: Option<Duration>) {
 /// A read needs the leader's confirmation, and no disk.
 #[cluster_test]
 async fn a_read_does_not_wait_for_the_disk_of_a_follower() {
-    let (cluster, disks) = start_three(None).await;
+    let (cluster, disks) = start_three(OFF).await;
     loop {
         let leader = write(&cluster, NOBODY, "first").await;
         let away = leader % 3 + 1;
@@ -166,7 +173,7 @@ async fn a_read_does_not_wait_for_the_disk_of_a_follower() {
 /// The second sync would succeed, but would not show what the first one has lost.
 #[cluster_test]
 async fn a_sync_that_has_failed_is_not_tried_again() {
-    fail_a_sync_of_a_follower(None).await;
+    fail_a_sync_of_a_follower(OFF).await;
 }
 
 #[cluster_test]

@@ -144,10 +144,7 @@ impl StateMachine for ThreadName {
 
 #[cluster_test]
 async fn the_log_thread_runs_the_event_loop_only_if_syncs_may_block_it() {
-    for timeout in [
-        Config::default().blocking_sync_timeout,
-        Some(Duration::from_millis(10)),
-    ] {
+    for timeout in [Some(Duration::ZERO), None, Some(Duration::from_millis(10))] {
         let hook = |stores| slow(stores, Arc::new(AtomicUsize::new(usize::MAX)));
         let mut config = Config::default();
         config.blocking_sync_timeout = timeout;
@@ -157,11 +154,19 @@ async fn the_log_thread_runs_the_event_loop_only_if_syncs_may_block_it() {
             .config(config);
         let node = builder.start().await.unwrap();
         found_if_new(&node).await;
+
+        // On a busy machine it takes a while until enough commits in a row are fast.
+        let may_block = timeout != Some(Duration::ZERO);
+        let writes = if may_block { 100_000 } else { 200 };
         let mut on_log_thread = false;
-        for _ in 0..200 {
-            on_log_thread |= succeeds(node.propose("x")).await.response == "raft-1-log";
+        for _ in 0..writes {
+            on_log_thread = succeeds(node.propose("x")).await.response == "raft-1-log";
+            if on_log_thread {
+                break;
+            }
         }
-        assert_eq!(on_log_thread, timeout.is_some());
+
+        assert_eq!(on_log_thread, may_block, "{timeout:?}");
         succeeds(node.shutdown()).await;
     }
 }

@@ -14,17 +14,17 @@ use super::requests::pass;
 use crate::{Group, IdempotencyKey, InMemory, Replica};
 
 /// Three distant members. Their sessions last for [`SESSION_SECONDS`].
-struct Members {
-    cluster: Cluster,
-    leader: Group<Counter>,
-    follower: Group<Counter>,
+pub(super) struct Members {
+    pub(super) cluster: Cluster,
+    pub(super) leader: Group<Counter>,
+    pub(super) follower: Group<Counter>,
 }
 
 /// Shorter than by default, because lone nodes send heartbeats all the time.
 const SESSION_SECONDS: u64 = 20;
 
 impl Members {
-    async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let cluster = Cluster::stopped(3).await;
         let mut limits = crate::replica::SESSION_LIMITS;
         limits.lifetime = std::time::Duration::from_secs(SESSION_SECONDS);

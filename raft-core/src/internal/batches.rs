@@ -1,0 +1,21 @@
+//! Calls that reach the event loop together with those of the other ready tasks, so that they share a round.
+
+use crate::node::requests::call_batch::Handover;
+use crate::node::{Node, ProposeOptions, ReadError, ReadMode, ReadPoint};
+
+/// The same options, for a proposal that joins a batch.
+pub fn in_batch(mut options: ProposeOptions) -> ProposeOptions {
+    options.handover = Handover::InBatch;
+    options
+}
+
+/// As [`Node::read_point`], for a read that joins a batch.
+///
+/// # Errors
+/// As [`Node::read_point`].
+pub fn read_point_in_batch(
+    node: &Node,
+    mode: ReadMode,
+) -> impl Future<Output = Result<ReadPoint, ReadError>> {
+    node.read_point_by(mode, Handover::InBatch)
+}
