@@ -118,6 +118,41 @@ split_admin() {
   ' "$released/raft_admin.json" >"$1/raft_cluster.json"
 }
 
+# Releases up to 0.1.7 define in raft-admin what it now re-exports from raft-http. Each item is compared at its new path:
+#
+#   raft_admin::http                      the root of raft_http
+#   raft_admin::signals                   raft_http::signals
+#   access control in raft_admin::server  raft_http::access, if that exports the name today
+#
+# raft-admin/tests/it/reexports.rs tests the old paths.
+split_http() {
+  # shellcheck disable=SC2016 # The variables are those of jq.
+  local definitions='
+    def items($parent): .index[$parent | tostring].inner.module.items;
+    def name($id): .index[$id | tostring] | select(.visibility == "public") | .inner.use.name // .name;
+    def named($parent; $names): [items($parent)[] as $id | select(name($id) | IN($names[])) | $id];
+    def top($name): named(.root; [$name])[];
+    top("server") as $server
+    | named($server; $current[0] | [name(items(top("access"))[])]) as $to_access'
+  local split=(jq -c --slurpfile current "$scratch/current/raft_http.json")
+  mv "$1/raft_admin.json" "$scratch/whole.json"
+
+  # shellcheck disable=SC2016
+  "${split[@]}" "$definitions"'
+    | items($server) -= $to_access
+    | reduce top("http", "signals") as $moved (.; items($moved) = [])
+  ' "$scratch/whole.json" >"$1/raft_admin.json"
+
+  # shellcheck disable=SC2016
+  "${split[@]}" "$definitions"'
+    | .root as $root
+    | items($root) = [top("signals"), $server, items(top("http"))[]]
+    | items($server) = $to_access
+    | .index[$server | tostring].name = "access"
+    | .index[$root | tostring].name = "raft_http"
+  ' "$scratch/whole.json" >"$1/raft_http.json"
+}
+
 # Compares the working tree with the release $commit.
 compare_with_release() {
   released="$cache_directory/api/$commit-$(rustc -vV | cksum | cut -d ' ' -f 1)"
@@ -126,6 +161,7 @@ compare_with_release() {
   cp -R "$released" "$scratch/baselines"
   [ -e "$released/raft_kv.json" ] || split_examples "$scratch/baselines"
   [ -e "$released/raft_cluster.json" ] || split_admin "$scratch/baselines"
+  [ -e "$released/raft_http.json" ] || split_http "$scratch/baselines"
 
   broken=()
   for baseline in "$scratch/baselines"/*.json; do

@@ -30,7 +30,6 @@
 //! leader. `POST /snapshot` and `/settings` are for the node that gets the request, or for another one that the query
 //! names: `?node=3`. A request that needs a leader is [retried](crate::http::Retry) through an election.
 
-mod access;
 mod background;
 mod endpoint;
 mod environment;
@@ -73,6 +72,7 @@ pub use raft_cluster::api::{
     SettingsChanged, SettingsReport, TransferRequest, Transferred,
 };
 pub use raft_cluster::health::ClusterReport;
+use raft_http::access;
 pub use routes::OPENAPI;
 
 use std::sync::atomic::Ordering;

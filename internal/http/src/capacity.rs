@@ -1,0 +1,453 @@
+//! Decides who is served when a server has reached `connections_max`.
+//!
+//! Further connections are accepted into a small reserve, because only its request tells who a client is:
+//! - A probe is served at once.
+//! - A request of a different node or of an operator is served there too. Otherwise two hosts whose connections are all taken
+//!   by clients would wait for each other.
+//! - Any other request waits for a regular place. It is rejected if the reserve overflows, because a probe may be queued
+//!   behind it. During an [overload](super::overload), it is rejected at once.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::http::HeaderName;
+use axum::http::header::RETRY_AFTER;
+use axum::response::{IntoResponse as _, Response};
+use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::limits::HttpLimits;
+use super::overload::Overload;
+use super::runtime_lag::RuntimeLag;
+use crate::Problem;
+
+/// The request header that counts the nodes which have forwarded a request.
+pub const HOPS: HeaderName = HeaderName::from_static("raft-hops");
+/// The response header which says that no handler has seen the request, so that a different host may get it.
+pub const UNHANDLED: HeaderName = HeaderName::from_static("raft-unhandled");
+/// The time that a new client has for its first request when others wait, or when the server stops.
+pub(crate) const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(1);
+
+/// The number of connections beyond `connections_max`.
+const RESERVE: usize = 32;
+/// The number of connections beyond a reserve that is stuck. Only peers are served on them.
+const SURPLUS: usize = 32;
+/// The time for which a connection may stay in a reserve that overflows.
+const GRACE: Duration = Duration::from_millis(250);
+/// The longest wait of a node's request. The node may hold the very connection that this server's clients wait for.
+const CLUSTER_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The interval at which a wait notices a raised limit, or the end of a grace period.
+const RECHECK_EVERY: Duration = Duration::from_millis(50);
+
+/// The places for the connections of one server.
+pub(crate) struct Capacity {
+    limits: watch::Receiver<HttpLimits>,
+    /// The number of connections within `connections_max`.
+    regular: watch::Sender<usize>,
+    /// The number of connections in the reserve.
+    in_reserve: watch::Sender<usize>,
+    /// Held by the connection that gets the next regular place. The lock is fair.
+    turn: Mutex<()>,
+    /// Requests of nodes and operators may last long, so they get only half of the reserve.
+    for_cluster: Arc<Semaphore>,
+    overload: Overload,
+    lag: RuntimeLag,
+    overflow: Notify,
+    /// The time since which no new connection has found room in the reserve.
+    overflows_since: Mutex<Option<Instant>>,
+}
+
+/// The place of one connection, or of a further request on it.
+pub(crate) struct Place {
+    capacity: Arc<Capacity>,
+    since: Instant,
+    began_as_surplus: bool,
+    is_regular: watch::Sender<bool>,
+    /// Held for as long as the connection is served within the reserve.
+    for_cluster: Mutex<Option<OwnedSemaphorePermit>>,
+}
+
+/// A request without a response. If this is dropped, its client has given up.
+pub(crate) struct Unanswered<'a>(Option<&'a Capacity>);
+
+/// The sender of a request, by its own account. That affects only the order of service.
+#[derive(Clone, Copy)]
+pub(crate) enum Caller {
+    Probe,
+    /// A different node, or an operator.
+    Cluster,
+    Client,
+}
+
+/// The server has no place for a request.
+pub(crate) struct Full;
+
+impl Capacity {
+    pub(crate) fn new(limits: watch::Receiver<HttpLimits>) -> Arc<Self> {
+        Arc::new(Self {
+            limits,
+            regular: watch::Sender::new(0),
+            in_reserve: watch::Sender::new(0),
+            turn: Mutex::new(()),
+            for_cluster: Arc::new(Semaphore::new(RESERVE / 2)),
+            overload: Overload::default(),
+            lag: RuntimeLag::default(),
+            overflow: Notify::new(),
+            overflows_since: Mutex::new(None),
+        })
+    }
+
+    /// Waits until one more connection fits, and counts it.
+    ///
+    /// The connections in the reserve leave only when the application's runtime gets to them. If it does not, a port with its own
+    /// runtime takes a surplus, because a peer may be among the next connections.
+    pub(crate) async fn make_room(self: &Arc<Self>, takes_surplus: bool) -> Place {
+        let mut overflows_since = self.overflows_since.lock().await;
+        let mut in_reserve = self.in_reserve.subscribe();
+
+        loop {
+            let count = *in_reserve.borrow_and_update();
+            if count < RESERVE {
+                *overflows_since = None;
+                return self.enter();
+            }
+            self.overflow.notify_waiters();
+
+            let is_stuck = overflows_since.get_or_insert_with(Instant::now).elapsed() > 2 * GRACE;
+            if takes_surplus && is_stuck && count < RESERVE + SURPLUS {
+                let mut place = self.enter();
+                place.began_as_surplus = true;
+                return place;
+            }
+            let _ = timeout(RECHECK_EVERY, in_reserve.changed()).await;
+        }
+    }
+
+    /// Counts a new connection.
+    pub(crate) fn enter(self: &Arc<Self>) -> Place {
+        let is_regular = !self.is_crowded() && self.take_regular_place();
+        if !is_regular {
+            self.in_reserve.send_modify(|count| *count += 1);
+        }
+
+        Place {
+            capacity: Arc::clone(self),
+            since: Instant::now(),
+            began_as_surplus: false,
+            is_regular: watch::Sender::new(is_regular),
+            for_cluster: Mutex::new(None),
+        }
+    }
+
+    /// Counts a further request of an HTTP/2 connection. `None` unless half of the reserve stays free for new connections.
+    #[cfg(feature = "http2")]
+    pub(crate) fn enter_stream(self: &Arc<Self>, caller: Caller) -> Option<Place> {
+        // A client that has reached its limit of streams queues the further ones itself, where the server cannot reject them.
+        if matches!(caller, Caller::Client) && self.is_nearly_full() && self.overload.is_current() {
+            return None;
+        }
+
+        let has_room = *self.in_reserve.borrow() < RESERVE / 2;
+        has_room.then(|| self.enter())
+    }
+
+    /// Waits until no place is taken.
+    pub(crate) async fn emptied(&self) {
+        // In this order, because connections move up from the reserve.
+        for places in [&self.in_reserve, &self.regular] {
+            // It cannot fail, because `self` has the sender.
+            let _ = places.subscribe().wait_for(|count| *count == 0).await;
+        }
+    }
+
+    /// Whether some connection lacks a regular place.
+    pub(crate) fn is_crowded(&self) -> bool {
+        *self.in_reserve.borrow() > 0
+    }
+
+    pub(crate) async fn crowded(&self) {
+        let mut in_reserve = self.in_reserve.subscribe();
+        // It cannot fail, because `self` has the sender.
+        let _ = in_reserve.wait_for(|count| *count > 0).await;
+    }
+
+    fn connections_max(&self) -> usize {
+        self.limits.borrow().connections_max.max(1)
+    }
+
+    fn is_full(&self) -> bool {
+        let connections_max = self.connections_max();
+        *self.regular.borrow() >= connections_max
+    }
+
+    fn is_nearly_full(&self) -> bool {
+        let connections_max = self.connections_max();
+        *self.regular.borrow() >= connections_max - connections_max / 8
+    }
+
+    fn take_regular_place(&self) -> bool {
+        let connections_max = self.connections_max();
+        self.regular.send_if_modified(|count| {
+            let has_room = *count < connections_max;
+            *count += usize::from(has_room);
+            has_room
+        })
+    }
+}
+
+impl Place {
+    pub(crate) fn is_regular(&self) -> bool {
+        *self.is_regular.borrow()
+    }
+
+    /// Whether the connection must not wait for the application's runtime.
+    pub(crate) fn is_surplus(&self) -> bool {
+        self.began_as_surplus && !self.is_regular()
+    }
+
+    /// Moves the connection out of the reserve when its turn comes. Run this beside the connection.
+    pub(crate) async fn move_up(&self) -> Infallible {
+        if !self.is_regular() {
+            let capacity = &self.capacity;
+            let _turn = capacity.turn.lock().await;
+
+            let mut regular = capacity.regular.subscribe();
+            while !capacity.take_regular_place() {
+                let _ = timeout(RECHECK_EVERY, regular.changed()).await;
+            }
+
+            capacity.in_reserve.send_modify(|count| *count -= 1);
+            self.is_regular.send_replace(true);
+            *self.for_cluster.lock().await = None;
+        }
+        pending().await
+    }
+
+    /// Waits until a request may be served.
+    pub(crate) async fn admit(&self, caller: Caller) -> Result<(), Full> {
+        if self.is_surplus() {
+            return Err(Full);
+        }
+
+        let capacity = &self.capacity;
+        let within_reserve = async {
+            match caller {
+                Caller::Probe => Ok(()),
+                Caller::Cluster => {
+                    let permit = Arc::clone(&capacity.for_cluster).acquire_owned();
+                    let permit = timeout(CLUSTER_WAIT_MAX, permit).await.map_err(|_| Full)?;
+                    *self.for_cluster.lock().await = permit.ok();
+                    Ok(())
+                }
+                Caller::Client if capacity.is_full() && capacity.overload.is_current() => Err(Full),
+                Caller::Client => pending().await,
+            }
+        };
+
+        tokio::select! {
+            biased;
+            () = self.becomes_regular() => Ok(()),
+            admitted = within_reserve => admitted,
+            () = self.evicted() => {
+                capacity.overload.note_eviction();
+                Err(Full)
+            }
+        }
+    }
+
+    /// Whether a request that has a place is rejected all the same, because the handlers are [far behind](super::runtime_lag).
+    pub(crate) fn sheds<B>(&self, request: &Request<B>) -> bool {
+        let is_admin = || request.uri().path().starts_with("/raft/");
+        self.capacity.lag.is_too_long()
+            && !is_admin()
+            && !matches!(Caller::of(request), Caller::Probe)
+    }
+
+    /// Begins the wait of a request for its response.
+    pub(crate) fn begin_request(&self) -> Unanswered<'_> {
+        Unanswered(Some(&self.capacity))
+    }
+
+    /// Waits until a connection that has sent no request yet must make room for others.
+    pub(crate) async fn must_give_way(&self) {
+        tokio::select! {
+            biased;
+            () = self.becomes_regular() => {}
+            () = self.evicted() => return,
+        }
+
+        sleep_until(self.since + FIRST_REQUEST_WITHIN).await;
+        self.capacity.crowded().await;
+    }
+
+    async fn becomes_regular(&self) {
+        let mut is_regular = self.is_regular.subscribe();
+        // It cannot fail, because `self` has the sender.
+        let _ = is_regular.wait_for(|is_regular| *is_regular).await;
+    }
+
+    async fn evicted(&self) {
+        sleep_until(self.since + GRACE).await;
+        self.capacity.overflow.notified().await;
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let count = if self.is_regular() {
+            &self.capacity.regular
+        } else {
+            &self.capacity.in_reserve
+        };
+        count.send_modify(|count| *count -= 1);
+    }
+}
+
+impl Unanswered<'_> {
+    pub(crate) fn answer(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        let Some(capacity) = self.0 else {
+            return;
+        };
+
+        capacity.lag.note_departure();
+        if capacity.is_nearly_full() {
+            capacity.overload.note_departure();
+        }
+    }
+}
+
+impl Caller {
+    pub(crate) fn of<B>(request: &Request<B>) -> Self {
+        let path = request.uri().path();
+        let is_probe = path.ends_with("/healthz") || path.ends_with("/readyz");
+
+        if is_probe && request.method().is_safe() {
+            Self::Probe
+        } else if path.starts_with("/raft/") || request.headers().contains_key(HOPS) {
+            Self::Cluster
+        } else {
+            Self::Client
+        }
+    }
+}
+
+/// The response to a request for which the server is [`Full`].
+pub(crate) fn full() -> Response {
+    unhandled(
+        "all connections of this node are in use: retry with backoff, use a different node, or raise connections_max",
+    )
+}
+
+/// The response to a request that the server [sheds](Place::sheds).
+pub(crate) fn busy() -> Response {
+    unhandled(
+        "the handlers of this node are overloaded: retry with backoff, or use a different node",
+    )
+}
+
+/// The response on a connection that is still open only for a peer.
+#[cfg(feature = "http2")]
+pub(crate) fn stopping() -> Response {
+    unhandled("this node is stopping: use a different node")
+}
+
+fn unhandled(text: &str) -> Response {
+    let headers = [(UNHANDLED, "true"), (RETRY_AFTER, "1")];
+    (headers, Problem::unavailable(&text)).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use tokio::time::advance;
+
+    use super::*;
+    use crate::overload::DEPARTURES_MIN;
+
+    /// A server with 16 places, of which this many are taken.
+    fn server(taken: usize) -> (Arc<Capacity>, Vec<Place>) {
+        let limits = HttpLimits {
+            connections_max: 16,
+            ..HttpLimits::default()
+        };
+        let capacity = Capacity::new(watch::channel(limits).1);
+        let places = (0..taken).map(|_| capacity.enter()).collect();
+        (capacity, places)
+    }
+
+    fn give_up(place: &Place, clients: usize) {
+        for _ in 0..clients {
+            drop(place.begin_request());
+        }
+    }
+
+    /// Whether a new connection's request is admitted. `None` if it waits.
+    fn admits(capacity: &Arc<Capacity>, caller: Caller) -> Option<bool> {
+        let admitted = capacity.enter().admit(caller).now_or_never();
+        admitted.map(|admitted| admitted.is_ok())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clients_wait_unless_many_others_have_just_given_up() {
+        let (capacity, places) = server(16);
+        for _ in 0..3 {
+            give_up(&places[0], DEPARTURES_MIN - 1);
+            places[0].begin_request().answer();
+            assert_eq!(admits(&capacity, Caller::Client), None);
+            advance(Duration::from_secs(1)).await;
+        }
+
+        give_up(&places[0], DEPARTURES_MIN);
+        assert_eq!(admits(&capacity, Caller::Client), Some(false));
+        assert_eq!(admits(&capacity, Caller::Probe), Some(true));
+        assert_eq!(admits(&capacity, Caller::Cluster), Some(true));
+
+        advance(Duration::from_secs(1)).await;
+        assert_eq!(admits(&capacity, Caller::Client), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clients_that_leave_a_server_with_room_are_no_overload() {
+        let (capacity, mut places) = server(8);
+        give_up(&places[0], DEPARTURES_MIN);
+
+        places.extend((0..8).map(|_| capacity.enter()));
+        assert_eq!(admits(&capacity, Caller::Client), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_eviction_renews_an_overload_and_does_not_begin_one() {
+        for (departures, admitted) in [(0, None), (DEPARTURES_MIN, Some(false))] {
+            let (capacity, mut places) = server(16 + RESERVE);
+            give_up(&places[0], departures);
+            advance(Duration::from_secs(1)).await;
+
+            let waiting = places.pop().unwrap();
+            let evicted = async move { waiting.admit(Caller::Client).await.is_err() };
+            let (is_evicted, _next) = tokio::join!(evicted, capacity.make_room(false));
+
+            assert!(is_evicted);
+            assert_eq!(admits(&capacity, Caller::Client), admitted);
+        }
+    }
+
+    #[cfg(feature = "http2")]
+    #[tokio::test(start_paused = true)]
+    async fn an_overload_rejects_streams_before_their_client_has_to_queue_them() {
+        let (capacity, places) = server(14);
+        assert!(capacity.enter_stream(Caller::Client).is_some());
+
+        give_up(&places[0], DEPARTURES_MIN);
+        assert!(capacity.enter_stream(Caller::Client).is_none());
+        assert!(capacity.enter_stream(Caller::Probe).is_some());
+    }
+}

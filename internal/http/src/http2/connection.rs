@@ -1,0 +1,334 @@
+//! Admits the streams of one connection, and decides when it ends.
+//!
+//! A request needs a place within `connections_max`, as it does with HTTP/1.1. One at a time borrows that of its connection, and
+//! each further one takes its own. A connection on which a peer has proved its identity needs none.
+
+use std::convert::Infallible;
+use std::future::{pending, poll_fn, ready};
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use h2::Reason;
+use h2::server::SendResponse;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::{JoinSet, yield_now};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::batching::{AfterHandlers, serve_together};
+use super::exchange::{self, Exchange, NOTICE_WITHIN};
+use super::send::Reply;
+use super::wire::Wire;
+use crate::capacity::{self, Caller, FIRST_REQUEST_WITHIN, Place};
+use crate::limits::HttpLimits;
+use crate::peers::{Answer, PeerProof};
+use crate::shared::{Client, Shared};
+use crate::socket::Stream;
+
+/// The calls of the transport on one connection whose callers have not proved their identity yet.
+const UNPROVEN_CALLS_MAX: usize = 32;
+
+struct Connection<'a> {
+    server: &'a Arc<Shared>,
+    client: Client,
+    limits: HttpLimits,
+    /// `None` once a peer has used the connection.
+    place: Option<Arc<Place>>,
+    /// Held by the request that uses `place`.
+    loan: Arc<Semaphore>,
+    /// The requests that have arrived together, until the connection has read all of them.
+    arrived: Vec<BoxFuture<'static, ()>>,
+    requests: JoinSet<()>,
+    rejections: JoinSet<()>,
+    /// The calls of the transport.
+    calls: JoinSet<()>,
+    proven_calls: watch::Sender<usize>,
+    has_asked: bool,
+    idle_since: Instant,
+    /// The time at which the client was told to open no more streams.
+    closing_since: Option<Instant>,
+}
+
+/// The reason for which a connection will take the next step towards its end.
+enum Due {
+    Never,
+    After(Duration),
+    /// It has had no request yet, and is safe for this time.
+    Unused(Arc<Place>, Duration),
+    /// It makes room for others, or else stays for this time.
+    Idle(Duration),
+}
+
+pub(crate) async fn serve(
+    server: &Arc<Shared>,
+    stream: Box<dyn Stream>,
+    client: Client,
+    place: Place,
+) -> io::Result<()> {
+    let limits = server.limits.borrow().clone();
+    let handshake = Wire::handshake(stream, &limits, Arc::clone(&server.rejections));
+    let wire = tokio::select! {
+        biased;
+        never = place.move_up() => match never {},
+        wire = handshake => wire.map_err(io::Error::other)?,
+        () = server.gives_up_on(&place) => return Ok(()),
+    };
+
+    let connection = Connection {
+        server,
+        client,
+        limits,
+        place: Some(Arc::new(place)),
+        loan: Arc::new(Semaphore::new(1)),
+        arrived: Vec::new(),
+        requests: JoinSet::new(),
+        rejections: JoinSet::new(),
+        calls: JoinSet::new(),
+        proven_calls: watch::Sender::new(0),
+        has_asked: false,
+        idle_since: Instant::now(),
+        closing_since: None,
+    };
+    connection.run(wire).await.map_err(io::Error::other)
+}
+
+impl Connection<'_> {
+    async fn run(mut self, mut wire: Wire) -> Result<(), h2::Error> {
+        let server = self.server;
+        let mut proofs = self.proven_calls.subscribe();
+        let mut moves_up = move_up(self.place.clone());
+        let mut stops = pin!(server.stops());
+        let mut is_stopping = false;
+
+        let own = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+        let after_handlers = server
+            .has_port_runtime
+            .then(|| AfterHandlers::waker(server.application.clone(), own));
+
+        loop {
+            if self.place.is_some() && self.has_peer() && self.loan.available_permits() > 0 {
+                self.place = None;
+                moves_up = move_up(None);
+            }
+
+            // A call of the transport must not wait for the handlers.
+            let waker = after_handlers.as_ref().filter(|_| self.calls.is_empty());
+            let due = self.due(is_stopping);
+            tokio::select! {
+                biased;
+                Some(_) = self.requests.join_next() => self.collect_responses().await,
+                Some(_) = self.calls.join_next() => {}
+                accepted = wire.accept(waker) => match accepted? {
+                    Some((request, reply)) => self.begin(request, reply, is_stopping),
+                    None => return Ok(()),
+                },
+                () = ready(()), if !self.arrived.is_empty() => self.start_requests(),
+                never = &mut moves_up => match never {},
+                _ = proofs.changed() => {}
+                () = &mut stops, if !is_stopping => is_stopping = true,
+                () = due.wait(server) => {
+                    if self.closing_since.is_some() {
+                        return self.flush(wire).await;
+                    }
+                    self.close(&mut wire);
+                }
+            }
+        }
+    }
+
+    fn has_peer(&self) -> bool {
+        *self.proven_calls.borrow() > 0
+    }
+
+    fn is_regular(&self) -> bool {
+        self.place.as_ref().is_some_and(|place| place.is_regular())
+    }
+
+    /// Lets the other requests run that are ready, so that one system call sends all their responses.
+    async fn collect_responses(&mut self) {
+        if !self.requests.is_empty() {
+            yield_now().await;
+            while self.requests.try_join_next().is_some() {}
+        }
+        self.idle_since = Instant::now();
+    }
+
+    fn due(&self, is_stopping: bool) -> Due {
+        if self.has_peer() {
+            return Due::Never;
+        }
+        if self.has_asked && self.closing_since.is_none() && self.client.must_reconnect() {
+            return Due::After(Duration::ZERO);
+        }
+        if !self.requests.is_empty() {
+            let must_close = self.closing_since.is_none() && (is_stopping || !self.is_regular());
+            return if must_close {
+                Due::After(Duration::ZERO)
+            } else {
+                Due::Never
+            };
+        }
+
+        let rest_of = |time: Duration| time.saturating_sub(self.idle_since.elapsed());
+        match &self.place {
+            _ if self.closing_since.is_some() => Due::After(rest_of(NOTICE_WITHIN)),
+            None => Due::After(Duration::ZERO),
+            Some(_) if self.has_asked => Due::Idle(rest_of(self.limits.idle_timeout.0)),
+            Some(place) if self.calls.is_empty() => Due::Unused(Arc::clone(place), Duration::ZERO),
+            // A peer needs some round trips for its proof.
+            Some(place) => Due::Unused(Arc::clone(place), rest_of(FIRST_REQUEST_WITHIN)),
+        }
+    }
+
+    /// Tells the client which of its streams are still served, so that it can send the others elsewhere.
+    fn close(&mut self, wire: &mut Wire) {
+        self.closing_since = Some(Instant::now());
+        self.idle_since = Instant::now();
+
+        if self.has_asked || self.place.is_none() {
+            wire.frames.graceful_shutdown();
+        } else {
+            wire.frames.abrupt_shutdown(Reason::NO_ERROR);
+        }
+    }
+
+    /// The last responses may still be on their way to a slow client.
+    async fn flush(&mut self, mut wire: Wire) -> Result<(), h2::Error> {
+        if !self.is_regular() || !wire.frames.has_streams() {
+            return Ok(());
+        }
+
+        let rest = async {
+            while let Some((_, mut reply)) = wire.accept(None).await? {
+                reply.send_reset(Reason::REFUSED_STREAM);
+            }
+            Ok(())
+        };
+        timeout(self.limits.unread_timeout.0, rest)
+            .await
+            .unwrap_or(Ok(()))
+    }
+
+    fn begin(&mut self, mut request: Request, mut reply: SendResponse<Bytes>, is_stopping: bool) {
+        if self
+            .closing_since
+            .is_some_and(|since| since.elapsed() > NOTICE_WITHIN)
+        {
+            return reply.send_reset(Reason::REFUSED_STREAM);
+        }
+
+        self.server.describe(&mut request, &self.client);
+        if let Some(answer) = self.server.peers.at(request.uri().path()) {
+            return self.begin_call(&answer, request, reply);
+        }
+
+        self.has_asked = true;
+        // A proxy may put clients on the connection of a peer, which stays open.
+        if is_stopping && self.has_peer() {
+            return self.reject(request, reply, capacity::stopping());
+        }
+        let Some((place, loan)) = self.place_for_request(&request) else {
+            return self.reject(request, reply, capacity::full());
+        };
+
+        let exchange = Exchange {
+            place,
+            loan,
+            router: self.server.router.clone(),
+            overdue: self.server.overdue.clone(),
+            buffers: self.server.budget.buffers(),
+            idle_timeout: self.limits.idle_timeout.0,
+            unread_timeout: self.limits.unread_timeout.0,
+        };
+        self.arrived.push(Box::pin(exchange.run(request, reply)));
+    }
+
+    fn start_requests(&mut self) {
+        let application = &self.server.application;
+        if self.server.has_port_runtime && self.arrived.len() > 1 {
+            let together = serve_together(std::mem::take(&mut self.arrived));
+            self.requests.spawn_on(together, application);
+            return;
+        }
+
+        for request in self.arrived.drain(..) {
+            self.requests.spawn_on(request, application);
+        }
+    }
+
+    fn place_for_request(
+        &self,
+        request: &Request,
+    ) -> Option<(Arc<Place>, Option<OwnedSemaphorePermit>)> {
+        if self.place.as_ref().is_some_and(|own| own.is_surplus()) {
+            return None;
+        }
+
+        if let Some(own) = &self.place
+            && let Ok(loan) = Arc::clone(&self.loan).try_acquire_owned()
+        {
+            return Some((Arc::clone(own), Some(loan)));
+        }
+
+        let place = self.server.capacity.enter_stream(Caller::of(request))?;
+        Some((Arc::new(place), None))
+    }
+
+    fn begin_call(&mut self, answer: &Answer, request: Request, mut reply: SendResponse<Bytes>) {
+        if self.calls.len() >= *self.proven_calls.borrow() + UNPROVEN_CALLS_MAX {
+            return reply.send_reset(Reason::REFUSED_STREAM);
+        }
+
+        let response = answer(request, PeerProof(self.proven_calls.clone()));
+        let unread_timeout = self.limits.unread_timeout.0;
+        self.calls.spawn(async move {
+            Reply::new(reply).send(response, unread_timeout).await;
+        });
+    }
+
+    fn reject(&mut self, request: Request, mut reply: SendResponse<Bytes>, rejection: Response) {
+        let Ok(permit) = Arc::clone(&self.server.rejections).try_acquire_owned() else {
+            return reply.send_reset(Reason::REFUSED_STREAM);
+        };
+
+        while self.rejections.try_join_next().is_some() {}
+        self.rejections.spawn(async move {
+            exchange::reject(request, &mut Reply::new(reply), rejection).await;
+            drop(permit);
+        });
+    }
+}
+
+impl Due {
+    async fn wait(self, server: &Shared) {
+        match self {
+            Self::Never => pending().await,
+            Self::After(Duration::ZERO) => {}
+            Self::After(time) => sleep(time).await,
+            Self::Unused(place, grace) => {
+                if !grace.is_zero() {
+                    sleep(grace).await;
+                }
+                server.gives_up_on(&place).await;
+            }
+            Self::Idle(time) => tokio::select! {
+                () = server.capacity.crowded() => {}
+                () = server.stops() => {}
+                () = sleep(time) => {}
+            },
+        }
+    }
+}
+
+fn move_up(place: Option<Arc<Place>>) -> BoxFuture<'static, Infallible> {
+    match place {
+        Some(place) => Box::pin(async move { place.move_up().await }),
+        None => Box::pin(pending()),
+    }
+}

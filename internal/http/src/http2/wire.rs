@@ -1,0 +1,164 @@
+//! Reads and writes the frames of one connection, so that no stream can block or end the others.
+//!
+//! A proxy may put Raft and many clients on one connection. They share two limits of `h2`:
+//! - The connection's window. It is as large as possible, so only each stream's own window holds its sender back.
+//! - The budget for small frames that are unread, beyond which `h2` ends the connection. So the connection is read in turns,
+//!   between which the frames are collected.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll, Waker, ready};
+
+use axum::extract::Request;
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use h2::server::{Builder, SendResponse};
+use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
+use tokio::sync::Semaphore;
+
+use super::receive::request_of;
+use crate::limits::HttpLimits;
+use crate::socket::{Stream, WriteLimit};
+
+/// The bytes of one request that may wait for its handler. Each request has a place, so `connections_max` bounds their sum.
+const STREAM_WINDOW: u32 = 1 << 20;
+/// The maximum of HTTP/2 (RFC 9113, section 6.9.1).
+const CONNECTION_WINDOW: u32 = u32::MAX / 2;
+/// A turn ends with the read that passes this many bytes.
+const TURN_BYTES: usize = 64 << 10;
+/// `h2` charges up to 256 bytes for a frame of 10. The frames of one turn stay well below this.
+const SMALL_FRAMES_BUDGET: usize = 32 << 20;
+const FRAME_BYTES_MAX: u32 = 128 << 10;
+const HEADER_BYTES_MAX: u32 = 64 << 10;
+const SEND_BUFFER_BYTES: usize = 128 << 10;
+/// Joins a frame of the usual size with its header.
+const WRITE_BUFFER_BYTES: usize = 32 << 10;
+/// Clients assume this many streams until they know the limit.
+const STREAMS_MIN: usize = 100;
+
+pub(super) struct Wire {
+    pub(super) frames: h2::server::Connection<InTurns, Bytes>,
+    /// The bytes that the current turn may still read.
+    turn: Arc<AtomicUsize>,
+    /// One for each request whose body is still arriving.
+    collectors: FuturesUnordered<BoxFuture<'static, ()>>,
+    rejections: Arc<Semaphore>,
+}
+
+/// A stream whose reads pause at the end of a turn.
+///
+/// It offers no vectored writes, with which `h2` makes a system call for each body of 256 bytes or more. Without them, `h2`
+/// collects those below 1 KiB.
+pub(super) struct InTurns {
+    stream: WriteLimit,
+    turn: Arc<AtomicUsize>,
+}
+
+type Accepted = Result<Option<(Request, SendResponse<Bytes>)>, h2::Error>;
+
+impl Wire {
+    pub(super) async fn handshake(
+        stream: Box<dyn Stream>,
+        limits: &HttpLimits,
+        rejections: Arc<Semaphore>,
+    ) -> Result<Self, h2::Error> {
+        let turn = Arc::new(AtomicUsize::new(TURN_BYTES));
+        let stream = BufWriter::with_capacity(WRITE_BUFFER_BYTES, stream);
+        let stream = InTurns {
+            stream: WriteLimit::new(Box::new(stream), limits.unread_timeout.0),
+            turn: Arc::clone(&turn),
+        };
+
+        let streams_max = limits.connections_max.max(STREAMS_MIN);
+        let frames = Builder::new()
+            .initial_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW)
+            .data_frame_budget(SMALL_FRAMES_BUDGET)
+            .max_frame_size(FRAME_BYTES_MAX)
+            .max_header_list_size(HEADER_BYTES_MAX)
+            .max_send_buffer_size(SEND_BUFFER_BYTES)
+            .max_concurrent_streams(streams_max.try_into().unwrap_or(u32::MAX))
+            // All requests of a connection may time out together while this process is paused.
+            .max_pending_accept_reset_streams(streams_max)
+            .handshake(stream)
+            .await?;
+
+        Ok(Self {
+            frames,
+            turn,
+            collectors: FuturesUnordered::new(),
+            rejections,
+        })
+    }
+
+    /// Runs the connection until its next request. `None` at its end. A `waker` takes the place of the task's own.
+    pub(super) async fn accept(&mut self, waker: Option<&Waker>) -> Accepted {
+        poll_fn(|own| self.poll_accept(&mut Context::from_waker(waker.unwrap_or(own.waker()))))
+            .await
+    }
+
+    fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<Accepted> {
+        let accepted = self.frames.poll_accept(context);
+        while let Poll::Ready(Some(())) = self.collectors.poll_next_unpin(context) {}
+
+        // Until then, there are streams without a collector.
+        if accepted.is_pending() {
+            self.turn.store(TURN_BYTES, Ordering::Relaxed);
+        }
+
+        let Some((request, reply)) = ready!(accepted).transpose()? else {
+            return Poll::Ready(Ok(None));
+        };
+        let (request, collector) = request_of(request);
+        if let Some(collector) = collector {
+            let collected = collector.run(Arc::clone(&self.rejections));
+            self.collectors.push(Box::pin(collected));
+        }
+        Poll::Ready(Ok(Some((request, reply))))
+    }
+}
+
+impl AsyncRead for InTurns {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let left = self.turn.load(Ordering::Relaxed);
+        if left == 0 {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+
+        let read = buffer.filled().len() - before;
+        self.turn
+            .store(left.saturating_sub(read), Ordering::Relaxed);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for InTurns {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}

@@ -1,0 +1,70 @@
+//! The HTTP port of a service: the code that faces every client, and decides who gets in.
+//!
+//! | step of a request | module |
+//! |---|---|
+//! | the connection is accepted, and gets TLS | `server`, `socket`, `trusted` |
+//! | it gets a place, or is rejected | `capacity` |
+//! | the request is read | `server` for HTTP/1.1, `http2` and `grpc` |
+//! | its body and its stream are bounded | `body`, `buffers`, `streams` |
+//! | its permission is checked | [`access`] |
+//!
+//! `client` and `connector` are the other end, for nodes and `raftctl`.
+//!
+//! Users name these items through `raft_admin::http`, `raft_admin::server` and `raft_admin::signals`. Only `raft-admin` of the same
+//! version may depend on this crate.
+
+pub mod access;
+mod body;
+mod buffers;
+mod capacity;
+mod client;
+mod connector;
+#[cfg(feature = "http2")]
+#[doc(hidden)]
+pub mod grpc;
+#[cfg(feature = "http2")]
+mod http2;
+mod limits;
+mod overload;
+mod peers;
+mod port_runtime;
+mod preconditions;
+mod retry;
+mod runtime_lag;
+mod server;
+mod shared;
+pub mod signals;
+mod socket;
+mod streams;
+mod trusted;
+#[doc(hidden)]
+pub mod watchdog;
+
+pub use buffers::Buffers;
+pub use client::{HttpClient, RequestError};
+pub use limits::HttpLimits;
+#[doc(hidden)]
+pub use peers::{Mounted, PeerProof, PeerRoute};
+pub use preconditions::without_entity_tags;
+pub use raft_transport_stream::tls::{ClientCertificate, Credentials, TlsConfig, TlsError};
+pub use retry::Retry;
+pub use server::HttpServer;
+pub use shared::OpenConnections;
+pub use streams::{OpenStream, Streams, TooManyStreams};
+
+use raft_cluster::api::Problem;
+#[cfg(feature = "http2")]
+use raft_cluster::internal::api::now;
+use raft_cluster::internal::erased::boxed;
+use shared::{ServerAddress, TakesSecret};
+
+/// The items that only `raft-admin` uses.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::capacity::{HOPS, UNHANDLED};
+    pub use crate::client::{ConnectTo, Proxied};
+    pub use crate::connector::host_and_port;
+    pub use crate::shared::ServerAddress;
+    pub use crate::streams::StreamCounts;
+    pub use crate::watchdog;
+}

@@ -1,0 +1,173 @@
+//! The part of a server that all its connections share.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+
+use axum::Router;
+use axum::extract::{ConnectInfo, FromRequestParts, Request};
+use axum::http::request::Parts;
+use futures_util::FutureExt as _;
+use raft_transport_stream::CredentialExpiry;
+use raft_transport_stream::tls::{ClientCertificate, Credentials};
+use tokio::runtime::Handle;
+#[cfg(feature = "http2")]
+use tokio::sync::Semaphore;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::buffers::Budget;
+use super::capacity::{Capacity, FIRST_REQUEST_WITHIN, Place};
+use super::limits::HttpLimits;
+use super::peers::PeerRoute;
+use super::streams::{StreamCounts, Streams};
+
+pub(crate) struct Shared {
+    pub(crate) router: Router,
+    /// The runtime of the handlers.
+    pub(crate) application: Handle,
+    /// Whether connections begin on a [runtime of the port](super::port_runtime).
+    pub(crate) has_port_runtime: bool,
+    #[cfg_attr(
+        not(feature = "http2"),
+        expect(dead_code, reason = "peers connect only by HTTP/2")
+    )]
+    pub(crate) peers: PeerRoute,
+    pub(crate) budget: Arc<Budget>,
+    pub(crate) tls: Option<ServerTls>,
+    pub(crate) limits: watch::Receiver<HttpLimits>,
+    pub(crate) capacity: Arc<Capacity>,
+    /// Bounds the HTTP/2 streams that have no place, and are being rejected or discarded.
+    #[cfg(feature = "http2")]
+    pub(crate) rejections: Arc<Semaphore>,
+    /// Whether the server is stopping.
+    pub(crate) stopping: watch::Sender<bool>,
+    /// Aborts the requests that have not finished within `stop_timeout`.
+    pub(crate) overdue: CancellationToken,
+    streams: Streams,
+}
+
+#[derive(Debug)]
+pub(crate) struct ServerTls {
+    pub(crate) credentials: Arc<Credentials>,
+    /// Whether a client may do without TLS.
+    pub(crate) takes_plain_text: bool,
+}
+
+/// An extension of a request: its server takes the cluster's secret as a proof, and the client has given none.
+#[derive(Clone, Copy)]
+pub(crate) struct TakesSecret;
+
+/// An extension of a request: the address to which its client has connected.
+#[derive(Clone, Copy, Debug)]
+pub struct ServerAddress(pub SocketAddr);
+
+/// The other end of a connection.
+pub(crate) struct Client {
+    pub(crate) address: SocketAddr,
+    pub(crate) connected_to: ServerAddress,
+    pub(crate) certificate: Option<ClientCertificate>,
+    pub(crate) renewals: CredentialExpiry,
+}
+
+impl Client {
+    /// Whether this is a node that has been shown a former certificate. It cuts the connection when it stops trusting that one.
+    pub(crate) fn must_reconnect(&self) -> bool {
+        let certificate = self.certificate.as_ref();
+        certificate.is_some_and(|shown| shown.node.is_some()) && self.renewals.is_old()
+    }
+}
+
+#[cfg(feature = "http2")]
+const REJECTIONS_MAX: usize = 4096;
+
+impl Shared {
+    pub(crate) fn new(
+        router: Router,
+        peers: PeerRoute,
+        tls: Option<ServerTls>,
+        limits: watch::Receiver<HttpLimits>,
+        has_port_runtime: bool,
+    ) -> Arc<Self> {
+        let stopping = watch::Sender::new(false);
+        Arc::new(Self {
+            // Without a state, axum would build a handler and its layers again for each request.
+            router: router.with_state(()),
+            application: Handle::current(),
+            has_port_runtime,
+            peers,
+            budget: Budget::new(limits.clone()),
+            tls,
+            capacity: Capacity::new(limits.clone()),
+            #[cfg(feature = "http2")]
+            rejections: Arc::new(Semaphore::new(REJECTIONS_MAX)),
+            streams: Streams::new(stopping.subscribe(), limits.clone()),
+            stopping,
+            overdue: CancellationToken::new(),
+            limits,
+        })
+    }
+
+    /// Adds the extensions that handlers find in each request.
+    pub(crate) fn describe<B>(self: &Arc<Self>, request: &mut Request<B>, client: &Client) {
+        let extensions = request.extensions_mut();
+        extensions.insert(OpenConnections(Arc::downgrade(self)));
+        extensions.insert(self.streams.clone());
+        extensions.insert(ConnectInfo(client.address));
+        extensions.insert(client.connected_to);
+        if let Some(certificate) = &client.certificate {
+            extensions.insert(certificate.clone());
+        } else if self
+            .tls
+            .as_ref()
+            .is_some_and(|tls| tls.credentials.has_secret())
+        {
+            extensions.insert(TakesSecret);
+        }
+    }
+
+    pub(crate) async fn stops(&self) {
+        let mut stopping = self.stopping.subscribe();
+        // It cannot fail, because `self` has the sender.
+        let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
+    }
+
+    /// Waits until a connection that has sent no request yet is to be closed.
+    pub(crate) async fn gives_up_on(&self, place: &Place) {
+        let idle_timeout = self.limits.borrow().idle_timeout.0;
+        tokio::select! {
+            () = place.must_give_way() => {}
+            () = self.stops().then(|()| sleep(FIRST_REQUEST_WITHIN)) => {}
+            () = sleep(idle_timeout) => {}
+        }
+    }
+}
+
+/// Counts the open connections of the server. A handler gets this as an argument.
+#[derive(Clone, Debug, Default)]
+pub struct OpenConnections(Weak<Shared>);
+
+impl OpenConnections {
+    /// The current number. `None` if the server has ended, or is of another kind.
+    pub fn count(&self) -> Option<u64> {
+        // The server holds one itself, and each connection holds one.
+        let holders = self.0.strong_count();
+        holders.checked_sub(1).map(|open| open as u64)
+    }
+
+    /// `None` if the server has ended, or is of a different kind.
+    #[doc(hidden)]
+    pub fn streams(&self) -> Option<StreamCounts> {
+        Some(self.0.upgrade()?.streams.counts())
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for OpenConnections {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        let connections = parts.extensions.get::<Self>();
+        Ok(connections.cloned().unwrap_or_default())
+    }
+}

@@ -1,0 +1,153 @@
+//! Answers that have no end, such as streams of events.
+
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use tokio::sync::watch;
+
+use super::limits::HttpLimits;
+
+/// The endless responses of a server, such as event streams. A handler gets this as an argument, and
+/// [begins](Self::begin) a stream with it. On a server of another kind, streams have no limit, and do not learn that
+/// the server stops.
+///
+/// The server counts a streaming gRPC call by itself.
+#[derive(Clone, Debug, Default)]
+pub struct Streams {
+    server: Option<Arc<Server>>,
+    /// Set for a gRPC call, which counts once, although its two bodies and its handler each begin a stream.
+    of_call: Option<Arc<Mutex<Weak<Slot>>>>,
+}
+
+#[derive(Debug)]
+struct Server {
+    stopping: watch::Receiver<bool>,
+    limits: watch::Receiver<HttpLimits>,
+    /// The number of open streams.
+    open: AtomicUsize,
+    rejected: AtomicU64,
+}
+
+/// An open stream. Its handler keeps this until the response has ended.
+#[derive(Debug)]
+pub struct OpenStream(Option<Arc<Slot>>);
+
+/// Counts as one open stream.
+#[derive(Debug)]
+struct Slot(Arc<Server>);
+
+/// The figures for the metrics.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StreamCounts {
+    /// The number of streams that are open now.
+    pub open: u64,
+    /// The number of streams that were rejected since the start.
+    pub rejected: u64,
+}
+
+/// The server has reached its limit of open streams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "this node has reached its limit of open streams: use a different node, or raise connections_max"
+)]
+pub struct TooManyStreams;
+
+impl Streams {
+    pub(crate) fn new(
+        stopping: watch::Receiver<bool>,
+        limits: watch::Receiver<HttpLimits>,
+    ) -> Self {
+        let server = Server {
+            stopping,
+            limits,
+            open: AtomicUsize::new(0),
+            rejected: AtomicU64::new(0),
+        };
+        Self {
+            server: Some(Arc::new(server)),
+            of_call: None,
+        }
+    }
+
+    /// A handle whose streams count as one.
+    #[cfg(feature = "http2")]
+    pub(crate) fn for_call(&self) -> Self {
+        Self {
+            server: self.server.clone(),
+            of_call: Some(Arc::default()),
+        }
+    }
+
+    pub(crate) fn counts(&self) -> StreamCounts {
+        let counts = self.server.as_ref().map(|server| StreamCounts {
+            open: server.open.load(Ordering::Relaxed) as u64,
+            rejected: server.rejected.load(Ordering::Relaxed),
+        });
+        counts.unwrap_or_default()
+    }
+
+    /// Begins a stream. Streams may use three quarters of the server's connections. The others remain for requests
+    /// that end, such as those of operators and of health checks.
+    ///
+    /// # Errors
+    /// [`TooManyStreams`].
+    pub fn begin(&self) -> Result<OpenStream, TooManyStreams> {
+        let Some(server) = &self.server else {
+            return Ok(OpenStream(None));
+        };
+        let Some(of_call) = &self.of_call else {
+            return Ok(OpenStream(Some(server.take_slot()?)));
+        };
+
+        let mut of_call = of_call.lock().unwrap_or_else(PoisonError::into_inner);
+        let slot = of_call.upgrade().map_or_else(|| server.take_slot(), Ok)?;
+        *of_call = Arc::downgrade(&slot);
+        Ok(OpenStream(Some(slot)))
+    }
+}
+
+impl Server {
+    fn take_slot(self: &Arc<Self>) -> Result<Arc<Slot>, TooManyStreams> {
+        let others = self.open.fetch_add(1, Ordering::Relaxed);
+        let slot = Slot(Arc::clone(self));
+
+        let max = self.limits.borrow().connections_max * 3 / 4;
+        if others >= max.max(1) {
+            self.rejected.fetch_add(1, Ordering::Relaxed);
+            return Err(TooManyStreams);
+        }
+        Ok(Arc::new(slot))
+    }
+}
+
+impl OpenStream {
+    /// Waits until the server stops. The stream should end then.
+    pub async fn server_stops(&self) {
+        match &self.0 {
+            // Fails if the server has ended.
+            Some(slot) => {
+                let mut stopping = slot.0.stopping.clone();
+                let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
+            }
+            None => std::future::pending().await,
+        }
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.0.open.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Streams {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        let streams = parts.extensions.get::<Self>();
+        Ok(streams.cloned().unwrap_or_default())
+    }
+}
