@@ -240,8 +240,6 @@ impl Drop for BatchReceiver {
 
 #[cfg(test)]
 mod tests {
-    use tokio::task::JoinSet;
-
     use super::*;
 
     const NOW: Timestamp = Timestamp::ZERO;
@@ -284,17 +282,15 @@ mod tests {
     #[tokio::test]
     async fn a_batch_is_due_when_the_runtime_adds_no_further_call() {
         let (batch, mut receiver) = watched();
-        let mut callers = JoinSet::new();
-        for number in 0..40 {
-            let batch = Arc::clone(&batch);
-            callers.spawn(async move {
-                // Each look at the sockets finds some requests.
-                for _ in 0..number / 4 {
-                    yield_now().await;
+        tokio::spawn(async move {
+            for _ in 0..20 {
+                // Each look at the sockets finds two requests.
+                for batch in [Arc::clone(&batch), Arc::clone(&batch)] {
+                    tokio::spawn(async move { call(&batch).gather().await });
                 }
-                call(&batch).gather().await;
-            });
-        }
+                yield_now().await;
+            }
+        });
 
         poll_fn(|context| receiver.poll_due(context)).await;
         assert_eq!(turn(&mut receiver, NOW), 40);

@@ -41,13 +41,10 @@ impl Call {
 async fn make_staggered(call: Call, group: &Group<Counter>) {
     let mut handlers = JoinSet::new();
     for number in 0..CALLS {
-        let group = group.clone();
-        handlers.spawn(async move {
-            for _ in 0..number / 2 {
-                yield_now().await;
-            }
-            call.make(group, number).await;
-        });
+        handlers.spawn(call.make(group.clone(), number));
+        if number % 2 == 1 {
+            yield_now().await;
+        }
     }
     handlers.join_all().await;
 }
