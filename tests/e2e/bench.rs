@@ -218,6 +218,7 @@ fn servers_are_measured_and_a_missing_one_is_skipped() {
     link("kv", env!("CARGO_BIN_EXE_kv")).unwrap();
     #[cfg(feature = "sqlite")]
     link("sqlite", env!("CARGO_BIN_EXE_sqlite")).unwrap();
+    link("counter", env!("CARGO_BIN_EXE_counter")).unwrap();
     let directory = programs.path().to_str().unwrap();
     let more = [
         "--programs",
@@ -232,6 +233,7 @@ fn servers_are_measured_and_a_missing_one_is_skipped() {
     if cfg!(feature = "sqlite") {
         expected.extend(["SQL writes", "linearizable SQL reads"]);
     }
+    expected.extend(["additions", "linearizable reads of a counter"]);
     assert_eq!(calls, expected);
     assert!(lines[0]["figures"]["syncs_a_node"]["median"].as_f64() > Some(0.0));
     assert!(fact(&report, "servers' CPU time for a request").is_finite());
