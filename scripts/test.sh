@@ -12,7 +12,7 @@ cd "$(dirname "$0")/.."
 # Parts of the names of the slowest tests.
 slowest=(
   # Long procedures with real processes.
-  operating:: deploy:: matrix:: links:: wrong_majority:: tenants:: shards:: sqlite::cluster:: bench:: own_backends::
+  operating:: deploy:: matrix:: links:: wrong_majority:: tenants:: shards:: sqlite::cluster:: linearizable:: bench:: own_backends::
   released:: released_data:: releases::
   # Clusters of many hosts.
   whole_cluster:: simulation::cluster:: simulation::large_state::

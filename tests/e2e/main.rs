@@ -32,6 +32,8 @@ mod inspect;
 mod joining;
 #[cfg(any(feature = "wal", feature = "redb", feature = "rocksdb"))]
 mod kill_and_restart;
+#[cfg(all(feature = "wal", feature = "tcp"))]
+mod linearizable;
 #[cfg(feature = "tcp")]
 mod links;
 #[cfg(all(feature = "wal", feature = "tls"))]
