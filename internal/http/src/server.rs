@@ -66,13 +66,13 @@ const HANDSHAKE: u8 = 22;
 /// descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The connections that can wait to be accepted. Tokio's 128 are too few for a pool that connects at once: the system drops the
-/// further attempts, and their clients repeat them only after a second. It is the default maximum of Linux.
-const BACKLOG: u16 = 4096;
+/// further attempts, and their clients repeat them only after a second. A longer queue would only make probes wait in an overload.
+const BACKLOG: u16 = 1024;
 /// The time for the frames by which clients and peers learn that their calls have ended.
 const LAST_FRAMES_WITHIN: Duration = Duration::from_millis(250);
 
 impl HttpServer {
-    /// Serves plain HTTP on this listener, with the default limits. The listener gets a backlog of 4,096 connections, as far as the
+    /// Serves plain HTTP on this listener, with the default limits. The listener gets a backlog of 1,024 connections, as far as the
     /// system allows.
     pub fn new(listener: TcpListener) -> Self {
         // A system that refuses keeps the former backlog.
@@ -253,7 +253,9 @@ fn close(listener: TcpListener) -> Vec<(TcpStream, SocketAddr)> {
     };
 
     // The bound lets a stop end while more keep arriving.
-    std::iter::from_fn(next).take(BACKLOG.into()).collect()
+    std::iter::from_fn(next)
+        .take(2 * usize::from(BACKLOG))
+        .collect()
 }
 
 /// Aborts the connections that have not ended `within` this time.
