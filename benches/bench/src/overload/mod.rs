@@ -5,6 +5,7 @@
 
 mod client;
 mod cluster;
+mod cpu_limit;
 mod figures;
 mod generator;
 mod page;
@@ -25,6 +26,7 @@ use raft_admin::terminal::{complain, say};
 use raft_core::units::HumanDuration;
 
 use self::cluster::{Cluster, Setup};
+use self::cpu_limit::CpuLimit;
 use self::report::Report;
 use self::subject::Subject;
 use crate::service::servers::Plan;
@@ -48,6 +50,9 @@ pub struct OverloadOptions {
     /// The time for which a busy handler blocks its thread.
     #[arg(long, default_value = "10ms")]
     handler_time: HumanDuration,
+    /// Give each server at most this percentage of a core, so that the load generator is not the bottleneck. Needs root.
+    #[arg(long, value_name = "PERCENT", value_parser = value_parser!(u32).range(5..=10_000))]
+    cpu_percent: Option<u32>,
     /// Speak HTTP/1.1 also with servers that have HTTP/2, except with etcd.
     #[arg(long)]
     http1: bool,
@@ -158,7 +163,12 @@ impl OverloadOptions {
 
     async fn measure_one(&self, setup: &Setup, report: &mut Report) -> Result<(), Failure> {
         complain(format_args!("{}: starting ...", setup.subject.name()));
+        // Declared first, so that it outlives the servers.
+        let mut cpu_limit = CpuLimit::default();
         let mut cluster = Cluster::start(setup).await?;
+        if let Some(percent) = self.cpu_percent {
+            cpu_limit.apply(percent, cluster.servers.process_ids())?;
+        }
 
         let capacity_of_kv = report.of(Subject::Kv).map(|kv| kv.capacity_a_second);
         let base_rate = capacity_of_kv.filter(|_| setup.subject == Subject::Etcd);

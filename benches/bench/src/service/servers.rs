@@ -105,6 +105,10 @@ impl Servers {
         Ok(servers)
     }
 
+    pub(crate) fn process_ids(&self) -> impl Iterator<Item = u32> {
+        self.children.iter().map(Child::id)
+    }
+
     /// Waits until a member `leads`, and returns its address for clients.
     pub(crate) async fn leader(
         &mut self,
