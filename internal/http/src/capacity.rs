@@ -21,7 +21,6 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::limits::HttpLimits;
 use super::overload::Overload;
-use super::runtime_lag::RuntimeLag;
 use crate::Problem;
 
 /// The request header that counts the nodes which have forwarded a request.
@@ -54,7 +53,6 @@ pub(crate) struct Capacity {
     /// Requests of nodes and operators may last long, so they get only half of the reserve.
     for_cluster: Arc<Semaphore>,
     overload: Overload,
-    lag: RuntimeLag,
     overflow: Notify,
     /// The time since which no new connection has found room in the reserve.
     overflows_since: Mutex<Option<Instant>>,
@@ -71,7 +69,11 @@ pub(crate) struct Place {
 }
 
 /// A request without a response. If this is dropped, its client has given up.
-pub(crate) struct Unanswered<'a>(Option<&'a Capacity>);
+pub(crate) struct Unanswered<'a> {
+    capacity: &'a Capacity,
+    /// Whether it waits for its turn, before its handler or within a full server.
+    is_waiting: bool,
+}
 
 /// The sender of a request, by its own account. That affects only the order of service.
 #[derive(Clone, Copy)]
@@ -94,7 +96,6 @@ impl Capacity {
             turn: Mutex::new(()),
             for_cluster: Arc::new(Semaphore::new(RESERVE / 2)),
             overload: Overload::default(),
-            lag: RuntimeLag::default(),
             overflow: Notify::new(),
             overflows_since: Mutex::new(None),
         })
@@ -251,24 +252,24 @@ impl Place {
             biased;
             () = self.becomes_regular() => Ok(()),
             admitted = within_reserve => admitted,
-            () = self.evicted() => {
-                capacity.overload.note_eviction();
-                Err(Full)
-            }
+            () = self.evicted() => Err(Full),
         }
     }
 
-    /// Whether a request that has a place is rejected all the same, because the handlers are [far behind](super::runtime_lag).
+    /// Whether a request that has a place is rejected all the same, because the handlers are [far behind](super::overload).
     pub(crate) fn sheds<B>(&self, request: &Request<B>) -> bool {
         let is_admin = || request.uri().path().starts_with("/raft/");
-        self.capacity.lag.is_too_long()
+        self.capacity.overload.is_runtime_behind()
             && !is_admin()
             && !matches!(Caller::of(request), Caller::Probe)
     }
 
     /// Begins the wait of a request for its response.
     pub(crate) fn begin_request(&self) -> Unanswered<'_> {
-        Unanswered(Some(&self.capacity))
+        Unanswered {
+            capacity: &self.capacity,
+            is_waiting: true,
+        }
     }
 
     /// Waits until a connection that has sent no request yet must make room for others.
@@ -307,20 +308,20 @@ impl Drop for Place {
 }
 
 impl Unanswered<'_> {
-    pub(crate) fn answer(mut self) {
-        self.0 = None;
+    /// Runs the handler. It is not polled if the client has left already.
+    pub(crate) async fn answer<T>(mut self, handler: impl Future<Output = T>) -> T {
+        // In a full server, its client may have had to queue it, and the node may queue it again.
+        self.is_waiting = self.capacity.is_nearly_full();
+        let response = handler.await;
+        self.is_waiting = false;
+        response
     }
 }
 
 impl Drop for Unanswered<'_> {
     fn drop(&mut self) {
-        let Some(capacity) = self.0 else {
-            return;
-        };
-
-        capacity.lag.note_departure();
-        if capacity.is_nearly_full() {
-            capacity.overload.note_departure();
+        if self.is_waiting {
+            self.capacity.overload.note_lost_request();
         }
     }
 }
@@ -371,7 +372,7 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
-    use crate::overload::DEPARTURES_MIN;
+    use crate::overload::{LASTS, LOST_MIN};
 
     /// A server with 16 places, of which this many are taken.
     fn server(taken: usize) -> (Arc<Capacity>, Vec<Place>) {
@@ -384,9 +385,11 @@ mod tests {
         (capacity, places)
     }
 
+    /// These clients leave after their handlers have begun.
     fn give_up(place: &Place, clients: usize) {
         for _ in 0..clients {
-            drop(place.begin_request());
+            let answered = place.begin_request().answer(pending::<()>());
+            assert!(answered.now_or_never().is_none());
         }
     }
 
@@ -400,44 +403,43 @@ mod tests {
     async fn clients_wait_unless_many_others_have_just_given_up() {
         let (capacity, places) = server(16);
         for _ in 0..3 {
-            give_up(&places[0], DEPARTURES_MIN - 1);
-            places[0].begin_request().answer();
+            give_up(&places[0], LOST_MIN - 1);
+            places[0].begin_request().answer(async {}).await;
             assert_eq!(admits(&capacity, Caller::Client), None);
             advance(Duration::from_secs(1)).await;
         }
 
-        give_up(&places[0], DEPARTURES_MIN);
+        give_up(&places[0], LOST_MIN);
         assert_eq!(admits(&capacity, Caller::Client), Some(false));
         assert_eq!(admits(&capacity, Caller::Probe), Some(true));
         assert_eq!(admits(&capacity, Caller::Cluster), Some(true));
 
-        advance(Duration::from_secs(1)).await;
+        advance(LASTS).await;
         assert_eq!(admits(&capacity, Caller::Client), None);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn clients_that_leave_a_server_with_room_are_no_overload() {
-        let (capacity, mut places) = server(8);
-        give_up(&places[0], DEPARTURES_MIN);
-
-        places.extend((0..8).map(|_| capacity.enter()));
-        assert_eq!(admits(&capacity, Caller::Client), None);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_eviction_renews_an_overload_and_does_not_begin_one() {
-        for (departures, admitted) in [(0, None), (DEPARTURES_MIN, Some(false))] {
-            let (capacity, mut places) = server(16 + RESERVE);
-            give_up(&places[0], departures);
-            advance(Duration::from_secs(1)).await;
-
-            let waiting = places.pop().unwrap();
-            let evicted = async move { waiting.admit(Caller::Client).await.is_err() };
-            let (is_evicted, _next) = tokio::join!(evicted, capacity.make_room(false));
-
-            assert!(is_evicted);
-            assert_eq!(admits(&capacity, Caller::Client), admitted);
+    async fn clients_that_leave_requests_which_have_not_waited_are_no_overload() {
+        let (capacity, places) = server(8);
+        let poll = || Box::pin(places[0].begin_request().answer(pending::<()>()));
+        let mut long_polls = Vec::from_iter((0..LOST_MIN).map(|_| poll()));
+        for long_poll in &mut long_polls {
+            assert!(long_poll.now_or_never().is_none());
         }
+
+        let _others = Vec::from_iter((0..8).map(|_| capacity.enter()));
+        drop(long_polls);
+        assert_eq!(admits(&capacity, Caller::Client), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clients_that_leave_before_their_handlers_begin_overload_a_server_with_room() {
+        let (capacity, places) = server(1);
+        for _ in 0..LOST_MIN {
+            drop(places[0].begin_request().answer(async {}));
+        }
+
+        assert!(capacity.overload.is_current());
     }
 
     #[cfg(feature = "http2")]
@@ -446,7 +448,7 @@ mod tests {
         let (capacity, places) = server(14);
         assert!(capacity.enter_stream(Caller::Client).is_some());
 
-        give_up(&places[0], DEPARTURES_MIN);
+        give_up(&places[0], LOST_MIN);
         assert!(capacity.enter_stream(Caller::Client).is_none());
         assert!(capacity.enter_stream(Caller::Probe).is_some());
     }

@@ -30,7 +30,6 @@ mod peers;
 mod port_runtime;
 mod preconditions;
 mod retry;
-mod runtime_lag;
 mod server;
 mod shared;
 pub mod signals;

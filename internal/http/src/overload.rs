@@ -1,78 +1,149 @@
-//! Tells an overload from a crowd of patient clients.
+//! Tells an overload from a crowd of patient clients (rule 404).
 //!
-//! Both fill every queue before the handlers. Patient clients are best served by waiting, but a queue that never shrinks spends the
-//! deadline of each request in it. So the server stops queueing only after it has seen that the wait fails clients.
+//! Both fill every queue before the handlers, and the length of a queue does not tell them apart. Patient clients are best served
+//! by waiting. But a queue that never shrinks spends the deadline of each request in it, so that none succeeds.
+//!
+//! The one fact that shows a wait to be too long is a request that is lost in it: its client has left before its turn came. A client
+//! that leaves a request which has never waited, such as a long poll, shows nothing. After many lost requests the server lets
+//! none wait for a while: it rejects those that find no place, or find the application's runtime behind.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep};
 
+use crate::boxed;
+
+/// The requests that must be lost within [`LOST_WITHIN`]. A single one must not cause the rejection of others.
+pub(crate) const LOST_MIN: usize = 32;
+const LOST_WITHIN: Duration = Duration::from_secs(1);
 /// The time for which an overload lasts after its latest sign. Rejections are no sign, or retries would sustain it.
-const LASTS: Duration = Duration::from_secs(1);
-/// Long enough for the queues to fill again, if the load has not changed.
-const RENEWABLE_FOR: Duration = Duration::from_secs(3);
-/// The clients that must give up within [`LASTS`]. A single one must not cause the rejection of others.
-pub(crate) const DEPARTURES_MIN: usize = 32;
+pub(crate) const LASTS: Duration = Duration::from_secs(10);
+/// A request passes the runtime's queue several times, and all of them together must leave most of a deadline of seconds.
+const LAG_MAX: Duration = Duration::from_millis(100);
+const WAKE_EVERY: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
-pub(crate) struct Overload(Mutex<Signs>);
+pub(crate) struct Overload(Arc<Mutex<State>>);
 
 #[derive(Default)]
-struct Signs {
-    latest: Option<Instant>,
-    departures: Departures,
+struct State {
+    lost: usize,
+    counted_since: Option<Instant>,
+    /// Set while a task wakes regularly, and so measures the wait for the runtime.
+    watch: Option<Watch>,
 }
 
-/// Counts the clients that have left without their response.
-#[derive(Default)]
-pub(crate) struct Departures {
-    count: usize,
-    first: Option<Instant>,
+struct Watch {
+    woken: Instant,
+    until: Instant,
 }
 
 impl Overload {
     pub(crate) fn is_current(&self) -> bool {
-        is_recent(self.signs().latest)
+        self.lag().is_some()
     }
 
-    /// Notes that a request has waited in vain. That only renews an overload, because patient clients are evicted too.
-    pub(crate) fn note_eviction(&self) {
-        let mut signs = self.signs();
-        if signs
-            .latest
-            .is_some_and(|latest| latest.elapsed() < RENEWABLE_FOR)
+    /// Whether the server is overloaded, and a new request would wait too long for the runtime.
+    pub(crate) fn is_runtime_behind(&self) -> bool {
+        self.lag().is_some_and(|lag| lag > LAG_MAX)
+    }
+
+    /// Counts a lost request. Call it on the application's runtime.
+    pub(crate) fn note_lost_request(&self) {
+        let now = Instant::now();
+        let mut state = lock(&self.0);
+        if state
+            .counted_since
+            .is_none_or(|since| now - since >= LOST_WITHIN)
         {
-            signs.latest = Some(Instant::now());
+            state.counted_since = Some(now);
+            state.lost = 0;
+        }
+
+        state.lost += 1;
+        if state.lost < LOST_MIN {
+            return;
+        }
+
+        let until = now + LASTS;
+        if let Some(watch) = &mut state.watch {
+            watch.until = until;
+        } else if let Ok(runtime) = Handle::try_current() {
+            state.watch = Some(Watch { woken: now, until });
+            drop(state);
+            runtime.spawn(boxed(wake_regularly(Arc::clone(&self.0))));
         }
     }
 
-    /// Notes that a client of a full server has left without its response.
-    pub(crate) fn note_departure(&self) {
-        let mut signs = self.signs();
-        if signs.departures.add() {
-            signs.latest = Some(Instant::now());
-        }
-    }
-
-    fn signs(&self) -> MutexGuard<'_, Signs> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The time since the runtime has last got to the task. `None` unless the server is overloaded.
+    fn lag(&self) -> Option<Duration> {
+        let state = lock(&self.0);
+        let watch = state.watch.as_ref()?;
+        let now = Instant::now();
+        (now < watch.until).then(|| now - watch.woken)
     }
 }
 
-impl Departures {
-    /// Counts one. Returns whether there have just been many.
-    pub(crate) fn add(&mut self) -> bool {
-        if !is_recent(self.first) {
-            self.first = Some(Instant::now());
-            self.count = 0;
-        }
+async fn wake_regularly(state: Arc<Mutex<State>>) {
+    loop {
+        sleep(WAKE_EVERY).await;
 
-        self.count += 1;
-        self.count >= DEPARTURES_MIN
+        let now = Instant::now();
+        let mut state = lock(&state);
+        state.watch.take_if(|watch| watch.until <= now);
+        let Some(watch) = &mut state.watch else {
+            return;
+        };
+        watch.woken = now;
     }
 }
 
-fn is_recent(time: Option<Instant>) -> bool {
-    time.is_some_and(|time| time.elapsed() < LASTS)
+fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::runtime::Builder;
+    use tokio::time::advance;
+
+    use super::*;
+
+    fn after_losses(requests: usize) -> Overload {
+        let overload = Overload::default();
+        for _ in 0..requests {
+            overload.note_lost_request();
+        }
+        overload
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_busy_runtime_rejects_requests_only_for_a_while_after_many_were_lost() {
+        // Nothing drives it, as if its threads were in handlers.
+        let busy = Builder::new_current_thread().build().unwrap();
+        let entered = busy.enter();
+        let few = after_losses(LOST_MIN - 1);
+        let many = after_losses(LOST_MIN);
+        drop(entered);
+        assert!(!many.is_runtime_behind());
+
+        advance(10 * LAG_MAX).await;
+        assert!(many.is_runtime_behind() && !few.is_runtime_behind());
+
+        advance(LASTS).await;
+        assert!(!many.is_runtime_behind());
+        busy.shutdown_background();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_runtime_that_keeps_up_rejects_nothing_and_is_left_alone_afterwards() {
+        let overload = after_losses(LOST_MIN);
+        sleep(10 * LAG_MAX).await;
+        assert!(!overload.is_runtime_behind());
+
+        sleep(LASTS).await;
+        assert_eq!(Handle::current().metrics().num_alive_tasks(), 0);
+    }
 }

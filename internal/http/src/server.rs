@@ -441,8 +441,7 @@ impl Shared {
             let unanswered = place.begin_request();
             let answered = self.answer(request, client, place, limits.idle_timeout.0);
             let reusable = reusable.clone();
-            answered.map(|mut answer| {
-                unanswered.answer();
+            unanswered.answer(answered).map(|mut answer| {
                 asks_for_upgrade.store(false, Ordering::Relaxed);
                 answer.headers_mut().insert(KEEP_ALIVE, reusable);
                 Ok::<_, Infallible>(answer)

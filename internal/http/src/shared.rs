@@ -41,6 +41,9 @@ pub(crate) struct Shared {
     /// Bounds the HTTP/2 streams that have no place, and are being rejected or discarded.
     #[cfg(feature = "http2")]
     pub(crate) rejections: Arc<Semaphore>,
+    /// Lets one HTTP/2 connection with rejected requests be read at a time.
+    #[cfg(feature = "http2")]
+    pub(crate) backlog_permits: Arc<Semaphore>,
     /// Whether the server is stopping.
     pub(crate) stopping: watch::Sender<bool>,
     /// Aborts the requests that have not finished within `stop_timeout`.
@@ -102,6 +105,8 @@ impl Shared {
             capacity: Capacity::new(limits.clone()),
             #[cfg(feature = "http2")]
             rejections: Arc::new(Semaphore::new(REJECTIONS_MAX)),
+            #[cfg(feature = "http2")]
+            backlog_permits: Arc::new(Semaphore::new(1)),
             streams: Streams::new(stopping.subscribe(), limits.clone()),
             stopping,
             overdue: CancellationToken::new(),

@@ -21,9 +21,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::backlog::Backlog;
 use super::batching::{AfterHandlers, serve_together};
 use super::exchange::{self, Exchange, NOTICE_WITHIN};
 use super::send::Reply;
+use super::turns::Turns;
 use super::wire::Wire;
 use crate::capacity::{self, Caller, FIRST_REQUEST_WITHIN, Place};
 use crate::limits::HttpLimits;
@@ -53,6 +55,8 @@ struct Connection<'a> {
     idle_since: Instant,
     /// The time at which the client was told to open no more streams.
     closing_since: Option<Instant>,
+    turns: Arc<Turns>,
+    backlog: Option<Backlog>,
 }
 
 /// The reason for which a connection will take the next step towards its end.
@@ -94,6 +98,8 @@ pub(crate) async fn serve(
         has_asked: false,
         idle_since: Instant::now(),
         closing_since: None,
+        turns: Arc::clone(&wire.turns),
+        backlog: None,
     };
     connection.run(wire).await.map_err(io::Error::other)
 }
@@ -129,6 +135,7 @@ impl Connection<'_> {
                     None => return Ok(()),
                 },
                 () = ready(()), if !self.arrived.is_empty() => self.start_requests(),
+                () = Backlog::advance(&mut self.backlog) => {}
                 never = &mut moves_up => match never {},
                 _ = proofs.changed() => {}
                 () = &mut stops, if !is_stopping => is_stopping = true,
@@ -200,6 +207,7 @@ impl Connection<'_> {
 
     /// The last responses may still be on their way to a slow client.
     async fn flush(&mut self, mut wire: Wire) -> Result<(), h2::Error> {
+        self.backlog = None;
         if !self.is_regular() || !wire.frames.has_streams() {
             return Ok(());
         }
@@ -233,7 +241,10 @@ impl Connection<'_> {
         if is_stopping && self.has_peer() {
             return self.reject(request, reply, capacity::stopping());
         }
-        let Some((place, loan)) = self.place_for_request(&request) else {
+
+        let place = self.place_for_request(&request);
+        self.note_request(place.is_none());
+        let Some((place, loan)) = place else {
             return self.reject(request, reply, capacity::full());
         };
 
@@ -247,6 +258,15 @@ impl Connection<'_> {
             unread_timeout: self.limits.unread_timeout.0,
         };
         self.arrived.push(Box::pin(exchange.run(request, reply)));
+    }
+
+    fn note_request(&mut self, is_rejected: bool) {
+        if let Some(backlog) = &mut self.backlog {
+            backlog.note_request(is_rejected);
+        } else if is_rejected && self.calls.is_empty() {
+            // A connection that carries Raft is always read.
+            self.backlog = Some(Backlog::begin(&self.turns, &self.server.backlog_permits));
+        }
     }
 
     fn start_requests(&mut self) {
@@ -266,7 +286,10 @@ impl Connection<'_> {
         &self,
         request: &Request,
     ) -> Option<(Arc<Place>, Option<OwnedSemaphorePermit>)> {
-        if self.place.as_ref().is_some_and(|own| own.is_surplus()) {
+        let caller = Caller::of(request);
+        let is_stale = matches!(caller, Caller::Client)
+            && self.backlog.as_ref().is_some_and(Backlog::is_stale);
+        if is_stale || self.place.as_ref().is_some_and(|own| own.is_surplus()) {
             return None;
         }
 
@@ -276,7 +299,7 @@ impl Connection<'_> {
             return Some((Arc::clone(own), Some(loan)));
         }
 
-        let place = self.server.capacity.enter_stream(Caller::of(request))?;
+        let place = self.server.capacity.enter_stream(caller)?;
         Some((Arc::new(place), None))
     }
 
@@ -285,6 +308,7 @@ impl Connection<'_> {
             return reply.send_reset(Reason::REFUSED_STREAM);
         }
 
+        self.backlog = None;
         let response = answer(request, PeerProof(self.proven_calls.clone()));
         let unread_timeout = self.limits.unread_timeout.0;
         self.calls.spawn(async move {

@@ -122,14 +122,13 @@ impl Exchange {
                 streams,
                 self.idle_timeout,
             );
-            reply.unless_reset(Box::pin(work)).await
+            reply.unless_reset(Box::pin(unanswered.answer(work))).await
         } else {
             let work = body::respond(self.router, request, self.buffers, self.idle_timeout);
-            reply.unless_reset(Box::pin(work)).await
+            reply.unless_reset(Box::pin(unanswered.answer(work))).await
         };
 
         if let Some(response) = response {
-            unanswered.answer();
             reply.send(response, self.unread_timeout).await;
         }
     }

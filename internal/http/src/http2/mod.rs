@@ -2,6 +2,7 @@
 //!
 //! It uses `h2` without hyper, which neither tells when a client stops reading one stream, nor lets a server reject one.
 
+mod backlog;
 mod batching;
 mod connection;
 mod exchange;
@@ -10,6 +11,7 @@ mod receive;
 mod send;
 #[cfg(test)]
 mod tests;
+mod turns;
 mod wire;
 
 use std::io;

@@ -9,7 +9,6 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker, ready};
 
 use axum::extract::Request;
@@ -20,8 +19,10 @@ use futures_util::stream::FuturesUnordered;
 use h2::server::{Builder, SendResponse};
 use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 use tokio::sync::Semaphore;
+use tokio::task::coop::has_budget_remaining;
 
 use super::receive::request_of;
+use super::turns::Turns;
 use crate::limits::HttpLimits;
 use crate::socket::{Stream, WriteLimit};
 
@@ -29,8 +30,6 @@ use crate::socket::{Stream, WriteLimit};
 const STREAM_WINDOW: u32 = 1 << 20;
 /// The maximum of HTTP/2 (RFC 9113, section 6.9.1).
 const CONNECTION_WINDOW: u32 = u32::MAX / 2;
-/// A turn ends with the read that passes this many bytes.
-const TURN_BYTES: usize = 64 << 10;
 /// `h2` charges up to 256 bytes for a frame of 10. The frames of one turn stay well below this.
 const SMALL_FRAMES_BUDGET: usize = 32 << 20;
 const FRAME_BYTES_MAX: u32 = 128 << 10;
@@ -43,8 +42,7 @@ const STREAMS_MIN: usize = 100;
 
 pub(super) struct Wire {
     pub(super) frames: h2::server::Connection<InTurns, Bytes>,
-    /// The bytes that the current turn may still read.
-    turn: Arc<AtomicUsize>,
+    pub(super) turns: Arc<Turns>,
     /// One for each request whose body is still arriving.
     collectors: FuturesUnordered<BoxFuture<'static, ()>>,
     rejections: Arc<Semaphore>,
@@ -56,7 +54,7 @@ pub(super) struct Wire {
 /// collects those below 1 KiB.
 pub(super) struct InTurns {
     stream: WriteLimit,
-    turn: Arc<AtomicUsize>,
+    turns: Arc<Turns>,
 }
 
 type Accepted = Result<Option<(Request, SendResponse<Bytes>)>, h2::Error>;
@@ -67,11 +65,11 @@ impl Wire {
         limits: &HttpLimits,
         rejections: Arc<Semaphore>,
     ) -> Result<Self, h2::Error> {
-        let turn = Arc::new(AtomicUsize::new(TURN_BYTES));
+        let turns = Arc::new(Turns::new());
         let stream = BufWriter::with_capacity(WRITE_BUFFER_BYTES, stream);
         let stream = InTurns {
             stream: WriteLimit::new(Box::new(stream), limits.unread_timeout.0),
-            turn: Arc::clone(&turn),
+            turns: Arc::clone(&turns),
         };
 
         let streams_max = limits.connections_max.max(STREAMS_MIN);
@@ -90,7 +88,7 @@ impl Wire {
 
         Ok(Self {
             frames,
-            turn,
+            turns,
             collectors: FuturesUnordered::new(),
             rejections,
         })
@@ -108,7 +106,7 @@ impl Wire {
 
         // Until then, there are streams without a collector.
         if accepted.is_pending() {
-            self.turn.store(TURN_BYTES, Ordering::Relaxed);
+            self.turns.begin_unless_paused();
         }
 
         let Some((request, reply)) = ready!(accepted).transpose()? else {
@@ -129,18 +127,16 @@ impl AsyncRead for InTurns {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let left = self.turn.load(Ordering::Relaxed);
-        if left == 0 {
-            context.waker().wake_by_ref();
-            return Poll::Pending;
-        }
+        ready!(self.turns.poll_room(context));
 
         let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        let polled = Pin::new(&mut self.stream).poll_read(context, buffer);
+        // A task that has used up its budget gets `Pending` from a full socket too.
+        self.turns
+            .set_drained(polled.is_pending() && has_budget_remaining());
+        ready!(polled)?;
 
-        let read = buffer.filled().len() - before;
-        self.turn
-            .store(left.saturating_sub(read), Ordering::Relaxed);
+        self.turns.count(buffer.filled().len() - before);
         Poll::Ready(Ok(()))
     }
 }

@@ -4,7 +4,7 @@
 use super::manual::has_fault;
 
 /// The number of rules.
-const RULES: usize = 433;
+const RULES: usize = 434;
 /// The beginning of a row that names no test.
 const REASONS: [&str; 2] = ["cannot be broken: ", "does not apply: "];
 /// Functions here are checkers, which run after every step of every story or simulated run.

@@ -195,6 +195,33 @@ async fn each_stream_needs_a_place_and_leaves_room_for_probes() {
 }
 
 #[tokio::test]
+async fn a_connection_with_an_excess_gets_all_its_rejections_and_is_served_again() {
+    let server = Server::start(|limits| limits.connections_max = 2).await;
+    let mut client = server.connect().await;
+    let watch = client.get("/until-stop").await;
+    let second = client.get("/endless").await;
+    let waiting = Vec::from_iter((0..16).map(|_| client.send("/", "text/plain")));
+
+    // Many turns.
+    let path = format!("/{}", "a".repeat(2_000));
+    let excess = Vec::from_iter(
+        (0..500).map(|number| client.send(&format!("{path}{number}"), "text/plain")),
+    );
+    for response in excess {
+        assert_eq!(response.await.status(), 503);
+    }
+
+    drop(second);
+    for response in waiting {
+        assert_eq!(response.await.status(), 200);
+    }
+    assert_eq!(client.get("/").await.status(), 200);
+
+    drop(server.stop);
+    assert_eq!(body_of(watch).await.unwrap(), "last");
+}
+
+#[tokio::test]
 async fn a_stream_that_is_not_read_loses_its_place() {
     let server =
         Server::start(|limits| limits.unread_timeout = HumanDuration::from_millis(50)).await;
