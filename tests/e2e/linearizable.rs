@@ -31,7 +31,10 @@ impl Service {
             "{}\nraft.transport = 'tcp'\nraft.tuning.disk_reserve = '1MiB'",
             cluster.peers(NODES)
         );
-        cluster.serve(id, Command::new(self.program), &keys);
+
+        let mut command = Command::new(self.program);
+        command.args(["serve", "--config"]);
+        cluster.serve(id, command, &keys);
     }
 
     async fn write(&self, cluster: &Processes, nodes: &[u64], value: u64) {
