@@ -129,7 +129,8 @@ impl Capacity {
 
     /// Counts a new connection.
     pub(crate) fn enter(self: &Arc<Self>) -> Place {
-        let is_regular = !self.is_crowded() && self.take_regular_place();
+        let waiting = *self.in_reserve.borrow();
+        let is_regular = self.take_regular_place(waiting);
         if !is_regular {
             self.in_reserve.send_modify(|count| *count += 1);
         }
@@ -189,10 +190,18 @@ impl Capacity {
         *self.regular.borrow() >= connections_max - connections_max / 8
     }
 
-    fn take_regular_place(&self) -> bool {
+    async fn await_regular_place(&self, ahead: impl Fn() -> usize) {
+        let mut regular = self.regular.subscribe();
+        while !self.take_regular_place(ahead()) {
+            let _ = timeout(RECHECK_EVERY, regular.changed()).await;
+        }
+    }
+
+    /// Takes a place, if one is free besides those for the connections that are `ahead`.
+    fn take_regular_place(&self, ahead: usize) -> bool {
         let connections_max = self.connections_max();
         self.regular.send_if_modified(|count| {
-            let has_room = *count < connections_max;
+            let has_room = *count + ahead < connections_max;
             *count += usize::from(has_room);
             has_room
         })
@@ -213,11 +222,16 @@ impl Place {
     pub(crate) async fn move_up(&self) -> Infallible {
         if !self.is_regular() {
             let capacity = &self.capacity;
-            let _turn = capacity.turn.lock().await;
-
-            let mut regular = capacity.regular.subscribe();
-            while !capacity.take_regular_place() {
-                let _ = timeout(RECHECK_EVERY, regular.changed()).await;
+            let in_turn = async {
+                let _turn = capacity.turn.lock().await;
+                capacity.await_regular_place(|| 0).await;
+            };
+            // The lock admits only one for each pass of the runtime, which is too few for a busy server.
+            let others = || capacity.in_reserve.borrow().saturating_sub(1);
+            tokio::select! {
+                biased;
+                () = in_turn => {}
+                () = capacity.await_regular_place(others) => {}
             }
 
             capacity.in_reserve.send_modify(|count| *count -= 1);
@@ -430,6 +444,22 @@ mod tests {
         let _others = Vec::from_iter((0..8).map(|_| capacity.enter()));
         drop(long_polls);
         assert_eq!(admits(&capacity, Caller::Client), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_in_the_reserve_keeps_only_one_free_place_from_others() {
+        let (capacity, mut places) = server(18);
+        let waiting = places.split_off(16);
+
+        places.truncate(14);
+        assert!(!capacity.enter().is_regular());
+        places.truncate(13);
+        assert!(capacity.enter().is_regular());
+
+        // The connection whose turn it is may not be polled for a while.
+        let _turn = capacity.turn.lock().await;
+        assert!(waiting[1].move_up().now_or_never().is_none());
+        assert!(waiting[1].is_regular());
     }
 
     #[tokio::test(start_paused = true)]
