@@ -14,13 +14,14 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::future::{BoxFuture, select_all};
 use hyper::body::Frame;
+use raft_cluster::api::Problem;
 use raft_core::id::ClusterId;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use tokio::sync::watch;
 
-use crate::Problem;
-use crate::{ClientCertificate, ServerAddress, TakesSecret};
+use crate::ClientCertificate;
+use crate::shared::{ServerAddress, TakesSecret};
 
 /// Decides who may use the admin API, and the other routes of a service that it [guards](Access::guard).
 #[derive(Clone, Debug)]

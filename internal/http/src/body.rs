@@ -20,13 +20,13 @@ use axum::{BoxError, Router};
 use bytes::Bytes;
 use futures_util::stream::{iter, unfold};
 use futures_util::{Stream, StreamExt as _};
+use raft_cluster::api::Problem;
+use raft_cluster::internal::erased::boxed;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tower_service::Service as _;
 
 use super::buffers::{ALLOWANCE_BYTES, Buffers};
-use crate::Problem;
-use crate::boxed;
 
 /// The time that a client has to notice the response to a request that it is still sending.
 pub(crate) const DISCARD_WITHIN: Duration = Duration::from_secs(5);

@@ -7,11 +7,11 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
+use raft_cluster::api::Problem;
 use raft_core::units::ByteSize;
 use tokio::sync::watch;
 
 use super::limits::HttpLimits;
-use crate::Problem;
 
 /// A request's share of [`HttpLimits::buffer_bytes_max`]. The server counts the request body itself. A handler that
 /// builds a large response gets this as an argument, and passes the response through [`Buffers::hold`]. On a server of

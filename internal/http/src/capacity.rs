@@ -16,12 +16,12 @@ use axum::extract::Request;
 use axum::http::HeaderName;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse as _, Response};
+use raft_cluster::api::Problem;
 use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::limits::HttpLimits;
 use super::overload::Overload;
-use crate::Problem;
 
 /// The request header that counts the nodes which have forwarded a request.
 pub const HOPS: HeaderName = HeaderName::from_static("raft-hops");

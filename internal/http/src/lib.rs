@@ -51,12 +51,6 @@ pub use server::HttpServer;
 pub use shared::OpenConnections;
 pub use streams::{OpenStream, Streams, TooManyStreams};
 
-use raft_cluster::api::Problem;
-#[cfg(feature = "http2")]
-use raft_cluster::internal::api::now;
-use raft_cluster::internal::erased::boxed;
-use shared::{ServerAddress, TakesSecret};
-
 /// The items that only `raft-admin` uses.
 #[doc(hidden)]
 pub mod internal {

@@ -10,10 +10,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use raft_cluster::internal::erased::boxed;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
-
-use crate::boxed;
 
 /// The requests that must be lost within [`LOST_WITHIN`]. A single one must not cause the rejection of others.
 pub(crate) const LOST_MIN: usize = 32;

@@ -7,11 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use axum::extract::Request;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
+use raft_cluster::internal::erased::boxed;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-
-use crate::boxed;
 
 /// The route of a server on which other nodes call the transport. No limit or middleware applies to it, and its calls outlast the
 /// server's stop, because the node still runs then.

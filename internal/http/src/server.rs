@@ -18,6 +18,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use raft_cluster::internal::erased::boxed;
 use raft_transport_stream::CredentialExpiry;
 use raft_transport_stream::tls::Credentials;
 use socket2::SockRef;
@@ -39,7 +40,6 @@ use super::port_runtime::{self, PortRuntime};
 use super::shared::{Client, ServerAddress, ServerTls, Shared};
 use super::socket::{self, Stream, WriteLimit};
 use super::trusted::WhileTrusted;
-use crate::boxed;
 
 /// Serves an axum [`Router`]. The module `raft_admin::http` has an example.
 #[derive(Debug)]

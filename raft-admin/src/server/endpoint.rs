@@ -16,6 +16,7 @@ use hyper_util::client::legacy::connect::capture_connection;
 use raft_core::Transport;
 use raft_core::id::{ClusterId, GroupId, NodeId};
 use raft_core::store::StoreError;
+use raft_http::access::Access;
 use raft_transport_stream::dns::Resolver;
 use raft_transport_stream::tls::Credentials;
 use serde::Serialize;
@@ -24,7 +25,6 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::access::Access;
 use super::older_peers::OlderPeers;
 use super::options::AdminOptions;
 use super::reservations::Reservations;

@@ -11,8 +11,8 @@ use axum::response::Response;
 use futures_util::FutureExt as _;
 use raft_core::host::Host;
 use raft_core::id::GroupId;
+use raft_http::access::{Access, Right};
 
-use super::access::{Access, Right};
 use super::fence::Fence;
 use super::host_state::{HostApi, HostShared};
 use super::locate;

@@ -55,9 +55,6 @@ mod tasks;
 mod urls;
 mod usage;
 
-#[doc(hidden)]
-pub use access::Admission;
-pub use access::{Access, AccessConfig, Certificates, CurrentAccess, NeedsTls, Right, Tokens};
 pub use fence::Fence;
 pub use host_admin::HostAdmin;
 #[doc(hidden)]
@@ -72,7 +69,11 @@ pub use raft_cluster::api::{
     SettingsChanged, SettingsReport, TransferRequest, Transferred,
 };
 pub use raft_cluster::health::ClusterReport;
-use raft_http::access;
+#[doc(hidden)]
+pub use raft_http::access::Admission;
+pub use raft_http::access::{
+    Access, AccessConfig, Certificates, CurrentAccess, NeedsTls, Right, Tokens,
+};
 pub use routes::OPENAPI;
 
 use std::sync::atomic::Ordering;

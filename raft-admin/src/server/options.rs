@@ -5,9 +5,9 @@ use std::sync::{Arc, Weak};
 
 use raft_core::Transport;
 use raft_core::id::GroupId;
+use raft_http::access::Access;
 use raft_transport_stream::tls::Credentials;
 
-use super::access::Access;
 use super::fence::Fence;
 use super::known_members::KnownMembers;
 use super::older_peers::OlderPeers;

@@ -144,9 +144,9 @@ mod tests {
 
     use super::*;
     use crate::replicas::Replicas;
-    use crate::server::access::Access;
     use crate::server::state::Admin;
     use crate::server::tasks::membership::tests::Nothing;
+    use raft_http::access::Access;
 
     #[tokio::test(start_paused = true)]
     async fn a_survey_is_reused_while_it_is_recent() {

@@ -18,6 +18,7 @@ use axum::http::{HeaderMap, StatusCode, Version};
 use axum::response::Response;
 use bytes::Bytes;
 use hyper::body::Frame;
+use raft_cluster::api::Problem;
 use tokio::time::{Sleep, sleep};
 use tonic::{Code, Status};
 use tower_service::Service as _;
@@ -29,7 +30,6 @@ use self::streaming::{Counted, Direction};
 use super::body::paused;
 use super::buffers::Buffers;
 use super::streams::Streams;
-use crate::Problem;
 
 /// Whether a request is a gRPC call. One of gRPC-Web is an ordinary request.
 pub fn is_call<B>(request: &Request<B>) -> bool {

@@ -1,9 +1,8 @@
 //! The statuses with which the server ends a call that has begun.
 
 use axum::http::{HeaderMap, StatusCode};
+use raft_cluster::api::Problem;
 use tonic::Status;
-
-use crate::Problem;
 
 /// The trailers of a call whose response has failed half way.
 pub(crate) fn trailers_after(error: &axum::Error) -> HeaderMap {

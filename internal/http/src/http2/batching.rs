@@ -8,10 +8,9 @@ use std::sync::Arc;
 use std::task::{Poll, Wake, Waker};
 
 use futures_util::future::BoxFuture;
+use raft_cluster::internal::erased::boxed;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
-
-use crate::boxed;
 
 /// Wakes a connection after the handlers that are ready have had their turn. Any other thread wakes it at once.
 pub(super) struct AfterHandlers {

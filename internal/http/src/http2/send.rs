@@ -11,12 +11,12 @@ use axum::response::Response;
 use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{Reason, SendStream};
+use raft_cluster::internal::api::now;
 use tokio::task::coop::consume_budget;
 use tokio::time::timeout;
 use tonic::Status;
 
 use crate::grpc;
-use crate::now;
 use crate::streams::{OpenStream, Streams};
 
 /// A handler may set these, and HTTP/2 forbids them.

@@ -27,9 +27,9 @@ use std::sync::Arc;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::MethodRouter;
 use axum::{Extension, Router};
+use raft_http::access::{Access, Right};
 
 use self::untyped::{get, middleware, middleware_with, post};
-use super::access::{Access, Right};
 use super::endpoint::learn_server;
 use super::host_state::HostApi;
 use super::metrics::prometheus;

@@ -16,6 +16,7 @@ use axum::routing::any;
 use futures_util::stream::once;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use raft_cluster::api::Problem;
 use raft_core::units::HumanDuration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
@@ -23,7 +24,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::Problem;
 use crate::{HttpLimits, HttpServer, Mounted, PeerRoute, Streams};
 
 const DEADLINE: Duration = Duration::from_secs(120);

@@ -10,12 +10,12 @@ use axum::http::request::Parts;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use futures_util::FutureExt as _;
+use raft_http::access::Right;
 use tokio_util::sync::CancellationToken;
 
 use super::lent_body::Loan;
 use crate::api::Problem;
 use crate::http::{Proxied, UNHANDLED};
-use crate::server::access::Right;
 use crate::server::endpoint::UNSENT;
 use crate::server::host_state::HostShared;
 

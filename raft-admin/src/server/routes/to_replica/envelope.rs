@@ -10,12 +10,12 @@ use axum::http::header::{HOST, VIA};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Uri, Version};
 use hyper::upgrade::OnUpgrade;
 use raft_core::id::{ClusterId, NodeId};
+use raft_http::access::{Access, is_local};
 use raft_transport_stream::tls::NodeName;
 use serde::{Deserialize, Serialize};
 
 use super::hop_by_hop;
 use crate::http::{ClientCertificate, HOPS, ServerAddress};
-use crate::server::access::{Access, is_local};
 use crate::server::routes::forward::Hops;
 
 /// An extension of a request that a different host has forwarded. It takes the place of the header.
