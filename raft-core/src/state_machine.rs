@@ -42,7 +42,7 @@ pub use crate::machine_error::StateMachineError;
 
 /// A deterministic machine that every member feeds with the same commands in the same order (thesis §2.1).
 ///
-/// **Thread.** One thread owns the machine and makes every call. Calls may block if
+/// **Thread.** One thread at a time calls the machine, and not always the same one. Calls may block if
 /// [`StateMachine::may_block`] returns true.
 ///
 /// **Determinism.** The effect of a command depends only on the machine's state, the command, its entry's
