@@ -11,13 +11,15 @@ use std::task::Poll;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tokio::runtime::Handle;
+use tokio::runtime::{self, Handle};
 use tokio::sync::{Semaphore, oneshot};
 
 /// Further callers wait outside of the queue, so those that give up leave nothing behind.
 const QUEUED_MAX: usize = 1_024;
 /// The time for which a read waits behind others before it gets a thread of its own.
 const WAIT_MAX: Duration = Duration::from_millis(2);
+/// Beside reads that take this long, waking a thread costs little. So they do not wait for each other.
+const LONG_READ: Duration = Duration::from_micros(200);
 
 /// `T` is the transaction that reads may share.
 pub(crate) struct ReadQueue<T> {
@@ -38,10 +40,14 @@ struct State<T> {
     has_standby: bool,
     /// The times at which the workers have taken their current jobs.
     running_since: Vec<Instant>,
+    /// Whether the latest job has taken [`LONG_READ`] or more.
+    are_reads_long: bool,
 }
 
 struct Job<T> {
     queued_at: Instant,
+    /// That of its caller.
+    runtime: Handle,
     run: Run<T>,
 }
 
@@ -68,6 +74,7 @@ struct Vacancy<T: 'static> {
     /// `None` once the thread has begun.
     queue: Option<Arc<ReadQueue<T>>>,
     role: Role,
+    runtime: runtime::Id,
 }
 
 /// Finds a thread for the queued jobs when it is dropped, and so also if a caller gives up.
@@ -88,6 +95,7 @@ impl<T: 'static> ReadQueue<T> {
             workers: 0,
             has_standby: false,
             running_since: Vec::new(),
+            are_reads_long: false,
         };
 
         Arc::new(Self {
@@ -143,9 +151,14 @@ impl<T: 'static> ReadQueue<T> {
 
     /// Returns the number of workers.
     fn push(&self, run: Run<T>) -> usize {
-        let queued_at = now();
+        let job = Job {
+            queued_at: now(),
+            runtime: Handle::current(),
+            run,
+        };
+
         let mut state = self.lock();
-        state.jobs.push_back(Job { queued_at, run });
+        state.jobs.push_back(job);
         state.workers
     }
 
@@ -155,6 +168,7 @@ impl<T: 'static> ReadQueue<T> {
             let vacancy = Vacancy {
                 queue: Some(Arc::clone(self)),
                 role,
+                runtime: runtime.id(),
             };
             runtime.spawn_blocking(move || vacancy.fill());
 
@@ -171,8 +185,10 @@ impl<T: 'static> ReadQueue<T> {
             .back()
             .filter(|_| state.workers < self.workers_max)?;
         let is_slow = |since: &&Instant| newest.queued_at.duration_since(**since) >= self.wait_max;
+        let are_all_slow = state.workers == state.running_since.iter().filter(is_slow).count();
+        let starting = state.workers - state.running_since.len();
 
-        if state.workers == state.running_since.iter().filter(is_slow).count() {
+        if are_all_slow || (state.are_reads_long && starting < state.jobs.len()) {
             state.workers += 1;
             Some(Role::Worker)
         } else if !state.has_standby {
@@ -224,6 +240,7 @@ impl<T: 'static> ReadQueue<T> {
 
     /// Ends the calling worker if there is no job. Both happen under one lock, so that no job is left without a worker.
     fn next_job(&self, shared: &mut Shared<T>) -> Option<Run<T>> {
+        let now = now();
         let mut state = self.lock();
         let may_share = state.taken < shared.until;
         let ended = shared.transaction.take_if(|_| !may_share);
@@ -233,13 +250,14 @@ impl<T: 'static> ReadQueue<T> {
 
         let is_own = |since: &Instant| shared.running_since == Some(*since);
         if let Some(own) = state.running_since.iter().position(is_own) {
-            state.running_since.swap_remove(own);
+            let since = state.running_since.swap_remove(own);
+            state.are_reads_long = now.duration_since(since) >= LONG_READ;
         }
 
         let job = state.jobs.pop_front();
         if job.is_some() {
-            let since = *shared.running_since.insert(now());
-            state.running_since.push(since);
+            shared.running_since = Some(now);
+            state.running_since.push(now);
             state.taken += 1;
         } else {
             state.workers -= 1;
@@ -288,11 +306,19 @@ impl<T: 'static> Drop for Vacancy<T> {
             Role::Standby => state.has_standby = false,
         }
 
-        if state.workers == 0 {
-            let abandoned = std::mem::take(&mut state.jobs);
-            state.taken += abandoned.len() as u64;
-            drop(state);
-            drop(abandoned);
+        let jobs = std::mem::take(&mut state.jobs).into_iter();
+        let (abandoned, others): (VecDeque<_>, _) =
+            jobs.partition(|job| job.runtime.id() == self.runtime);
+        state.jobs = others;
+        // No position falls, so no job gets a transaction that began before it was queued.
+        state.taken += abandoned.len() as u64;
+
+        // The callers on other runtimes have relied on this thread.
+        let successor = state.jobs.front().map(|job| job.runtime.clone());
+        drop(state);
+        drop(abandoned);
+        if let Some(runtime) = successor {
+            queue.attend(&runtime);
         }
     }
 }

@@ -119,10 +119,43 @@ async fn a_read_does_not_wait_for_a_worker_that_is_known_to_be_slow() {
 
     let job = Job {
         queued_at: now() + queue.wait_max,
+        runtime: Handle::current(),
         run: Box::new(|_, _| ()),
     };
     queue.lock().jobs.push_back(job);
     assert!(queue.next_vacancy() == Some(Role::Worker));
+}
+
+#[tokio::test]
+async fn long_reads_do_not_wait_for_each_other() {
+    let queue = ReadQueue::with_wait_max(2, Duration::from_secs(3_600));
+    let open = Arc::new(());
+    let mut first = Read::queue(&queue, &open);
+    first.begins().await;
+
+    queue.lock().are_reads_long = true;
+    Read::queue(&queue, &open).begins().await;
+}
+
+#[tokio::test]
+async fn the_end_of_a_different_runtime_fails_no_read() {
+    let queue = ReadQueue::<()>::new(1);
+    queue.lock().workers = 1;
+    let of_ended_runtime = Vacancy {
+        queue: Some(Arc::clone(&queue)),
+        role: Role::Worker,
+        runtime: thread::scope(|scope| {
+            scope
+                .spawn(|| runtime_without_timers().handle().id())
+                .join()
+                .unwrap()
+        }),
+    };
+
+    let mut read = pin!(queue.run(|_| 7));
+    assert!(poll_once(&mut read).is_pending());
+    drop(of_ended_runtime);
+    assert_eq!(read.await, Some(7));
 }
 
 #[test]

@@ -20,6 +20,8 @@ const ROWS_MAX: usize = 10_000;
 const SEMICOLONS_MAX: usize = 99;
 /// Longer statements seldom repeat, and would fill the cache.
 const CACHED_BYTES_MAX: usize = 1_024;
+/// A short text may compile to megabytes, as with nested views.
+const COMPILED_BYTES_MAX: i32 = 64 << 10;
 
 /// Converts a value of a result to JSON.
 type WriteValue = fn(ValueRef<'_>) -> Result<String, Error>;
@@ -76,7 +78,12 @@ fn run_one(sql: &Connection, statement: &Statement, write: WriteValue) -> Result
     let mut cached = sql.prepare_cached(&statement.text)?;
     // The steps of earlier runs would count towards the limit.
     cached.reset_status(StatementStatus::VmStep);
-    rows_of(&mut cached, statement, write)
+    let rows = rows_of(&mut cached, statement, write);
+
+    if cached.get_status(StatementStatus::MemUsed) > COMPILED_BYTES_MAX {
+        cached.discard();
+    }
+    rows
 }
 
 fn rows_of(
