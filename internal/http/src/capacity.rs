@@ -10,6 +10,7 @@
 use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::extract::Request;
@@ -52,6 +53,8 @@ pub(crate) struct Capacity {
     turn: Mutex<()>,
     /// Requests of nodes and operators may last long, so they get only half of the reserve.
     for_cluster: Arc<Semaphore>,
+    /// The number of requests without a response. An idle connection has a place too.
+    unanswered: AtomicUsize,
     overload: Overload,
     overflow: Notify,
     /// The time since which no new connection has found room in the reserve.
@@ -71,8 +74,16 @@ pub(crate) struct Place {
 /// A request without a response. If this is dropped, its client has given up.
 pub(crate) struct Unanswered<'a> {
     capacity: &'a Capacity,
-    /// Whether it waits for its turn, before its handler or within a full server.
-    is_waiting: bool,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy)]
+enum Stage {
+    BeforeHandler,
+    /// Its handler has begun among so many others that its client may have had to queue it, and the node may queue it again.
+    InCrowd,
+    /// It waits only for its own work, or has its response.
+    Served,
 }
 
 /// The sender of a request, by its own account. That affects only the order of service.
@@ -95,6 +106,7 @@ impl Capacity {
             in_reserve: watch::Sender::new(0),
             turn: Mutex::new(()),
             for_cluster: Arc::new(Semaphore::new(RESERVE / 2)),
+            unanswered: AtomicUsize::new(0),
             overload: Overload::default(),
             overflow: Notify::new(),
             overflows_since: Mutex::new(None),
@@ -148,7 +160,10 @@ impl Capacity {
     #[cfg(feature = "http2")]
     pub(crate) fn enter_stream(self: &Arc<Self>, caller: Caller) -> Option<Place> {
         // A client that has reached its limit of streams queues the further ones itself, where the server cannot reject them.
-        if matches!(caller, Caller::Client) && self.is_nearly_full() && self.overload.is_current() {
+        if matches!(caller, Caller::Client)
+            && self.is_nearly_full_of_requests()
+            && self.overload.is_current()
+        {
             return None;
         }
 
@@ -185,9 +200,9 @@ impl Capacity {
         *self.regular.borrow() >= connections_max
     }
 
-    fn is_nearly_full(&self) -> bool {
+    fn is_nearly_full_of_requests(&self) -> bool {
         let connections_max = self.connections_max();
-        *self.regular.borrow() >= connections_max - connections_max / 8
+        self.unanswered.load(Ordering::Relaxed) >= connections_max - connections_max / 8
     }
 
     async fn await_regular_place(&self, ahead: impl Fn() -> usize) {
@@ -280,9 +295,10 @@ impl Place {
 
     /// Begins the wait of a request for its response.
     pub(crate) fn begin_request(&self) -> Unanswered<'_> {
+        self.capacity.unanswered.fetch_add(1, Ordering::Relaxed);
         Unanswered {
             capacity: &self.capacity,
-            is_waiting: true,
+            stage: Stage::BeforeHandler,
         }
     }
 
@@ -324,17 +340,28 @@ impl Drop for Place {
 impl Unanswered<'_> {
     /// Runs the handler. It is not polled if the client has left already.
     pub(crate) async fn answer<T>(mut self, handler: impl Future<Output = T>) -> T {
-        // In a full server, its client may have had to queue it, and the node may queue it again.
-        self.is_waiting = self.capacity.is_nearly_full();
+        self.stage = if self.capacity.is_nearly_full_of_requests() {
+            Stage::InCrowd
+        } else {
+            Stage::Served
+        };
+
         let response = handler.await;
-        self.is_waiting = false;
+        self.stage = Stage::Served;
         response
     }
 }
 
 impl Drop for Unanswered<'_> {
     fn drop(&mut self) {
-        if self.is_waiting {
+        let is_lost = match self.stage {
+            Stage::BeforeHandler => true,
+            Stage::InCrowd => self.capacity.is_nearly_full_of_requests(),
+            Stage::Served => false,
+        };
+
+        self.capacity.unanswered.fetch_sub(1, Ordering::Relaxed);
+        if is_lost {
             self.capacity.overload.note_lost_request();
         }
     }
@@ -399,6 +426,11 @@ mod tests {
         (capacity, places)
     }
 
+    /// A request on each place. Their ends would count as losses, so keep them.
+    fn run_requests(places: &[Place]) -> Vec<Unanswered<'_>> {
+        places.iter().map(Place::begin_request).collect()
+    }
+
     /// These clients leave after their handlers have begun.
     fn give_up(place: &Place, clients: usize) {
         for _ in 0..clients {
@@ -416,6 +448,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn clients_wait_unless_many_others_have_just_given_up() {
         let (capacity, places) = server(16);
+        let _running = run_requests(&places);
         for _ in 0..3 {
             give_up(&places[0], LOST_MIN - 1);
             places[0].begin_request().answer(async {}).await;
@@ -434,15 +467,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn clients_that_leave_requests_which_have_not_waited_are_no_overload() {
-        let (capacity, places) = server(8);
-        let poll = || Box::pin(places[0].begin_request().answer(pending::<()>()));
-        let mut long_polls = Vec::from_iter((0..LOST_MIN).map(|_| poll()));
-        for long_poll in &mut long_polls {
-            assert!(long_poll.now_or_never().is_none());
-        }
+        // Idle connections have taken all places.
+        let (capacity, places) = server(16);
+        give_up(&places[0], LOST_MIN);
 
-        let _others = Vec::from_iter((0..8).map(|_| capacity.enter()));
-        drop(long_polls);
         assert_eq!(admits(&capacity, Caller::Client), None);
     }
 
@@ -476,6 +504,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_overload_rejects_streams_before_their_client_has_to_queue_them() {
         let (capacity, places) = server(14);
+        let _running = run_requests(&places);
         assert!(capacity.enter_stream(Caller::Client).is_some());
 
         give_up(&places[0], LOST_MIN);

@@ -17,8 +17,10 @@ use tokio::time::{Instant, sleep};
 /// The requests that must be lost within [`LOST_WITHIN`]. A single one must not cause the rejection of others.
 pub(crate) const LOST_MIN: usize = 32;
 const LOST_WITHIN: Duration = Duration::from_secs(1);
-/// The time for which an overload lasts after its latest sign. Rejections are no sign, or retries would sustain it.
-pub(crate) const LASTS: Duration = Duration::from_secs(10);
+/// The time for which a lack of places is an overload after its latest sign. Rejections are no sign, or retries would sustain it.
+pub(crate) const LASTS: Duration = Duration::from_secs(1);
+/// The same for a runtime that is behind. Its rejections end the losses, and each return of them costs a whole deadline.
+const WATCHED_FOR: Duration = Duration::from_secs(10);
 /// A request passes the runtime's queue several times, and all of them together must leave most of a deadline of seconds.
 const LAG_MAX: Duration = Duration::from_millis(100);
 const WAKE_EVERY: Duration = Duration::from_millis(20);
@@ -36,17 +38,17 @@ struct State {
 
 struct Watch {
     woken: Instant,
-    until: Instant,
+    latest_sign: Instant,
 }
 
 impl Overload {
     pub(crate) fn is_current(&self) -> bool {
-        self.lag().is_some()
+        self.lag(LASTS).is_some()
     }
 
     /// Whether the server is overloaded, and a new request would wait too long for the runtime.
     pub(crate) fn is_runtime_behind(&self) -> bool {
-        self.lag().is_some_and(|lag| lag > LAG_MAX)
+        self.lag(WATCHED_FOR).is_some_and(|lag| lag > LAG_MAX)
     }
 
     /// Counts a lost request. Call it on the application's runtime.
@@ -66,22 +68,24 @@ impl Overload {
             return;
         }
 
-        let until = now + LASTS;
         if let Some(watch) = &mut state.watch {
-            watch.until = until;
+            watch.latest_sign = now;
         } else if let Ok(runtime) = Handle::try_current() {
-            state.watch = Some(Watch { woken: now, until });
+            state.watch = Some(Watch {
+                woken: now,
+                latest_sign: now,
+            });
             drop(state);
             runtime.spawn(boxed(wake_regularly(Arc::clone(&self.0))));
         }
     }
 
-    /// The time since the runtime has last got to the task. `None` unless the server is overloaded.
-    fn lag(&self) -> Option<Duration> {
+    /// The time since the runtime has last got to the task. `None` unless the latest sign was `within` this time.
+    fn lag(&self, within: Duration) -> Option<Duration> {
         let state = lock(&self.0);
         let watch = state.watch.as_ref()?;
         let now = Instant::now();
-        (now < watch.until).then(|| now - watch.woken)
+        (now < watch.latest_sign + within).then(|| now - watch.woken)
     }
 }
 
@@ -91,7 +95,9 @@ async fn wake_regularly(state: Arc<Mutex<State>>) {
 
         let now = Instant::now();
         let mut state = lock(&state);
-        state.watch.take_if(|watch| watch.until <= now);
+        state
+            .watch
+            .take_if(|watch| watch.latest_sign + WATCHED_FOR <= now);
         let Some(watch) = &mut state.watch else {
             return;
         };
@@ -130,8 +136,9 @@ mod tests {
 
         advance(10 * LAG_MAX).await;
         assert!(many.is_runtime_behind() && !few.is_runtime_behind());
+        assert!(!many.is_current(), "clients may wait for a place again");
 
-        advance(LASTS).await;
+        advance(WATCHED_FOR).await;
         assert!(!many.is_runtime_behind());
         busy.shutdown_background();
     }
@@ -142,7 +149,7 @@ mod tests {
         sleep(10 * LAG_MAX).await;
         assert!(!overload.is_runtime_behind());
 
-        sleep(LASTS).await;
+        sleep(WATCHED_FOR).await;
         assert_eq!(Handle::current().metrics().num_alive_tasks(), 0);
     }
 }

@@ -20,7 +20,8 @@ use super::turns::Turns;
 
 /// Some dozen small requests.
 const TURN_BYTES: usize = 16 << 10;
-/// The requests of a connection that has been behind for this long get no place, because fresh ones are more likely to succeed.
+/// The requests of a connection that has been behind for this long get no place, because fresh ones are more likely to succeed. Their
+/// rejections are [held back](super::held).
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 
 /// The permit to read a backlog. A server has one.

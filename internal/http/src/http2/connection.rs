@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::backlog::Backlog;
 use super::batching::{AfterHandlers, serve_together};
 use super::exchange::{self, Exchange, NOTICE_WITHIN};
+use super::held::HeldRejections;
 use super::send::Reply;
 use super::turns::Turns;
 use super::wire::Wire;
@@ -57,6 +58,7 @@ struct Connection<'a> {
     closing_since: Option<Instant>,
     turns: Arc<Turns>,
     backlog: Option<Backlog>,
+    held: HeldRejections,
 }
 
 /// The reason for which a connection will take the next step towards its end.
@@ -100,6 +102,7 @@ pub(crate) async fn serve(
         closing_since: None,
         turns: Arc::clone(&wire.turns),
         backlog: None,
+        held: HeldRejections::default(),
     };
     connection.run(wire).await.map_err(io::Error::other)
 }
@@ -121,6 +124,12 @@ impl Connection<'_> {
             if self.place.is_some() && self.has_peer() && self.loan.available_permits() > 0 {
                 self.place = None;
                 moves_up = move_up(None);
+            }
+
+            if !self.is_stale() {
+                for (request, reply) in self.held.release() {
+                    self.reject(request, reply, capacity::full());
+                }
             }
 
             // A call of the transport must not wait for the handlers.
@@ -153,6 +162,10 @@ impl Connection<'_> {
         *self.proven_calls.borrow() > 0
     }
 
+    fn is_stale(&self) -> bool {
+        self.backlog.as_ref().is_some_and(Backlog::is_stale)
+    }
+
     fn is_regular(&self) -> bool {
         self.place.as_ref().is_some_and(|place| place.is_regular())
     }
@@ -173,7 +186,8 @@ impl Connection<'_> {
         if self.has_asked && self.closing_since.is_none() && self.client.must_reconnect() {
             return Due::After(Duration::ZERO);
         }
-        if !self.requests.is_empty() {
+        // A backlog has requests that are not read yet.
+        if !self.requests.is_empty() || self.backlog.is_some() {
             let must_close = self.closing_since.is_none() && (is_stopping || !self.is_regular());
             return if must_close {
                 Due::After(Duration::ZERO)
@@ -197,6 +211,8 @@ impl Connection<'_> {
     fn close(&mut self, wire: &mut Wire) {
         self.closing_since = Some(Instant::now());
         self.idle_since = Instant::now();
+        // The client's acknowledgement comes behind its requests.
+        self.backlog = None;
 
         if self.has_asked || self.place.is_none() {
             wire.frames.graceful_shutdown();
@@ -207,7 +223,6 @@ impl Connection<'_> {
 
     /// The last responses may still be on their way to a slow client.
     async fn flush(&mut self, mut wire: Wire) -> Result<(), h2::Error> {
-        self.backlog = None;
         if !self.is_regular() || !wire.frames.has_streams() {
             return Ok(());
         }
@@ -242,6 +257,11 @@ impl Connection<'_> {
             return self.reject(request, reply, capacity::stopping());
         }
 
+        if self.is_stale() && matches!(Caller::of(&request), Caller::Client) {
+            self.note_request(false);
+            return self.held.hold(&request, reply);
+        }
+
         let place = self.place_for_request(&request);
         self.note_request(place.is_none());
         let Some((place, loan)) = place else {
@@ -263,7 +283,7 @@ impl Connection<'_> {
     fn note_request(&mut self, is_rejected: bool) {
         if let Some(backlog) = &mut self.backlog {
             backlog.note_request(is_rejected);
-        } else if is_rejected && self.calls.is_empty() {
+        } else if is_rejected && self.calls.is_empty() && self.closing_since.is_none() {
             // A connection that carries Raft is always read.
             self.backlog = Some(Backlog::begin(&self.turns, &self.server.backlog_permits));
         }
@@ -286,10 +306,7 @@ impl Connection<'_> {
         &self,
         request: &Request,
     ) -> Option<(Arc<Place>, Option<OwnedSemaphorePermit>)> {
-        let caller = Caller::of(request);
-        let is_stale = matches!(caller, Caller::Client)
-            && self.backlog.as_ref().is_some_and(Backlog::is_stale);
-        if is_stale || self.place.as_ref().is_some_and(|own| own.is_surplus()) {
+        if self.place.as_ref().is_some_and(|own| own.is_surplus()) {
             return None;
         }
 
@@ -299,7 +316,7 @@ impl Connection<'_> {
             return Some((Arc::clone(own), Some(loan)));
         }
 
-        let place = self.server.capacity.enter_stream(caller)?;
+        let place = self.server.capacity.enter_stream(Caller::of(request))?;
         Some((Arc::new(place), None))
     }
 

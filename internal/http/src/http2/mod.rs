@@ -6,6 +6,7 @@ mod backlog;
 mod batching;
 mod connection;
 mod exchange;
+mod held;
 mod inbox;
 mod receive;
 mod send;
