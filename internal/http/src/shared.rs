@@ -64,7 +64,19 @@ pub(crate) struct TakesSecret;
 
 /// An extension of a request: the address to which its client has connected.
 #[derive(Clone, Copy, Debug)]
-pub struct ServerAddress(pub SocketAddr);
+pub struct ServerAddress(pub(crate) SocketAddr);
+
+impl From<SocketAddr> for ServerAddress {
+    fn from(address: SocketAddr) -> Self {
+        Self(address)
+    }
+}
+
+impl From<ServerAddress> for SocketAddr {
+    fn from(ServerAddress(address): ServerAddress) -> Self {
+        address
+    }
+}
 
 /// The other end of a connection.
 pub(crate) struct Client {

@@ -41,6 +41,7 @@ struct Slot(Arc<Server>);
 
 /// The figures for the metrics.
 #[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
 pub struct StreamCounts {
     /// The number of streams that are open now.
     pub open: u64,

@@ -291,7 +291,7 @@ impl Endpoint {
             let request = request.body(Body::from(body));
             let mut request = request.map_err(|error| unanswered(&format!("{url}: {error}")))?;
             if let Some(address) = address {
-                request.extensions_mut().insert(ConnectTo(address));
+                request.extensions_mut().insert(ConnectTo::from(address));
             }
 
             let answer = self.send(self.in_own_name(request)).await?;

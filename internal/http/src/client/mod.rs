@@ -89,13 +89,25 @@ struct Origin {
 
 /// An extension of a request: the address to connect to, out of several that the host of the URL has.
 #[derive(Clone, Copy, Debug)]
-pub struct ConnectTo(pub SocketAddr);
+pub struct ConnectTo(pub(crate) SocketAddr);
+
+impl From<SocketAddr> for ConnectTo {
+    fn from(address: SocketAddr) -> Self {
+        Self(address)
+    }
+}
 
 /// An extension of a request that is sent on behalf of a client, and so keeps its `Host`.
 #[derive(Clone, Copy, Debug)]
 pub struct Proxied {
-    /// False if the request changes something, whatever its method says.
-    pub is_safe: bool,
+    pub(crate) is_safe: bool,
+}
+
+impl Proxied {
+    /// `is_safe` is false if the request changes something, whatever its method says.
+    pub fn new(is_safe: bool) -> Self {
+        Self { is_safe }
+    }
 }
 
 /// The reason why a request got no response.

@@ -58,7 +58,7 @@ impl Outgoing {
         let is_safe = is_safe(&request);
         let (mut head, body) = request.into_parts();
         head.extensions.clear();
-        head.extensions.insert(Proxied { is_safe });
+        head.extensions.insert(Proxied::new(is_safe));
 
         Self {
             head,

@@ -146,7 +146,7 @@ impl Envelope {
 
         Self {
             address: extensions.get().map(|ConnectInfo(address)| *address),
-            server_address: extensions.get().map(|ServerAddress(address)| *address),
+            server_address: extensions.get::<ServerAddress>().copied().map(Into::into),
             certificate: extensions.get().map(Certificate::of),
             version: version.to_owned(),
             origin: origin.map(|(scheme, authority)| format!("{scheme}://{authority}")),
@@ -166,7 +166,7 @@ impl Envelope {
         }
         extensions.remove::<ServerAddress>();
         if let Some(address) = self.server_address {
-            extensions.insert(ServerAddress(address));
+            extensions.insert(ServerAddress::from(address));
         }
         extensions.remove::<ClientCertificate>();
         if let Some(certificate) = self.certificate {
@@ -312,7 +312,7 @@ mod tests {
     #[test]
     fn a_forwarded_client_is_as_local_as_it_was_at_the_first_host() {
         let at = |request: &mut Request, server: &str| {
-            let server = ServerAddress(server.parse().unwrap());
+            let server = ServerAddress::from(server.parse::<SocketAddr>().unwrap());
             request.extensions_mut().insert(server);
         };
 
