@@ -134,7 +134,7 @@ mod tests {
         drop(entered);
         assert!(!many.is_runtime_behind());
 
-        advance(10 * LAG_MAX).await;
+        advance(WATCHED_FOR / 2).await;
         assert!(many.is_runtime_behind() && !few.is_runtime_behind());
         assert!(!many.is_current(), "clients may wait for a place again");
 
