@@ -26,7 +26,7 @@ pub mod performance {}
 /// Mutation tests: how to run them, and how to add one: see `docs/internals/mutation-tests.md`.
 pub mod planted_faults {}
 
-/// The rules that must hold, and the tests of each: see `docs/internals/rules.md`.
+/// The rules that must hold, and the tests of each: see `tests/tidy/rules.md`.
 pub mod rules {}
 
 /// How snapshots are taken, kept, sent and restored: see `docs/internals/snapshots.md`.

@@ -23,7 +23,7 @@
 //!
 //! # Conventions
 //!
-//! - "Rule 12" in a comment is a number in `docs/internals/rules.md`, which also names the tests of each rule.
+//! - "Rule 12" in a comment is a number in `tests/tidy/rules.md`, which also names the tests of each rule.
 //!   "The thesis" is Diego Ongaro's *Consensus: Bridging Theory and Practice*.
 //! - [`Raft`] has two parts, `NodeState` and `Role`. So a function of a role gets the other part as an
 //!   argument, `state`. All functions add their effects to `out`.

@@ -20,7 +20,7 @@ mod workspace {
     use super::{loops, manual, rings, rules, style};
 
     /// The table that maps every rule to its tests.
-    const RULES: &str = "docs/internals/rules.md";
+    const RULES: &str = "tests/tidy/rules.md";
 
     #[test]
     fn the_sources_are_tidy() {
@@ -33,7 +33,7 @@ mod workspace {
             let Ok(text) = fs::read_to_string(&path) else {
                 continue; // Not text: a golden file, a store of a test.
             };
-            if !name.starts_with("tests/tidy/") {
+            if !name.starts_with("tests/tidy/tests/") {
                 findings.extend(rules::check_citations(&name, &text));
             }
             match path.extension().and_then(|extension| extension.to_str()) {

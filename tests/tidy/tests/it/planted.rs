@@ -222,10 +222,11 @@ fn a_table_of_rules_with_a_gap_or_an_empty_promise_is_found() {
 
     assert_eq!(
         check("| 2 | x | `a.rs::runs` |\n| 2 | x | does not apply: y |"),
-        [
-            "m.md:2: rule 2 follows rule 0",
-            "m.md:3: rule 2 follows rule 2"
-        ]
+        ["m.md:3: rule 2 is listed twice", "m.md: rule 1 is missing"]
+    );
+    assert_eq!(
+        check("| 2 | x | `a.rs::runs` |\n| 1 | x | `a.rs::runs` |"),
+        [""; 0]
     );
     assert_eq!(
         check("| 1 | x | later |\n| 2 | x | `Node::start` |"),

@@ -1,5 +1,7 @@
-//! The list of rules: every number once and in order. Each rule has tests that run, or a reason why it needs
+//! Checks `tests/tidy/rules.md`: every number occurs once. Each rule has tests that run, or a reason why it needs
 //! none, and every citation names a rule of the list.
+
+use std::collections::BTreeSet;
 
 use super::manual::has_fault;
 
@@ -24,7 +26,7 @@ const FAULTS: &str = "raft-sim/tests/faults/";
 /// Every gap, repetition and empty promise in the table `text`. `read` returns a file's text.
 pub(crate) fn check(path: &str, text: &str, read: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
     let mut findings = Vec::new();
-    let mut last: usize = 0;
+    let mut numbers = BTreeSet::new();
     for (at, line) in text.lines().enumerate() {
         let mut find = |what: String| findings.push(format!("{path}:{}: {what}", at + 1));
         let cells: Vec<&str> = line.split(" | ").collect();
@@ -33,10 +35,9 @@ pub(crate) fn check(path: &str, text: &str, read: &dyn Fn(&str) -> Option<String
             continue;
         };
 
-        if number != last + 1 {
-            find(format!("rule {number} follows rule {last}"));
+        if !numbers.insert(number) {
+            find(format!("rule {number} is listed twice"));
         }
-        last = number;
 
         let mut holds = 0;
         for name in held.split('`').skip(1).step_by(2) {
@@ -51,6 +52,11 @@ pub(crate) fn check(path: &str, text: &str, read: &dyn Fn(&str) -> Option<String
         }
     }
 
+    // The rows are grouped by subject, so only the whole list shows a gap.
+    let last = numbers.last().copied().unwrap_or(0);
+    for missing in (1..last).filter(|number| !numbers.contains(number)) {
+        findings.push(format!("{path}: rule {missing} is missing"));
+    }
     if last != RULES {
         findings.push(format!(
             "{path}: the list ends with rule {last}, not {RULES}"
@@ -71,7 +77,7 @@ pub(crate) fn check_citations(path: &str, text: &str) -> Vec<String> {
                 let is_listed = |number| (1..=RULES).contains(&number) && word.starts_with('r');
                 if number.is_ok_and(|number| !is_listed(number)) {
                     let line = at + 1;
-                    findings.push(format!("{path}:{line}: the manual's list has no such rule"));
+                    findings.push(format!("{path}:{line}: the list of rules has no such rule"));
                 }
             }
         }
