@@ -62,7 +62,11 @@ fn note_help(offered: &mut Offered, path: &str) {
         for name in names {
             let item = format!("{path} {}", name.trim_end_matches(','));
             for alias in listed(&entry, "alias").chain(listed(&entry, "aliases")) {
-                offered.note(format!("{path} {alias}"));
+                let item = format!("{path} {alias}");
+                if section == "Commands:" {
+                    note_help(offered, &item);
+                }
+                offered.note(item);
             }
             for value in listed(&entry, "possible values") {
                 offered.note(format!("{item} {value}"));

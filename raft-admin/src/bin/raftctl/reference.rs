@@ -26,74 +26,39 @@ fn the_reference_page_is_current() {
 
 /// The generated headings, paragraphs and tables.
 fn blocks() -> Vec<String> {
-    let mut parser = Raftctl::command()
-        .disable_help_flag(true)
-        .disable_help_subcommand(true);
-    parser.build();
+    let parser = Raftctl::command();
     let mut common = AdminClient::augment_args(Command::new("common")).disable_help_flag(true);
     common.build();
 
     let mut blocks = vec![
-        "## Commands".to_owned(),
-        index(),
         "## Common options".to_owned(),
         "Every command for running nodes takes these options.".to_owned(),
         table(common.get_arguments()),
     ];
     for (heading, names) in Raftctl::SECTIONS {
-        blocks.push(format!("## {heading}"));
+        let mut rows = vec!["| command | purpose |\n|---|---|".to_owned()];
         for name in names {
-            blocks.extend(describe(
-                name,
-                parser.find_subcommand(name).unwrap(),
-                &common,
-            ));
+            rows.extend(describe("", name, parser.find_subcommand(name).unwrap()));
         }
+        blocks.extend([format!("## {heading}"), rows.join("\n")]);
     }
     blocks
 }
 
-fn index() -> String {
-    let lines = Raftctl::SECTIONS.map(|(heading, names)| {
-        let links = Vec::from_iter(names.iter().map(|name| format!("[`{name}`](#{name})")));
-        format!("- {heading}: {}", links.join(", "))
-    });
-    lines.join("\n")
-}
-
-/// The blocks for a command and its subcommands, without the `common` options.
-fn describe(path: &str, command: &Command, common: &Command) -> Vec<String> {
-    let about = command.get_long_about().or(command.get_about()).unwrap();
-    let mut blocks = vec![format!("### {path}"), markdown(&about.to_string())];
-    blocks.extend(
-        command
-            .get_visible_aliases()
-            .map(|alias| format!("Alias: `{alias}`.")),
-    );
-
-    let is_online = command
-        .get_arguments()
-        .any(|argument| argument.get_id() == "nodes");
-    let is_common = |argument: &Arg| {
-        is_online
-            && common
-                .get_arguments()
-                .any(|other| other.get_id() == argument.get_id())
-    };
-    let mut own: Vec<&Arg> = command
-        .get_arguments()
-        .filter(|argument| !argument.is_hide_set() && !is_common(argument))
-        .collect();
-    own.sort_by_key(|argument| !argument.is_positional());
-    if !own.is_empty() {
-        blocks.push(table(own));
+/// A row for a command, and one for each of its subcommands. The help lists the command as `name`, which may be an alias in the parser.
+fn describe(prefix: &str, name: &str, command: &Command) -> Vec<String> {
+    let mut purpose = markdown(&command.get_about().unwrap().to_string());
+    let names = command.get_visible_aliases().chain([command.get_name()]);
+    for alias in names.filter(|alias| *alias != name) {
+        purpose += &format!(" Alias: `{alias}`.");
     }
 
+    let mut rows = vec![format!("| `{prefix}{name}` | {purpose} |")];
+    let prefix = format!("{prefix}{name} ");
     for subcommand in command.get_subcommands() {
-        let path = format!("{path} {}", subcommand.get_name());
-        blocks.extend(describe(&path, subcommand, common));
+        rows.extend(describe(&prefix, subcommand.get_name(), subcommand));
     }
-    blocks
+    rows
 }
 
 fn table<'a>(arguments: impl IntoIterator<Item = &'a Arg>) -> String {

@@ -3,6 +3,9 @@
 use clap::Command;
 use clap::builder::Styles;
 
+/// The name under which the help lists [`OnlineCommand::Found`](crate::cli::online::OnlineCommand::Found).
+pub(super) const BOOTSTRAP: &str = "bootstrap";
+
 /// The commands by task, in the order of the help and of the reference.
 pub(super) const SECTIONS: [(&str, &[&str]); 7] = [
     (
@@ -21,7 +24,7 @@ pub(super) const SECTIONS: [(&str, &[&str]); 7] = [
             "demote",
             "set-address",
             "abort",
-            "found",
+            BOOTSTRAP,
         ],
     ),
     (
@@ -69,6 +72,17 @@ Offline commands take the data directory of a stopped node or host:
 
 `raftctl help COMMAND` describes a command and its options.";
 
+/// Makes [`BOOTSTRAP`] the name of its command, and `found` the alias.
+///
+/// The public parsers keep the name `found`. A program that embeds one may look the command up by that name, or dispatch the
+/// name `bootstrap` to a command of its own.
+pub(super) fn with_bootstrap(parser: Command) -> Command {
+    parser.mut_subcommands(|command| match command.get_name() {
+        "found" => command.name(BOOTSTRAP).alias(None).visible_alias("found"),
+        _ => command,
+    })
+}
+
 /// Replaces the list of commands in the parser's help with the [`SECTIONS`].
 pub(super) fn with_headings(parser: Command) -> Command {
     let styles = parser.get_styles();
@@ -108,20 +122,17 @@ fn summary(command: &Command, name_width: usize, styles: &Styles) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
-    use super::*;
     use crate::cli::raftctl::Raftctl;
 
     #[test]
     fn the_help_lists_every_command_once_on_a_short_line() {
-        let help = with_headings(Raftctl::command()).render_help().to_string();
+        let help = Raftctl::parser("raftctl").render_help().to_string();
 
         assert!(
             help.contains("<COMMAND>\n\nEveryday commands:\n  status "),
             "{help}"
         );
-        for command in Raftctl::command().get_subcommands() {
+        for command in Raftctl::parser("raftctl").get_subcommands() {
             let name = command.get_name();
             let count = help.matches(&format!("\n  {name} ")).count();
             assert_eq!(count, 1, "list {name} in one of the SECTIONS");

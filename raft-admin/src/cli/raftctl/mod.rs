@@ -5,13 +5,15 @@ mod help;
 use std::io::stdout;
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::{Shell, generate};
 
 use crate::cli::failure::Failure;
 use crate::cli::offline::backups::Backups;
 use crate::cli::offline::{OfflineCommand, WithConfig};
-use crate::cli::online::{CanStop, DebugBundle, HostCommand, OnlineCommand, Verify, Wait};
+use crate::cli::online::{
+    AdminClient, CanStop, DebugBundle, HostCommand, OnlineCommand, Verify, Wait,
+};
 use crate::cli::terminal::complain;
 
 /// Tools for the nodes of a service that is built on raft-core.
@@ -56,8 +58,8 @@ impl Raftctl {
     ///
     /// Ends the process after `--help`, and with the exit code 2 for an invalid command line.
     pub fn main(name: &'static str) -> ExitCode {
-        let mut parser = help::with_headings(Self::command().name(name));
-        let options = Self::from_arg_matches(&parser.get_matches_mut())
+        let mut parser = Self::parser(name);
+        let options = Self::from_parsed(&parser.get_matches_mut())
             .unwrap_or_else(|error| error.format(&mut parser).exit());
 
         match options.run(name) {
@@ -94,6 +96,61 @@ impl Raftctl {
                 generate(shell, &mut Self::command(), name, &mut stdout());
                 Ok(())
             }
+        }
+    }
+
+    /// The parser of [`Self::main`].
+    fn parser(name: &'static str) -> clap::Command {
+        help::with_headings(help::with_bootstrap(Self::command().name(name)))
+    }
+
+    /// Reads the matches of [`Self::parser`].
+    fn from_parsed(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let Some((help::BOOTSTRAP, options)) = matches.subcommand() else {
+            return Self::from_arg_matches(matches);
+        };
+
+        let client = AdminClient::from_arg_matches(options)?;
+        let command = Command::Online(OnlineCommand::Found { client });
+        Ok(Self { command })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NAMES: [&str; 2] = ["bootstrap", "found"];
+
+    fn line(name: &str) -> [&str; 6] {
+        let nodes = "http://127.0.0.1:8001/raft";
+        ["raftctl", name, "--nodes", nodes, "--group", "7"]
+    }
+
+    #[test]
+    fn the_help_lists_bootstrap_with_the_alias_found() {
+        let help = Raftctl::parser("raftctl").render_help().to_string();
+        let entry = help.lines().find(|line| line.starts_with("  bootstrap "));
+
+        assert!(entry.unwrap().ends_with(" [alias: found]"), "{help}");
+    }
+
+    #[test]
+    fn bootstrap_and_found_are_one_command() {
+        let expected = Raftctl::try_parse_from(line("found")).unwrap();
+
+        for name in NAMES {
+            let matches = Raftctl::parser("raftctl").try_get_matches_from(line(name));
+            let parsed = Raftctl::from_parsed(&matches.unwrap()).unwrap();
+            assert_eq!(format!("{parsed:?}"), format!("{expected:?}"), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_program_that_embeds_the_commands_still_sees_the_name_found() {
+        for name in NAMES {
+            let matches = Raftctl::command().try_get_matches_from(line(name));
+            assert_eq!(matches.unwrap().subcommand_name(), Some("found"), "{name}");
         }
     }
 }
