@@ -9,6 +9,7 @@ use super::client::{AdminClient, LEADER_WITHIN, PAUSE, Session, block_on};
 use super::flags::ExtraFlags;
 use super::hosts;
 use crate::cli::failure::Failure;
+use crate::cli::terminal::{escaped, progress, show_text};
 use crate::health::HostsReport;
 use crate::health::{ClusterReport, Fault, HealthState, StopVerdict, Verdict, readiness};
 
@@ -28,7 +29,7 @@ pub struct CanStop {
 
 /// Wait until the group or the cluster is healthy or available.
 ///
-/// Fails with the reason after 30s, or after the time of --within. The nodes need not be running yet.
+/// Fails with the condition that is not met after 30s, or after the time of --within. The nodes need not be running yet.
 #[derive(Clone, Debug, Args)]
 #[command(arg = ExtraFlags::of_group())]
 pub struct Wait {
@@ -46,7 +47,7 @@ struct Goal {
     /// Also wait until this node is a member that is ready and has caught up.
     #[arg(long, value_name = "ID")]
     node: Option<u64>,
-    /// Also wait until the group can lose this many voters.
+    /// Also wait until the group can lose this many voters. Hosts without groups never get there: use --node for them.
     #[arg(long, value_name = "VOTERS", default_value_t = 0)]
     tolerance: u64,
 }
@@ -114,16 +115,23 @@ impl Wait {
         let began = Instant::now();
         let within = session.within().unwrap_or(LEADER_WITHIN);
         let mut commit = None;
+        let bar = progress("waiting", 0);
         loop {
             // A proxy in front of a node that is starting answers with an error, so no failure is final.
             let missing = match session.cluster().await {
                 Ok((cluster, _)) => match self.goal.missing_since(&cluster, &mut commit) {
-                    None => return session.tell(&cluster.health, &cluster.health),
+                    None => {
+                        bar.finish_and_clear();
+                        return session.tell(&cluster.health, &cluster.health);
+                    }
                     Some(missing) => missing,
                 },
                 Err(_) if session.is_for_hosts().await => match hosts::health(&session).await {
                     Ok(hosts) => match self.goal.missing_on_hosts(&hosts) {
-                        None => return session.tell(&hosts.health, &hosts.health),
+                        None => {
+                            bar.finish_and_clear();
+                            return session.tell(&hosts.health, &hosts.health);
+                        }
                         Some(missing) => missing,
                     },
                     Err(failure) => failure.to_string(),
@@ -131,14 +139,25 @@ impl Wait {
                 Err(failure) => failure.to_string(),
             };
             if began.elapsed() >= within {
+                bar.finish_and_clear();
                 return Err(Failure::new(format!("waited for {within:?}: {missing}")));
             }
+
+            let condition = missing.lines().next().unwrap_or_default();
+            show_text(&bar, format!("waiting: {}", escaped(condition)));
             sleep(PAUSE).await;
         }
     }
 }
 
 impl State {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Available => "available",
+        }
+    }
+
     fn includes(self, state: HealthState) -> bool {
         match self {
             Self::Healthy => state == HealthState::Healthy,
@@ -160,10 +179,31 @@ impl Goal {
     /// As [`Self::missing`], for all groups of the hosts.
     fn missing_on_hosts(&self, hosts: &HostsReport) -> Option<String> {
         let health = &hosts.health;
-        if !self.state().includes(health.state) || health.tolerance.unwrap_or(0) < self.tolerance {
-            return Some(health.to_string());
+        if let Some(unmet) = self.unmet("the cluster", health.state, health.tolerance) {
+            return Some(format!("{unmet}. The status is: {health}"));
         }
         hosts.fault(self.node?)
+    }
+
+    /// The first condition of this goal that a state and a tolerance do not meet. Only hosts can lack a tolerance.
+    fn unmet(&self, subject: &str, state: HealthState, tolerance: Option<u64>) -> Option<String> {
+        if !self.state().includes(state) {
+            return Some(format!("{subject} is not {}", self.state().name()));
+        }
+        if tolerance.unwrap_or(0) >= self.tolerance {
+            return None;
+        }
+
+        let reason = match tolerance {
+            Some(tolerance) => &format!("{subject} has a tolerance of {tolerance}"),
+            None => {
+                "the hosts lead no group that reports a tolerance, so wait for each host with --node instead"
+            }
+        };
+        Some(format!(
+            "--tolerance {} is not met: {reason}",
+            self.tolerance
+        ))
     }
 
     /// As [`Self::missing`], and the node must have applied `commit`, which the first call without a different reason sets. The verdict
@@ -183,12 +223,11 @@ impl Goal {
     /// The reason why the group has not reached this goal. `None` if it has.
     fn missing(&self, cluster: &ClusterReport) -> Option<String> {
         let health = &cluster.health;
-        let has_state = self.state().includes(health.state);
-
-        let verdict = Verdict::of(&cluster.nodes);
-        let Some(verdict) = verdict.filter(|_| has_state && health.tolerance >= self.tolerance)
-        else {
-            return Some(health.to_string());
+        if let Some(unmet) = self.unmet("the group", health.state, Some(health.tolerance)) {
+            return Some(format!("{unmet}. The status is: {health}"));
+        }
+        let Some(verdict) = Verdict::of(&cluster.nodes) else {
+            return Some(format!("no leader answers. The status is: {health}"));
         };
 
         let id = self.node?;
@@ -262,6 +301,37 @@ mod tests {
         assert!(!is_reached(500, 10));
         assert!(!is_reached(600, 499));
         assert!(is_reached(700, 500));
+    }
+
+    #[test]
+    fn a_wait_names_the_condition_that_is_not_met() {
+        let goal = |state, tolerance| Goal {
+            state: Some(state),
+            node: None,
+            tolerance,
+        };
+
+        let degraded = ClusterReport::new(views_without_third(&[leader([0, 9_000]), follower(2)]));
+        for (goal, condition) in [
+            (goal(State::Healthy, 1), "the group is not healthy."),
+            (
+                goal(State::Available, 1),
+                "--tolerance 1 is not met: the group has a tolerance of 0.",
+            ),
+        ] {
+            let missing = goal.missing(&degraded).unwrap();
+            assert!(missing.starts_with(condition), "{missing}");
+        }
+
+        let mut without_groups = HostsReport::new(Vec::new(), None);
+        without_groups.health.state = HealthState::Healthy;
+        without_groups.health.tolerance = None;
+        let missing = |tolerance| goal(State::Healthy, tolerance).missing_on_hosts(&without_groups);
+        assert_eq!(missing(0), None);
+
+        let missing = missing(1).unwrap();
+        let condition = "--tolerance 1 is not met: the hosts lead no group";
+        assert!(missing.starts_with(condition), "{missing}");
     }
 
     #[test]
