@@ -68,7 +68,7 @@ async fn a_dispute_only_warns() {
     let failure = group.fails("verify", "the states differ").await;
     assert!(failure.contains("repair.md#after-a-mismatch"), "{failure}");
 
-    group.done("status", "`raftctl verify").await;
+    group.done("status", "repair.md#after-a-mismatch").await;
     group.done("wait", "no majority confirms").await;
     for (member, url) in (1..).zip(&group.urls) {
         group.done(&format!("can-stop {member}"), "").await;
@@ -82,6 +82,37 @@ async fn a_dispute_only_warns() {
     } else {
         has_fault(&group, 2, "disputed").await;
     }
+}
+
+#[cluster_test(worker_threads = 2)]
+async fn the_advised_steps_give_the_best_of_three_states_to_all_members() {
+    let group = verified().await;
+    group.machines[&2].set_state(b"two");
+    group.machines[&3].set_state(b"three");
+    group.fails("verify", "the states differ").await;
+
+    let status = group.done("status", "repair.md#after-a-mismatch").await;
+    assert!(!status.contains("raftctl verify"), "{status}");
+
+    let backup = format!("backup best.backup --nodes {}", group.urls[1]);
+    group.done(&backup, "wrote").await;
+    group
+        .done("restore best.backup --yes", "the backup is the state")
+        .await;
+    until(
+        async || group.raftctl("verify --within 5s").await,
+        |it| said(it).contains(EQUAL),
+    )
+    .await;
+
+    for machine in group.machines.values() {
+        assert_eq!(machine.state(), "two");
+    }
+    until(
+        async || group.raftctl("status").await,
+        |it| it.status.success() && !said(it).contains("after-a-mismatch"),
+    )
+    .await;
 }
 
 #[tokio::test]

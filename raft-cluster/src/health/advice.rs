@@ -56,6 +56,11 @@ pub const UNKNOWN_ENTRY: &str = "unknown_entry";
 pub const MAJORITY_MAY_BE_WRONG: &str = "the majority can be wrong after a release that drops or changes values, so first copy the data \
      directory of the member that differs (docs/operate/repair.md#after-a-mismatch)";
 
+/// The advice for disputed states. A further verification settles nothing if no majority agrees, and otherwise takes a member out of
+/// service that may have the only correct state.
+pub(super) const AFTER_A_MISMATCH: &str = "To find the right state and give it to all members, follow the steps in \
+     docs/operate/repair.md#after-a-mismatch";
+
 /// How many more voters may fail, whichever they are, before the group of this leader can commit nothing.
 ///
 /// A leader does not know whose disk is full. [`Health::of`] has the reports of all nodes, and counts those as failed,
@@ -196,15 +201,14 @@ fn trouble_of(
 }
 
 /// The members whose state differs, and that serve as before.
-fn warning(verdict: &Verdict<'_>, group_flag: &str) -> Option<String> {
+fn warning(verdict: &Verdict<'_>) -> Option<String> {
     let members = verdict.leader.members.iter().map(|member| member.id);
     let disputed = members.filter(|id| verdict.is_disputed(*id));
     let each = Vec::from_iter(disputed.map(|id| format!("node {id} {}", Fault::Disputed)));
 
     (!each.is_empty()).then(|| {
         format!(
-            "warning: {}. A disputed state serves as before. If the state machine is deterministic and its digest has a fixed \
-             order, `raftctl verify{group_flag}` decides, and takes a member that differs from the majority out of service",
+            "warning: {}. A disputed state serves as before. {AFTER_A_MISMATCH}",
             each.join("; ")
         )
     })
@@ -333,7 +337,7 @@ impl Health {
             HealthState::Unavailable
         };
 
-        troubles.extend(warning(&verdict, &group_flag));
+        troubles.extend(warning(&verdict));
         Self::new(state, verdict.tolerance(&[]).unwrap_or(0), troubles)
     }
 

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use raft_core::host::Finding;
 
 use super::advice::{
-    MAJORITY_MAY_BE_WRONG, SLOW_DISK_MILLIS, days_of_old_certificate, rejected_tls_files,
+    AFTER_A_MISMATCH, MAJORITY_MAY_BE_WRONG, SLOW_DISK_MILLIS, days_of_old_certificate,
+    rejected_tls_files,
 };
 use super::backups;
 use super::engines::of_engines;
@@ -223,9 +224,8 @@ fn of_findings(
 pub(super) fn warning(disputed_groups: usize) -> Option<String> {
     let groups = some(disputed_groups, "group")?;
     Some(format!(
-        "warning: the members' states are disputed in {groups}, and serve as before: see `groups --finding disputed`. If the \
-         state machine is deterministic and its digest has a fixed order, `raftctl verify` decides, and takes a member that \
-         differs from the majority out of service"
+        "warning: the members' states are disputed in {groups}, and serve as before: see `groups --finding disputed`. \
+         {AFTER_A_MISMATCH}"
     ))
 }
 

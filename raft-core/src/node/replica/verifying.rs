@@ -127,7 +127,7 @@ impl Replica {
         } else if is_asked {
             tracing::error!(%group, "the members' states differ: {verification}");
         } else {
-            tracing::warn!(%group, "the members' states may differ, and `raftctl verify` decides: {verification}");
+            tracing::warn!(%group, "the members' states may differ, so follow the steps in docs/operate/repair.md#after-a-mismatch: {verification}");
         }
 
         self.tell_compared(verification);

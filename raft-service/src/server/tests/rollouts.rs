@@ -398,7 +398,7 @@ async fn states_that_differ_after_an_idle_rollout_serve_under_a_warning_until_th
         }
 
         fleet
-            .verdict_says(&["healthy", "warning: ", "raftctl verify"])
+            .verdict_says(&["healthy", "warning: ", "repair.md#after-a-mismatch"])
             .await;
         let route = "/can-stop?node=2";
         fleet
