@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -154,6 +155,47 @@ fn every_alert_has_a_fault_that_tests_it() {
     let rules = RULES.lines().filter_map(|it| it.split_once("- alert: "));
     let alerts: BTreeSet<&str> = rules.map(|(_, name)| name).collect();
     assert_eq!(alerts, rows(FAULTS).map(|(name, _)| name).collect());
+}
+
+#[test]
+fn every_alert_has_a_severity_and_ends_with_its_action() {
+    for rule in RULES.split("- alert: ").skip(1) {
+        let severities = ["severity: critical", "severity: warning"];
+        assert!(
+            severities.iter().any(|label| rule.contains(label)),
+            "{rule}"
+        );
+
+        let (before, action) = rule.split_once(" action: >-\n").expect(rule);
+        assert!(before.contains(" summary: "), "{rule}");
+        assert!(action.trim_end().ends_with('.'), "{rule}");
+    }
+}
+
+#[test]
+fn the_actions_name_pages_and_sections_that_exist() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let links = RULES
+        .split_whitespace()
+        .filter(|word| word.starts_with("docs/"));
+    let links = Vec::from_iter(links.map(|link| link.trim_end_matches('.')));
+    assert!(links.len() > 5, "{links:?}");
+
+    for link in links {
+        let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
+        let page = fs::read_to_string(root.join(path)).expect(link);
+
+        let headings = page.lines().filter(|line| line.starts_with('#'));
+        let mut anchors = headings.map(|line| {
+            line.trim_start_matches(['#', ' '])
+                .to_lowercase()
+                .replace(' ', "-")
+        });
+        assert!(
+            anchor.is_empty() || anchors.any(|other| other == anchor),
+            "{link}"
+        );
+    }
 }
 
 #[test]

@@ -114,21 +114,6 @@ async fn every_metric_that_is_used_exists_and_measures() {
     assert!(value(&metrics, "raft_store_bytes") >= 1.0);
 }
 
-#[test]
-fn the_page_has_every_alert_and_no_other_with_its_severity_and_advice() {
-    let rules: Vec<&str> = ALERTS.split("- alert: ").skip(1).collect();
-    assert!(rules.len() > 5, "{rules:?}");
-    for rule in &rules {
-        let name = rule.lines().next().unwrap();
-        let (_, labels) = rule.split_once("severity: ").unwrap();
-        let severity = labels.split_whitespace().next().unwrap();
-        let start = format!("| `{name}` | {severity} | ");
-        let row = PAGE.lines().find(|line| line.starts_with(&start));
-        assert!(row.is_some_and(|row| row.ends_with(". |")), "{start}");
-    }
-    assert_eq!(PAGE.matches("| `Raft").count(), rules.len());
-}
-
 #[cluster_test]
 async fn the_commit_latency_includes_forwarded_proposals() {
     let group = Group::start(2, 0, &Access::Loopback).await;

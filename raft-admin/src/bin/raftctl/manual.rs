@@ -1,4 +1,4 @@
-//! Parses every `raftctl` command that a Markdown file of the repository prints.
+//! Parses every `raftctl` command that a Markdown file of the repository or an alert prints.
 //!
 //! `tests/e2e/operating/procedures.rs` also runs those of the operator's procedures.
 
@@ -20,7 +20,8 @@ fn every_command_of_the_manual_parses() {
     let mut count = 0;
     let mut findings = Vec::new();
 
-    for page in pages(root) {
+    let alerts = root.join("raft-admin/alerts.yml");
+    for page in pages(root).into_iter().chain([alerts]) {
         for command in commands(&fs::read_to_string(&page).unwrap()) {
             count += 1;
             if let Err(error) = command.parse() {
