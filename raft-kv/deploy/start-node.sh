@@ -106,6 +106,9 @@ operators = [$operators]
 listen = $(quote "$listen:7001")
 directory = $(quote "$data/node")
 
+[raft.tuning]
+verify_interval = "24h"
+
 [raft.tls]
 $secret
 $own

@@ -86,6 +86,9 @@ fn pods_are_numbered_from_zero_and_later_ones_join() {
         assert!(written.unwrap().success());
         let config = ServerConfig::read(&place.path().join("node.toml")).unwrap();
         assert_eq!((config.id, !config.join.is_empty()), (id, joins), "{pod}");
+
+        let daily = std::time::Duration::from_secs(24 * 60 * 60);
+        assert_eq!(config.raft.tuning.verify_interval, Some(daily), "{pod}");
     }
 }
 
