@@ -4,13 +4,12 @@
 //! were queued together share a transaction. A further thread stands by, and becomes a worker if a read has waited too long.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::Poll;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use raft_core::internal::tasks::go_to_end_of_queue;
 use tokio::runtime::{self, Handle};
 use tokio::sync::{Semaphore, oneshot};
 
@@ -53,7 +52,7 @@ struct Job<T> {
 
 type Run<T> = Box<dyn FnOnce(&mut Shared<T>, &ReadQueue<T>) + Send>;
 
-/// What a worker keeps from one read to the next.
+/// The state that a worker keeps from one read to the next.
 struct Shared<T> {
     transaction: Option<T>,
     /// The jobs before this position were queued before the transaction began. A later one could miss a commit in it.
@@ -141,7 +140,7 @@ impl<T: 'static> ReadQueue<T> {
         let is_alone = Arc::strong_count(&caller) <= 2;
         if self.push(run) == 0 && !is_alone {
             // A barrier releases its reads together. A worker that began now would sleep between any two of them.
-            yield_once().await;
+            go_to_end_of_queue().await;
         }
         drop(unattended);
 
@@ -335,19 +334,6 @@ impl<T: 'static> Drop for Unattended<'_, T> {
 )]
 fn now() -> Instant {
     Instant::now()
-}
-
-/// Lets the other ready tasks of this thread run. [`tokio::task::yield_now`] would add a system call.
-async fn yield_once() {
-    let mut has_yielded = false;
-    let once = poll_fn(|context| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    });
-    once.await;
 }
 
 #[cfg(test)]

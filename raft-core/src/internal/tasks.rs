@@ -1,4 +1,4 @@
-//! The rule for long-lived background tasks: a panic is logged, and the task starts again.
+//! Helpers for tasks. A panic of a long-lived background task is logged, and the task starts again.
 //!
 //! Nobody awaits such a task. So a panic would end its job until the process restarts, while all else looks healthy.
 
@@ -15,6 +15,19 @@ use crate::node::error::panic_message;
 const RESTART_AFTER: Duration = Duration::from_secs(5);
 /// A message may quote a value of any size, and is repeated in every report of the node.
 const MESSAGE_CHARS_MAX: usize = 500;
+
+/// Lets the other ready tasks of this thread run. [`tokio::task::yield_now`] would add a system call.
+pub async fn go_to_end_of_queue() {
+    let mut has_yielded = false;
+    let once = poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    });
+    once.await;
+}
 
 /// Runs the future that `start` makes until it returns. After a panic, `tell` gets a text for operators, and a new future
 /// starts after a pause.

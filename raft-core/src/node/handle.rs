@@ -101,7 +101,7 @@ pub(crate) struct Shared {
     pub(crate) signals: Arc<Signals<NodeEvent>>,
 }
 
-/// What has become of a request. Keep this until the answer has come.
+/// The way in which a request was handed over. Keep this until the answer has come.
 pub(crate) enum Sent<'a> {
     AtOnce,
     InBatch(Caller<'a>),

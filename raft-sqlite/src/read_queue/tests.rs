@@ -3,6 +3,7 @@
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
+use std::task::Poll;
 use std::task::{Context, Waker};
 
 use tokio::runtime::{Builder, Runtime};

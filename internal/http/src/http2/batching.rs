@@ -3,12 +3,12 @@
 //! On a shared port, a connection and its handlers run on different runtimes. If each request woke the other thread, that would cost
 //! two context switches, and every request would get a round of Raft's messages and a system call to itself.
 
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::{Poll, Wake, Waker};
+use std::task::{Wake, Waker};
 
 use futures_util::future::BoxFuture;
 use raft_cluster::internal::erased::boxed;
+use raft_core::internal::tasks::go_to_end_of_queue;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
@@ -42,23 +42,11 @@ impl Wake for AfterHandlers {
 
         let connection = self.connection.clone();
         self.application.spawn(boxed(async move {
+            // A runtime of several threads runs a new task first.
             go_to_end_of_queue().await;
             connection.wake();
         }));
     }
-}
-
-/// A runtime of several threads runs a new task first.
-async fn go_to_end_of_queue() {
-    let mut has_yielded = false;
-    let once = poll_fn(|context| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    });
-    once.await;
 }
 
 #[cfg(test)]

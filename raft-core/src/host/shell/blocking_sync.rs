@@ -56,7 +56,7 @@ pub(super) struct RuntimeLoan {
     solitary: Option<u16>,
 }
 
-/// What the log thread knows of one commit.
+/// The log thread's facts about one commit.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Commit {
     pub(super) entries: usize,

@@ -1,5 +1,6 @@
 //! The limits of the server, as an HTTP/2 client meets them.
 
+mod backlogs;
 mod busy;
 mod calls;
 mod uploads;
