@@ -72,6 +72,11 @@ const RETIREMENT: &[Edit<'_>] = &[
     ),
 ];
 
+const RENAME: &[Edit<'_>] = &[(
+    "repeated Kind kinds = 5;",
+    "repeated Kind allowed = 5 [json_name = \"kinds\"];",
+)];
+
 /// The edits that the changelog gives for the data of release 0.1.6.
 const FROM_PROTOBUF: &[Edit<'_>] = &[
     (
@@ -116,6 +121,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     write_version("current", &[WITH_KINDS])?;
     write_version("next", &[WITH_KINDS, ADDITIONS, RETIREMENT])?;
+    write_version("renamed", &[WITH_KINDS, RENAME])?;
     write_version("moved", &[FROM_PROTOBUF])?;
     write_version("client", &[WITH_KINDS, ADDITIONS])
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use super::compare_names::NameComparer;
 use super::flatten::{Flat, Value};
 use super::form::{Form, TypeShape, Variant, VariantId, Variants};
-use super::mismatch::{Comparison, Edit, Mismatch};
+use super::mismatch::{Comparison, Edit, Mismatch, Path};
 use super::sample::MAY_SAMPLE;
 
 struct Comparer<'a> {
@@ -15,7 +15,7 @@ struct Comparer<'a> {
     stored_used: &'a Variants,
     program: &'a TypeShape,
     /// The contents that are still to be compared, with their paths. Types may contain themselves, so nothing recurses.
-    waiting: VecDeque<(String, Flat<'a>, Flat<'a>)>,
+    waiting: VecDeque<(Path, Flat<'a>, Flat<'a>)>,
     seen_enums: BTreeSet<(usize, usize)>,
     /// The pairs of contents of options and lists, by their addresses in the two shapes.
     seen_contents: BTreeSet<(*const Form, *const Form)>,
@@ -27,13 +27,13 @@ impl TypeShape {
     /// Compares this program's type with the one that wrote the stored values, which contain only the variants `used`.
     /// Paths begin with `what` if the stored type has no name.
     pub fn compare(&self, stored: &Self, used: &Variants, what: &str) -> Comparison {
-        let path = match &stored.root {
+        let text = match &stored.root {
             root @ Form::Type(_) => stored.describe(root),
             _ => what.to_owned(),
         };
 
         let mut comparer = Comparer::new(stored, used, self);
-        comparer.queue_content(path, &stored.root, &self.root);
+        comparer.queue_content(Path::root(text), &stored.root, &self.root);
         comparer.finish()
     }
 }
@@ -57,11 +57,11 @@ impl<'a> Comparer<'a> {
             let comparable = self.align(&path, &old, &new);
 
             for (old, new) in old.values.iter().zip(&new.values).take(comparable) {
-                let path = format!("{path}{}", old.path);
+                let path = path.join(&old.path);
                 match (old.content, new.content) {
                     (Some(old), Some(new)) => self.compare_names(path, old, new),
                     (None, None) => self.compare_value(path, old.form, new.form),
-                    (Some(_), None) | (None, Some(_)) => self.compare_with_wrapper(path, old, new),
+                    (Some(_), None) | (None, Some(_)) => self.compare_with_wrapper(&path, old, new),
                 }
             }
             for value in new.values.iter().skip(comparable) {
@@ -73,7 +73,7 @@ impl<'a> Comparer<'a> {
         self.result
     }
 
-    fn queue_content(&mut self, path: String, old: &'a Form, new: &'a Form) {
+    fn queue_content(&mut self, path: Path, old: &'a Form, new: &'a Form) {
         if self.seen_contents.insert((old, new)) {
             let old = Flat::of_form(self.stored, old);
             let new = Flat::of_form(self.program, new);
@@ -81,14 +81,14 @@ impl<'a> Comparer<'a> {
         }
     }
 
-    fn queue_variant(&mut self, path: String, old: &'a Variant, new: &'a Variant) {
+    fn queue_variant(&mut self, path: Path, old: &'a Variant, new: &'a Variant) {
         let old = Flat::of_fields(self.stored, &old.fields);
         let new = Flat::of_fields(self.program, &new.fields);
         self.waiting.push_back((path, old, new));
     }
 
     /// Reports added, removed and moved fields. Returns the number of leading values that correspond to each other.
-    fn align(&mut self, path: &str, old: &Flat<'a>, new: &Flat<'a>) -> usize {
+    fn align(&mut self, path: &Path, old: &Flat<'a>, new: &Flat<'a>) -> usize {
         // An opaque value may stand for any number of values on the other side.
         let old_opaque = old.opaque_positions();
         let new_opaque = new.opaque_positions();
@@ -97,7 +97,7 @@ impl<'a> Comparer<'a> {
             if let Some(value) = new.values.get(first).filter(|it| it.is_undecodable)
                 && !old_opaque.contains(&first)
             {
-                self.report(format!("{path}{}", value.path), Edit::Undecodable);
+                self.report(path.join(&value.path).has(Edit::Undecodable));
             }
             return first;
         }
@@ -105,28 +105,25 @@ impl<'a> Comparer<'a> {
         if old.values.len() != new.values.len() {
             let from = old.describe();
             let to = new.describe();
-            self.report(path.to_owned(), Edit::Changed { from, to });
+            self.report(path.has_changed(from, to));
             return 0;
         }
 
         if let Some((field, to)) = old.moved_field(new) {
             let from = field.values.start;
-            self.report(
-                format!("{path}{}", field.path),
-                Edit::MovedField { from, to },
-            );
+            self.report(path.join(&field.path).has(Edit::MovedField { from, to }));
             return 0;
         }
         old.values.len()
     }
 
-    fn compare_value(&mut self, path: String, old: &'a Form, new: &'a Form) {
+    fn compare_value(&mut self, path: Path, old: &'a Form, new: &'a Form) {
         const BYTE: &Form = &Form::Unsigned(8);
 
         match (old, new) {
             (Form::Type(old), Form::Type(new)) => self.compare_enum(&path, *old, *new),
             (Form::Option(old), Form::Option(new)) => self.queue_content(path, old, new),
-            (Form::List(old), Form::List(new)) => self.queue_content(path + "[]", old, new),
+            (Form::List(old), Form::List(new)) => self.queue_content(path.join("[]"), old, new),
             (Form::List(element), Form::Text | Form::Bytes | Form::CheckedBytes)
                 if may_be(self.stored, element, BYTE) => {}
             (Form::Text | Form::Bytes | Form::CheckedBytes, Form::List(element))
@@ -138,23 +135,23 @@ impl<'a> Comparer<'a> {
             _ => {
                 let from = self.stored.describe(old);
                 let to = self.program.describe(new);
-                self.report(path, Edit::Changed { from, to });
+                self.report(path.has_changed(from, to));
                 self.assume_used(new);
             }
         }
     }
 
     /// Exactly one of the values is a `ByName`.
-    fn compare_with_wrapper(&mut self, path: String, old: &Value<'a>, new: &Value<'a>) {
+    fn compare_with_wrapper(&mut self, path: &Path, old: &Value<'a>, new: &Value<'a>) {
         let is_added = new.content.is_some();
         let plain = if is_added { old.form } else { new.form };
         let edit = Edit::Wrapper { is_added };
 
         match plain {
             // A wrapper has these forms in a shape without names. Which one depends on the panic strategy.
-            Form::CheckedBytes => self.result.doubtful.push(Mismatch { path, edit }),
-            Form::Bytes if !MAY_SAMPLE => self.result.doubtful.push(Mismatch { path, edit }),
-            Form::Bytes => self.report(path, edit),
+            Form::CheckedBytes => self.result.doubtful.push(path.has(edit)),
+            Form::Bytes if !MAY_SAMPLE => self.result.doubtful.push(path.has(edit)),
+            Form::Bytes => self.report(path.has(edit)),
             _ => {
                 let describe = |shape: &TypeShape, value: &Value<'_>| match value.content {
                     Some(content) => format!("ByName<{}>", shape.describe(content)),
@@ -163,13 +160,13 @@ impl<'a> Comparer<'a> {
 
                 let from = describe(self.stored, old);
                 let to = describe(self.program, new);
-                self.report(path, Edit::Changed { from, to });
+                self.report(path.has_changed(from, to));
             }
         }
         self.assume_used(new.content.unwrap_or(new.form));
     }
 
-    fn compare_names(&mut self, path: String, old: &'a Form, new: &'a Form) {
+    fn compare_names(&mut self, path: Path, old: &'a Form, new: &'a Form) {
         let comparer = NameComparer {
             stored: self.stored,
             stored_used: self.stored_used,
@@ -179,12 +176,13 @@ impl<'a> Comparer<'a> {
         comparer.compare(path, old, new);
     }
 
-    fn compare_enum(&mut self, path: &str, old_type: usize, new_type: usize) {
+    fn compare_enum(&mut self, path: &Path, old_type: usize, new_type: usize) {
         if !self.seen_enums.insert((old_type, new_type)) {
             return;
         }
         let olds = self.stored.variants_of(old_type);
         let news = self.program.variants_of(new_type);
+        let path = path.through(self.program.definition(new_type));
 
         for (index, old) in olds.iter().enumerate() {
             let id_in = |of_type| VariantId { of_type, index };
@@ -193,16 +191,16 @@ impl<'a> Comparer<'a> {
             }
 
             if let Some((moved, edit)) = self.moved_variant(olds, news, index) {
-                self.report(format!("{path}::{}", moved.name()), edit);
+                self.report(path.join(format_args!("::{}", moved.name())).has(edit));
             }
 
-            let path = format!("{path}::{}", old.name());
+            let path = path.join(format_args!("::{}", old.name()));
             match news.get(index) {
                 Some(new) => {
                     self.result.matched.insert(id_in(new_type));
                     self.queue_variant(path, old, new);
                 }
-                None => self.report(path, Edit::MissingVariant { index }),
+                None => self.report(path.has(Edit::MissingVariant { index })),
             }
         }
     }
@@ -236,7 +234,7 @@ impl<'a> Comparer<'a> {
         let mut contents = Self::new(self.stored, self.stored_used, self.program);
         contents.finds_moved_variants = false;
         contents.seen_enums.clone_from(&self.seen_enums);
-        contents.queue_variant(String::new(), old, new);
+        contents.queue_variant(Path::root(String::new()), old, new);
         contents.finish().mismatches.is_empty()
     }
 
@@ -245,8 +243,8 @@ impl<'a> Comparer<'a> {
         self.result.used.extend(self.program.variants_within(form));
     }
 
-    fn report(&mut self, path: String, edit: Edit) {
-        self.result.mismatches.push(Mismatch { path, edit });
+    fn report(&mut self, mismatch: Mismatch) {
+        self.result.mismatches.push(mismatch);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::form::{Definition, Form, TypeShape, Variants};
-use super::mismatch::{Comparison, Edit, Mismatch};
+use super::mismatch::{Comparison, Edit, Mismatch, Path};
 use super::named::NamedPart;
 
 pub(super) struct NameComparer<'a, 'r> {
@@ -15,7 +15,7 @@ pub(super) struct NameComparer<'a, 'r> {
 
 /// The stored type and the program's at one path.
 struct Pair<'a> {
-    path: String,
+    path: Path,
     old: NamedPart<'a>,
     new: NamedPart<'a>,
 }
@@ -35,7 +35,7 @@ enum Kind {
 }
 
 impl<'a> NameComparer<'a, '_> {
-    pub(super) fn compare(mut self, path: String, old: &'a Form, new: &'a Form) {
+    pub(super) fn compare(mut self, path: Path, old: &'a Form, new: &'a Form) {
         let mut waiting = VecDeque::from([Pair {
             path,
             old: NamedPart::new(self.stored, old),
@@ -65,7 +65,7 @@ impl<'a> NameComparer<'a, '_> {
                 if !old.may_be(new) && !new.may_be(old) {
                     let from = self.stored.describe(pair.old.form);
                     let to = self.program.describe(pair.new.form);
-                    self.report(pair.path.clone(), Edit::Changed { from, to });
+                    self.report(pair.path.has_changed(from, to));
                 }
 
                 self.result
@@ -80,10 +80,13 @@ impl<'a> NameComparer<'a, '_> {
         let is_enum = Kind::of(pair.old) == Kind::Enum;
         let separator = if is_enum { "::" } else { "." };
         let stored_used = self.stored_used;
+        let parent = pair
+            .path
+            .through(pair.new.definition().unwrap_or(&Definition::Opaque));
         let mut contents = Vec::new();
 
         for member in pair.old.members().filter(|it| stored_used.contains(&it.id)) {
-            let path = format!("{}{separator}{}", pair.path, member.name);
+            let path = parent.join(format_args!("{separator}{}", member.name));
 
             if let Some((id, new)) = pair.new.member(member.name) {
                 let old = NamedPart::new(self.stored, member.content);
@@ -101,7 +104,7 @@ impl<'a> NameComparer<'a, '_> {
                     spellings,
                     is_optional_field: self.stored.optional_field(member.id).is_some(),
                 };
-                self.report(path, edit);
+                self.report(path.has(edit));
             }
         }
         contents
@@ -127,16 +130,14 @@ impl<'a> NameComparer<'a, '_> {
                 .any(|old| member.names.iter().any(|name| name == old.name));
 
             if !is_present && self.program.by_name.required.contains(&member.id) {
-                self.report(
-                    format!("{}.{}", pair.path, member.name),
-                    Edit::RequiredField,
-                );
+                let path = pair.path.join(format_args!(".{}", member.name));
+                self.report(path.has(Edit::RequiredField));
             }
         }
     }
 
-    fn report(&mut self, path: String, edit: Edit) {
-        self.result.mismatches.push(Mismatch { path, edit });
+    fn report(&mut self, mismatch: Mismatch) {
+        self.result.mismatches.push(mismatch);
     }
 }
 
@@ -176,8 +177,8 @@ fn elements_of<'a>(pair: &Pair<'a>) -> Vec<Pair<'a>> {
         .filter_map(|position| {
             Some(Pair {
                 path: match count {
-                    1 => format!("{}[]", pair.path),
-                    _ => format!("{}.{position}", pair.path),
+                    1 => pair.path.join("[]"),
+                    _ => pair.path.join(format_args!(".{position}")),
                 },
                 old: pair.old.element(position)?,
                 new: pair.new.element(position)?,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::form::{TypeShape, VariantId, Variants};
+use super::form::{Definition, TypeShape, VariantId, Variants};
 
 /// The result of [`TypeShape::compare`].
 #[derive(Debug, Default)]
@@ -42,6 +42,7 @@ pub(super) enum Edit {
     Changed {
         from: String,
         to: String,
+        growth: Growth,
     },
     MissingName {
         name: String,
@@ -56,6 +57,71 @@ pub(super) enum Edit {
     RequiredField,
     Undecodable,
     Shifted,
+}
+
+/// The way in which a program can add a second type beside the one at some path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Growth {
+    None,
+    /// The path leads through the program's enum of this name.
+    Variant(String),
+    /// The path leads through a struct in `ByName`.
+    Field,
+}
+
+/// A place within a type.
+#[derive(Clone)]
+pub(super) struct Path {
+    text: String,
+    /// The outermost one.
+    growth: Growth,
+}
+
+impl Path {
+    pub(super) fn root(text: String) -> Self {
+        Self {
+            text,
+            growth: Growth::None,
+        }
+    }
+
+    pub(super) fn join(&self, step: impl fmt::Display) -> Self {
+        Self {
+            text: format!("{}{step}", self.text),
+            growth: self.growth.clone(),
+        }
+    }
+
+    /// The same place, which has this struct in `ByName`, or this enum.
+    pub(super) fn through(&self, definition: &Definition) -> Self {
+        let growth = match (&self.growth, definition) {
+            // These two are the standard library's enums that can contain a program's types.
+            (Growth::None, Definition::Enum { name, .. })
+                if name != "Result" && name != "Bound" =>
+            {
+                Growth::Variant(name.clone())
+            }
+            (Growth::None, Definition::Struct { .. }) => Growth::Field,
+            (outer, _) => outer.clone(),
+        };
+
+        Self {
+            text: self.text.clone(),
+            growth,
+        }
+    }
+
+    pub(super) fn has(&self, edit: Edit) -> Mismatch {
+        Mismatch {
+            path: self.text.clone(),
+            edit,
+        }
+    }
+
+    pub(super) fn has_changed(&self, from: String, to: String) -> Mismatch {
+        let growth = self.growth.clone();
+        self.has(Edit::Changed { from, to, growth })
+    }
 }
 
 impl Mismatch {
@@ -103,10 +169,6 @@ impl Mismatch {
             _ => &[],
         }
     }
-
-    fn is_in_variant(&self) -> bool {
-        self.path.contains("::")
-    }
 }
 
 impl fmt::Display for Mismatch {
@@ -126,7 +188,8 @@ impl fmt::Display for Mismatch {
             Edit::MissingName { name, .. } => write!(
                 f,
                 "{path} is missing now. It may have been used, so start the program that has it. In a new one, keep it, or \
-                 give its successor #[serde(rename = {name:?})]"
+                 give its successor #[serde(rename = {name:?})]. In protobuf, a successor can take a one-word \
+                 name as its json_name, and any other name must stay"
             ),
             Edit::Wrapper { is_added: true } => write!(
                 f,
@@ -154,16 +217,25 @@ impl fmt::Display for Mismatch {
                 f,
                 "{path} was value {from}, and is value {to} now. Put the fields back in their order"
             ),
-            Edit::Changed { from, to } if self.is_in_variant() => write!(
+            Edit::Changed { from, to, growth } => {
+                write!(f, "{path} was {from}, and is {to} now. {growth}")
+            }
+        }
+    }
+}
+
+impl fmt::Display for Growth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Variant(name) => write!(
                 f,
-                "{path} was {from}, and is {to} now. Keep the former type, and add a variant with the new one at the end \
-                 of the enum"
+                "Keep the former type, and add a variant with the new one at the end of `{name}`"
             ),
-            Edit::Changed { from, to } => write!(
-                f,
-                "{path} was {from}, and is {to} now. Only an enum can grow, so keep the former type. To change it, run \
-                 `raftctl backup` with the former program, start this one as a new cluster on empty data directories, and \
-                 run `raftctl restore` there"
+            Self::Field => f.write_str("Keep the former type, and add a field with the new one and a default"),
+            Self::None => f.write_str(
+                "Only an enum of your own can grow, so keep the former type here, as a copy if your state needs the new one. To \
+                 change it, run `raftctl backup` with the former program, start this one as a new cluster on empty data \
+                 directories, and run `raftctl restore` there",
             ),
         }
     }

@@ -126,6 +126,31 @@ fn edits_that_keep_the_bytes_are_accepted() {
 }
 
 #[test]
+fn only_an_enum_of_the_program_is_advised_to_grow() {
+    fn advice<Old: DeserializeOwned, New: DeserializeOwned>() -> String {
+        let old = TypeShape::of::<Old>();
+        let compared = TypeShape::of::<New>().compare(&old, &old.variants(), "response");
+        compared.mismatches[0].to_string()
+    }
+
+    types! {
+        enum Answer<T> { Opened(T) }
+    }
+    type Grown = (u64, String);
+
+    let frozen = advice::<Result<u64, String>, Result<Grown, String>>();
+    assert!(!frozen.contains("add a variant"), "{frozen}");
+    assert!(frozen.contains("keep the former type"), "{frozen}");
+
+    for growable in [
+        advice::<Answer<Result<u64, ()>>, Answer<Result<Grown, ()>>>(),
+        advice::<Result<Answer<u64>, ()>, Result<Answer<Grown>, ()>>(),
+    ] {
+        assert!(growable.contains("at the end of `Answer`"), "{growable}");
+    }
+}
+
+#[test]
 fn an_alias_takes_no_position() {
     types! {
         enum Old { Put { key: u8, value: u16 }, Get(u32) }

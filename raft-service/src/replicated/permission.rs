@@ -79,7 +79,9 @@ impl<'a> Permission<'a> {
             "This one never writes the field: remove its #[serde(skip_serializing)], and hide it from clients with a different type"
                 .to_owned()
         } else {
-            format!("To rename the field, give it #[serde(rename = {name:?})]")
+            format!(
+                "To rename the field, give it #[serde(rename = {name:?})], or in protobuf [json_name = {name:?}]"
+            )
         };
         let mut message = format!(
             "this program would lose the data in `{}` of the stored state. Start the program that wrote it. {remedy}. ",

@@ -65,7 +65,7 @@ async fn a_number_becomes_an_enum_through_a_backup() {
     let rejection = old.deploy(1, &build::<Counter>()).await.unwrap_err();
     let rejection = rejection.to_string();
     assert!(rejection.contains("`raftctl restore`"), "{rejection}");
-    assert!(!rejection.contains("end of the enum"), "{rejection}");
+    assert!(!rejection.contains("add a variant"), "{rejection}");
 
     let new = TestCluster::start(1, &build::<Counter>()).await.unwrap();
     let group = new.group::<Counter>(1).unwrap();

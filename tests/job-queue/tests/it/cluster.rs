@@ -17,6 +17,7 @@ use crate::proto::queue_client::QueueClient;
 pub(crate) const CURRENT: &str = env!("CARGO_BIN_EXE_job-queue-current");
 pub(crate) const MOVED: &str = env!("CARGO_BIN_EXE_job-queue-moved");
 pub(crate) const NEXT: &str = env!("CARGO_BIN_EXE_job-queue-next");
+pub(crate) const RENAMED: &str = env!("CARGO_BIN_EXE_job-queue-renamed");
 
 pub(crate) struct Cluster {
     running: BTreeMap<u64, Child>,

@@ -9,7 +9,7 @@ use raft_test_support::until;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-use crate::cluster::{CURRENT, Cluster, MOVED, NEXT};
+use crate::cluster::{CURRENT, Cluster, MOVED, NEXT, RENAMED};
 use crate::proto::job::Hint;
 use crate::proto::queue_client::QueueClient;
 use crate::proto::{Expire, Job, Kind, TaskId};
@@ -128,12 +128,31 @@ async fn a_field_is_dropped_only_if_it_is_retired_or_its_loss_is_accepted() {
     ] {
         let rejection = cluster.rejection(1, CURRENT).await;
         assert!(rejection.contains(field), "{rejection}");
+        for advice in ["json_name", "retired_fields"] {
+            assert!(rejection.contains(advice), "{rejection}");
+        }
         cluster.add_line(offered_line(&rejection, key));
     }
 
     roll_out(&mut cluster, CURRENT).await;
     cluster.admin("verify").await;
     assert_eq!(drain(&cluster, 3).await, [job("new", 0), job("new", 0)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_field_that_is_renamed_with_its_json_name_keeps_its_values() {
+    let mut cluster = Cluster::start(CURRENT).await;
+    let listed = || job_with(|it| it.kinds = vec![Kind::Slow as i32]);
+    cluster.call(1, QueueClient::submit, listed()).await;
+
+    cluster.deploy(1, RENAMED).await;
+    expect_wait(&cluster, QueueClient::submit, listed(), "Job.allowed").await;
+    cluster.call(2, QueueClient::submit, listed()).await;
+
+    roll_out(&mut cluster, RENAMED).await;
+    cluster.call(1, QueueClient::submit, listed()).await;
+    cluster.admin("verify").await;
+    assert_eq!(drain(&cluster, 2).await, vec![listed(); 3]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
