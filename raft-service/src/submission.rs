@@ -21,14 +21,14 @@ pub(crate) struct Submission {
     pub(crate) limits: NamedLimits,
     /// The command version from which every member has sessions. `None` if the command is idempotent.
     pub(crate) sessions_since: Option<u16>,
-    /// Whether the caller would rather try a command of an earlier version than wait for a member's upgrade.
+    /// Whether the caller would rather try an older command than wait for a member's upgrade.
     pub(crate) has_fallback: bool,
 }
 
 /// The reason why a [`Submission`] has no response.
 pub(crate) struct Failed {
     pub(crate) problem: Problem,
-    /// Whether the command of an earlier version may succeed, and is safe to submit.
+    /// Whether the older command may succeed, and is safe to submit.
     pub(crate) needs_fallback: bool,
     /// Whether the group is unavailable until an operator acts, so that the call should not wait.
     pub(crate) is_lasting: bool,
@@ -161,6 +161,11 @@ fn problem_of(error: SessionError) -> Problem {
         }
         // A client that retries on 503 would go on until the key is forgotten, and apply the command again.
         SessionError::ResponseNotKept => Problem::new(StatusCode::GONE, "unknown", &error),
+        SessionError::Unanswered { ref cause, .. } if cause.is_held_back() => {
+            let mut problem = Problem::from(error);
+            problem.message += ". To take such writes during a rollout, give the command a fallback: see \"Fix a bug in apply\" in the manual";
+            problem
+        }
         other => other.into(),
     }
 }

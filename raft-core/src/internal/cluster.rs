@@ -36,3 +36,8 @@ pub fn set_loss_hook(node: &Node, hook: Arc<dyn LossHook>) {
 pub async fn verify_build(node: &Node) -> Option<Verification> {
     node.verify_build().await
 }
+
+/// Lets [`BuildLedger::next_to_verify`] name this group again, at its leader, when all members run the same build.
+pub fn require_verification(node: &Node) {
+    node.require_verification();
+}

@@ -30,6 +30,9 @@ use crate::replicated::{InMemory, Replicated, StateCodec};
 use crate::request::{Name, note_failure};
 use crate::submission::{Submission, of_both};
 
+/// The longest chain of fallbacks for one command.
+const FALLBACKS_MAX: usize = 256;
+
 /// The handle through which a program uses a Raft group: commands, reads, leader tasks and subscriptions.
 ///
 /// Make one with [`Group::in_memory`], [`Group::of_machine`] or [`Group::on_disk`], and give it to
@@ -106,22 +109,27 @@ impl<M: TypedStateMachine, R: Send + Sync + 'static> Group<Machine<M, R>> {
     ///     Acquire { lock: String, lease: Duration },
     /// }
     ///
+    /// #[derive(serde::Serialize, serde::Deserialize)]
+    /// enum Response {
+    ///     Acquired { fencing_token: u64 },
+    ///     Held,
+    /// }
+    ///
     /// impl TypedStateMachine for Leases {
     ///     type Command = Command;
-    ///     /// The fencing token, or `None` if the lock is held.
-    ///     type Response = Option<u64>;
+    ///     type Response = Response;
     ///
-    ///     fn apply(&mut self, entry: EntryMeta, command: Command) -> Option<u64> {
+    ///     fn apply(&mut self, entry: EntryMeta, command: Command) -> Response {
     ///         let Command::Acquire { lock, lease } = command;
     ///
     ///         let mut ends = self.0.write().unwrap();
     ///         if ends.get(&lock).is_some_and(|end| *end > entry.time) {
-    ///             return None;
+    ///             return Response::Held;
     ///         }
     ///
     ///         // Copies the map only if a snapshot is being written.
     ///         Arc::make_mut(&mut ends).insert(lock, entry.time.plus(lease));
-    ///         Some(entry.id.index.get())
+    ///         Response::Acquired { fencing_token: entry.id.index.get() }
     ///     }
     ///
     ///     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
@@ -248,11 +256,18 @@ impl<S: TypedState> Group<S> {
         mut command: S::Command,
     ) -> Result<S::Response, Problem> {
         let mut earlier = None;
-        // The version falls in each round, so the loop ends.
+        let mut replaced = Vec::new();
         loop {
             let mut submission = self.submission(name, &command)?;
-            let older = S::older_command(command);
+
+            // Fallbacks of one version may form a cycle. The last command then waits like one that has none.
+            let is_last = replaced.contains(&submission.command) || replaced.len() == FALLBACKS_MAX;
+            let older = S::older_command(command).filter(|_| !is_last);
             submission.has_fallback = older.is_some();
+            if submission.has_fallback {
+                replaced.push(submission.command.clone());
+            }
+
             let failed = match self.target.submit(submission).await {
                 Ok(response) => return decode(&response),
                 Err(failed) => failed,
@@ -266,10 +281,10 @@ impl<S: TypedState> Group<S> {
         }
     }
 
-    /// As [`Group::execute_keyed`], for a command of a new [version](DurableStateMachine::version_of).
+    /// As [`Group::execute_keyed`], for a command with a new variant or of a new [version](DurableStateMachine::version_of).
     ///
     /// `fallback` returns the command that the earlier program makes of the same request, if there is one. That is used while
-    /// a member may not know the new version, and for a retry of a request that was applied in the earlier form. A state in
+    /// a member may not know the new command, and for a retry of a request that was applied in the earlier form. A state in
     /// memory can define [`Replicated::fallback`] instead.
     ///
     /// # Errors

@@ -29,7 +29,7 @@ pub trait TypedState: sealed::Sealed + 'static {
     #[doc(hidden)]
     const USES_SESSIONS_FROM: Option<u16>;
 
-    /// The command of an earlier version that may take the place of this one.
+    /// The older command that may take the place of this one. A new variant needs no declared version, so both may have the same.
     #[doc(hidden)]
     fn older_command(command: Self::Command) -> Option<Self::Command>;
 
@@ -65,7 +65,7 @@ impl<S: Replicated> TypedState for S {
 
     fn older_command(command: S::Command) -> Option<S::Command> {
         let version = S::version_of(&command);
-        S::fallback(command).filter(|older| S::version_of(older) < version)
+        S::fallback(command).filter(|older| S::version_of(older) <= version)
     }
 
     fn with_view<T>(shared: &dyn Any, read: impl FnOnce(&S) -> T) -> T {

@@ -101,9 +101,14 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     ///     Reset, // New in version 1.
     /// }
     ///
+    /// #[derive(Serialize, Deserialize)]
+    /// enum Response {
+    ///     Value(u64),
+    /// }
+    ///
     /// impl Replicated for Counter {
     ///     type Command = Command;
-    ///     type Response = u64;
+    ///     type Response = Response;
     ///
     ///     const COMMAND_VERSION: u16 = 1;
     ///
@@ -114,12 +119,12 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     ///         }
     ///     }
     ///
-    ///     fn apply(&mut self, _: EntryMeta, command: Command) -> u64 {
+    ///     fn apply(&mut self, _: EntryMeta, command: Command) -> Response {
     ///         self.value = match command {
     ///             Command::Add(amount) => self.value.wrapping_add(amount),
     ///             Command::Reset => 0,
     ///         };
-    ///         self.value
+    ///         Response::Value(self.value)
     ///     }
     /// }
     /// ```
@@ -254,8 +259,11 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
         0
     }
 
-    /// A command of an earlier version that takes the place of `command` while a member does not know it, as in a
-    /// rolling upgrade. By default there is none, and the command is retried until the timeout.
+    /// An older command that takes the place of `command` while a member does not know it, as in a rolling upgrade. By default
+    /// there is none, and the command is retried until the timeout.
+    ///
+    /// It works for a new variant, a new field in [`ByName`](crate::ByName) and a declared version. The fallback may have a fallback
+    /// too, up to 256 in a row. One of a later version is ignored.
     fn fallback(command: Self::Command) -> Option<Self::Command> {
         let _ = command;
         None

@@ -29,6 +29,7 @@ use crate::boxed::Boxed;
 use crate::config::{Members, ServiceConfig, Source, app_prefix, read_text};
 use crate::group::{Attachment, Link};
 use crate::service::{Parts, Service};
+use crate::shape::Exchange;
 use crate::untyped::Application;
 
 /// A [`Service`] without the type of its settings.
@@ -277,13 +278,14 @@ impl<'a> Runtime<'a> {
         };
         let loading = lasting.handles.as_ref().and_then(|it| it.link().loading());
         let members = Arc::clone(&api.members);
+        let first_uses = exchange.as_ref().map(Exchange::first_uses);
         let mut cause = Cause::Stop;
         let stop = async {
             tokio::select! {
                 ended = instance.run(exchange.as_mut()) => cause = ended,
                 () = told_to_stop => {}
                 () = Box::pin(reload.at_each(&mut lasting.reloads)) => {} // It never ends.
-                () = Box::pin(watch_builds(&instance, &builds, loading.as_deref())) => {} // Nor does this.
+                () = Box::pin(watch_builds(&instance, &builds, loading.as_deref(), first_uses)) => {} // Nor does this.
                 () = Box::pin(members.keep_saved()) => {} // Nor this.
             }
         };

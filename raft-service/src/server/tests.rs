@@ -14,6 +14,7 @@ mod grown;
 mod grpc_calls;
 mod like_a_lone_service;
 mod new_build;
+mod new_commands;
 mod one_handle;
 #[cfg(feature = "grpc")]
 mod one_port;

@@ -8,7 +8,8 @@ use std::time::Duration;
 use raft_cluster::internal::erased::boxed;
 use raft_core::Config;
 use raft_core::id::GroupId;
-use raft_core::internal::cluster::{BuildLedger, verify_build};
+use raft_core::internal::cluster::{BuildLedger, require_verification, verify_build};
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -18,6 +19,8 @@ use crate::replicated::Loading;
 
 /// A verification that takes longer continues, but no longer holds up those of other groups.
 const VERIFICATION_TURN: Duration = Duration::from_secs(60);
+/// The time in which a new command is applied after its first use was recorded, and further ones may join it.
+const FIRST_USE_SETTLES: Duration = Duration::from_secs(5);
 /// The time for the snapshots at a stop. Docker kills a process 10 s after it has told it to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(5);
 /// A cluster that is configured for slow machines gets this many election timeouts instead.
@@ -32,9 +35,11 @@ pub(super) async fn watch_builds(
     instance: &Instance,
     file: &Arc<BuildFile>,
     loading: Option<&Loading>,
+    first_uses: Option<Arc<Notify>>,
 ) {
     tokio::join!(
         file.keep_saved(),
+        verify_new_commands(instance, first_uses),
         verify_in_turn(instance, &file.ledger),
         replace_outdated(instance, loading)
     );
@@ -71,6 +76,21 @@ async fn verify_in_turn(instance: &Instance, ledger: &BuildLedger) {
         // The replica reports the result, and queues the group again after a failure.
         let _ = timeout(VERIFICATION_TURN, verify_build(&node)).await;
         sleep(began.elapsed()).await;
+    }
+}
+
+/// The verification of a new build runs before its new commands can be used, so each of these needs a further one.
+///
+/// Hosts do without, because they record a first use for all groups together, and the comparison would open every database.
+async fn verify_new_commands(instance: &Instance, first_uses: Option<Arc<Notify>>) {
+    let (Instance::Node(node), Some(first_uses)) = (instance, first_uses) else {
+        return;
+    };
+
+    loop {
+        first_uses.notified().await;
+        sleep(FIRST_USE_SETTLES).await;
+        require_verification(node);
     }
 }
 

@@ -23,7 +23,7 @@ use raft_core::internal::program::{ProgramHooks, RealSamples, announce, is_quoru
 use raft_core::node::ProposeError;
 use raft_core::{Membership, Node};
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
@@ -50,6 +50,7 @@ pub(crate) struct Exchange {
     /// It is closed if the node takes no samples.
     samples: watch::Receiver<RealSamples>,
     published: watch::Sender<Profile>,
+    first_uses: Arc<Notify>,
     routes: Router,
     round: Round,
 }
@@ -114,6 +115,7 @@ impl Exchange {
             inbox,
             samples: watch::Sender::default().subscribe(),
             published,
+            first_uses: Arc::default(),
             routes: routes(config, profile),
             round: Round::new(),
         })
@@ -132,6 +134,11 @@ impl Exchange {
     /// The route that tells a starting peer this node's shape, without a check of the permission.
     pub(crate) fn routes(&self) -> Router {
         self.routes.clone()
+    }
+
+    /// Gets a permit when this node learns that a variant is about to be used for the first time.
+    pub(crate) fn first_uses(&self) -> Arc<Notify> {
+        Arc::clone(&self.first_uses)
     }
 
     /// Writes the record if it has changed. A failure is only logged: a node with a full disk must run to make room.
@@ -174,6 +181,9 @@ impl Exchange {
                     return failure;
                 }
                 if followed != self.record {
+                    if self.record.own.uses_more_than(&followed.own) {
+                        self.first_uses.notify_one();
+                    }
                     followed.clone_from(&self.record);
                     self.gate.follow(&self.record);
                 }

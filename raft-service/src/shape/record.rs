@@ -151,6 +151,11 @@ impl Record {
 }
 
 impl Profile {
+    /// Whether a variant has come into use since the `earlier` profile. The variants of different shapes are not comparable.
+    pub(super) fn uses_more_than(&self, earlier: &Self) -> bool {
+        self.program.shape == earlier.program.shape && !self.used.is_subset(&earlier.used)
+    }
+
     /// Decides on each field that the `next` program lacks, even an unused one: this node may have missed its use. So the
     /// permission for an earlier field of that name ends.
     fn review_lost_fields(&mut self, next: &Program) {
@@ -214,8 +219,11 @@ fn accept(
 impl fmt::Display for Conflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let condition = match self.mismatch.missing_optional_field() {
-            Some(_) => "To drop its values, as in a rollback",
-            None => "If no such command or response is left",
+            Some(name) => format!(
+                "To remove it, add {name:?} to the RETIRED_FIELDS or retired_fields of your state. To drop its values without \
+                 that, as in a rollback"
+            ),
+            None => "If no such command or response is left".to_owned(),
         };
 
         write!(

@@ -146,6 +146,12 @@ impl BuildTracker {
         self.ledger.set_record(self.group, self.record);
     }
 
+    /// As [`Self::require_verification`], but one that has begun at an earlier entry does not suffice.
+    pub(crate) fn renew_verification(&mut self, log_end: LogIndex) {
+        self.pending = None;
+        self.require_verification(log_end);
+    }
+
     /// Lets the pending verification wait for its turn, if all `peers` run this build.
     pub(crate) fn queue_if_ready(
         &mut self,
@@ -220,6 +226,18 @@ mod tests {
 
         tracker.note_verified(LOG_END.plus(2));
         tracker.note_applied(LOG_END.plus(3));
+        assert!(tracker.pending.is_none());
+    }
+
+    #[test]
+    fn a_verification_from_before_a_new_command_does_not_count_for_it() {
+        let mut tracker = start(&BuildLedger::for_new_directory(BuildId::of(b"old")), b"new");
+        tracker.require_verification(LOG_END);
+        tracker.renew_verification(LOG_END.plus(2));
+
+        tracker.note_verified(LOG_END.next());
+        assert!(tracker.pending.is_some());
+        tracker.note_verified(LOG_END.plus(3));
         assert!(tracker.pending.is_none());
     }
 }

@@ -37,6 +37,11 @@ impl Node {
         answer.await.ok()?.ok()
     }
 
+    /// Records in the build ledger that the states must be compared after the current end of the log.
+    pub(crate) fn require_verification(&self) {
+        self.send(Request::RequireVerification);
+    }
+
     /// Reports that a query has found the state [corrupt](StateMachineError::corrupt), so that the node is repaired. Returns
     /// at once.
     ///

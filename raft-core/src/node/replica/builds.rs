@@ -166,6 +166,13 @@ impl Replica {
         }
     }
 
+    /// The states must be compared after the entries that the log has now.
+    pub(super) fn require_verification(&mut self) {
+        if let Some(tracker) = &mut self.builds {
+            tracker.renew_verification(self.raft.last_index());
+        }
+    }
+
     /// The queued verification has its turn. `reply` is dropped if the verification does not begin.
     pub(super) fn verify_build(&mut self, reply: oneshot::Sender<VerifyResult>) {
         if self.builds.as_ref().is_none_or(|it| it.pending.is_none()) {
@@ -178,7 +185,7 @@ impl Replica {
         log!(
             self,
             info,
-            "verifying the state, because the build of the program has changed"
+            "verifying the state, because the build of the program has changed, or a command is new"
         );
         let round = Round::new(
             vec![reply],

@@ -45,6 +45,7 @@ impl Replica {
             Request::Snapshot(within, reply) => self.snapshot_within(within, reply),
             Request::Verify(within, reply) => self.verify(within, reply),
             Request::VerifyBuild(reply) => self.verify_build(reply),
+            Request::RequireVerification => self.require_verification(),
             Request::ReportCorruption(error) => self.report_corruption(error),
             Request::Transfer(to, reply) => self.transfer_leadership(to, reply),
             Request::Turn => {} // The rest of the turn does the work.

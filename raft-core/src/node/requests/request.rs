@@ -55,6 +55,7 @@ pub(crate) enum Request {
     ),
     Verify(Duration, oneshot::Sender<VerifyResult>),
     VerifyBuild(oneshot::Sender<VerifyResult>),
+    RequireVerification,
     ReportCorruption(StateMachineError),
     Change(MembershipChange, oneshot::Sender<ChangeResult>),
     Transfer(TransferTarget, oneshot::Sender<TransferResult>),
@@ -136,6 +137,7 @@ impl Request {
             | Self::Hold(_)
             | Self::Verify(..)
             | Self::VerifyBuild(_)
+            | Self::RequireVerification
             | Self::ReportCorruption(_)
             | Self::ReadLog(_)
             | Self::StartReplay(_)

@@ -1,0 +1,112 @@
+//! A release that appends a command, and declares no version.
+
+use std::marker::PhantomData;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::rollouts::{Fleet, Tally};
+use super::until;
+use crate::{EntryMeta, IdempotencyKey, Replicated};
+
+#[derive(Serialize, Deserialize)]
+enum First {
+    Add,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Second {
+    Add,
+    /// Its fallback is `Add`.
+    AddTen,
+    /// Its fallback is itself.
+    Clear,
+    /// Its fallback is the next number, without an end.
+    Set(u64),
+    /// It has a different result on each replica.
+    Stamp,
+}
+
+/// It reads the state of a `Tally`.
+#[derive(Default, Serialize, Deserialize)]
+struct Sum(u64, PhantomData<Second>);
+
+impl Replicated for Sum {
+    type Command = Second;
+    type Response = u64;
+
+    fn apply(&mut self, _: EntryMeta, command: Second) -> u64 {
+        static CLOCK: AtomicU64 = AtomicU64::new(100);
+
+        self.0 = match command {
+            Second::Add => self.0 + 1,
+            Second::AddTen => self.0 + 10,
+            Second::Clear => 0,
+            Second::Set(value) => value,
+            Second::Stamp => CLOCK.fetch_add(1, Ordering::Relaxed),
+        };
+        self.0
+    }
+
+    fn fallback(command: Second) -> Option<Second> {
+        match command {
+            Second::AddTen => Some(Second::Add),
+            Second::Clear => Some(Second::Clear),
+            Second::Set(value) => Some(Second::Set(value + 1)),
+            Second::Add | Second::Stamp => None,
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_fallback_takes_the_place_of_a_new_variant_until_the_rollout_ends() {
+    for is_hosted in [false, true] {
+        let (mut fleet, _old) = Fleet::of::<Tally<First>>(is_hosted).await;
+        let new = fleet.start::<Sum>(1).await.group().await;
+        let keyed = || new.execute_keyed(IdempotencyKey::new("early"), Second::AddTen);
+        assert_eq!(keyed().await, Ok(1));
+
+        let hurried = new.with_timeout(Duration::from_secs(1));
+        for command in [|| Second::Clear, || Second::Set(0), || Second::Stamp] {
+            until(async || {
+                let problem = hurried.execute(command()).await.unwrap_err();
+                problem.message.contains("Fix a bug in apply")
+            })
+            .await;
+        }
+
+        for upgraded in fleet.start_all::<Sum>([2, 3]).await {
+            upgraded.group().await;
+        }
+        assert_eq!(keyed().await, Ok(1), "a retry is not applied again");
+
+        // This command has no fallback, so it waits until the node knows of the upgrades.
+        new.execute(Second::Clear).await.unwrap();
+        assert_eq!(new.execute(Second::AddTen).await, Ok(10));
+    }
+}
+
+#[tokio::test]
+async fn a_new_command_that_is_not_deterministic_gets_a_warning() {
+    let (mut fleet, old) = Fleet::of::<Tally<First>>(false).await;
+    old[0].execute(First::Add).await.unwrap();
+    let mut groups = Vec::new();
+    for upgraded in fleet.start_all::<Sum>(1..=3).await {
+        groups.push(upgraded.group().await);
+    }
+
+    // The verification of the new build must not be the one that finds it.
+    let has_verified = async |id| {
+        let (_, events) = fleet.cluster.send(id, "GET", "/raft/events").await;
+        events.contains(r#""verified""#)
+    };
+    until(async || has_verified(1).await || has_verified(2).await || has_verified(3).await).await;
+
+    let node = groups[0].node().await.unwrap();
+    groups[0].execute(Second::Stamp).await.unwrap();
+    until(async || node.status().await.unwrap().disputed.len() == 3).await;
+    for group in groups {
+        assert!(group.read(|sum| sum.0 >= 100).await.unwrap());
+    }
+}
