@@ -152,9 +152,10 @@ async fn run_raftctl(name: &'static str) -> ExitCode {
 
 fn raftctl_help(name: &str) -> String {
     let parser = Raftctl::command();
-    let commands: Vec<&str> = parser
-        .get_subcommands()
-        .map(clap::Command::get_name)
+    let commands: Vec<&str> = Raftctl::SECTIONS
+        .iter()
+        .flat_map(|(_, names)| names.iter().copied())
+        .filter(|name| parser.find_subcommand(name).is_some())
         .collect();
     let lines: Vec<String> = commands.chunks(6).map(|line| line.join(", ")).collect();
 

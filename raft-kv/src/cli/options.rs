@@ -107,6 +107,7 @@ pub enum KvCommand {
     },
     /// Bootstrap a single-node cluster. A larger cluster bootstraps by itself when all its initial members are up; a
     /// single node cannot ask peers whether the cluster already exists.
+    #[command(name = "bootstrap", visible_alias = "found")]
     Found {
         /// The server.
         #[command(flatten)]
