@@ -24,15 +24,20 @@
 //!     Add(u64),
 //! }
 //!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! enum Response {
+//!     Total(u64),
+//! }
+//!
 //! impl TypedStateMachine for Sum {
 //!     type Command = Command;
-//!     type Response = u64;
+//!     type Response = Response;
 //!
-//!     fn apply(&mut self, _: EntryMeta, command: Command) -> u64 {
+//!     fn apply(&mut self, _: EntryMeta, command: Command) -> Response {
 //!         match command {
 //!             Command::Add(number) => self.0 = self.0.wrapping_add(number),
 //!         }
-//!         self.0
+//!         Response::Total(self.0)
 //!     }
 //!
 //!     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
@@ -61,7 +66,7 @@
 //!     let leader = nodes.iter().find(|node| Some(node.id()) == elected).ok_or("no leader")?;
 //!
 //!     // Returns when a quorum has stored the command, and the leader has applied it.
-//!     let (_entry, sum) = leader.propose(&Command::Add(42)).await?;
+//!     let (_entry, Response::Total(sum)) = leader.propose(&Command::Add(42)).await?;
 //!     assert_eq!(sum, 42);
 //!     Ok(())
 //! }

@@ -7,26 +7,32 @@
 //! #[derive(Default, serde::Serialize, serde::Deserialize)]
 //! struct Tickets(u64);
 //!
-//! /// Commands are stored in the log: add new variants at the end, and never change old ones.
+//! /// Commands and responses are stored: add new variants at the end, and never change old ones.
 //! #[derive(serde::Serialize, serde::Deserialize)]
 //! enum Command {
 //!     Draw,
 //! }
 //!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! enum Response {
+//!     Drawn(u64),
+//! }
+//!
 //! impl Replicated for Tickets {
 //!     type Command = Command;
-//!     type Response = u64;
+//!     type Response = Response;
 //!
-//!     fn apply(&mut self, _: EntryMeta, command: Command) -> u64 {
+//!     fn apply(&mut self, _: EntryMeta, command: Command) -> Response {
 //!         match command {
 //!             Command::Draw => self.0 += 1,
 //!         }
-//!         self.0
+//!         Response::Drawn(self.0)
 //!     }
 //! }
 //!
 //! async fn draw(tickets: State<Group<Tickets>>) -> Result<Json<u64>, Problem> {
-//!     Ok(Json(tickets.execute(Command::Draw).await?))
+//!     let Response::Drawn(number) = tickets.execute(Command::Draw).await?;
+//!     Ok(Json(number))
 //! }
 //!
 //! #[tokio::main]

@@ -14,14 +14,19 @@
 //!     Order { item: String },
 //! }
 //!
-//! impl Command for Shop {
-//!     /// The number of new rows.
-//!     type Response = usize;
+//! #[derive(Debug, serde::Serialize, serde::Deserialize)]
+//! enum Response {
+//!     Placed,
+//! }
 //!
-//!     fn apply(&self, sql: &mut Connection, _: EntryMeta) -> Result<usize, Error> {
+//! impl Command for Shop {
+//!     type Response = Response;
+//!
+//!     fn apply(&self, sql: &mut Connection, _: EntryMeta) -> Result<Response, Error> {
 //!         match self {
-//!             Self::Order { item } => Ok(sql.execute("INSERT INTO orders VALUES (?)", [item])?),
-//!         }
+//!             Self::Order { item } => sql.execute("INSERT INTO orders VALUES (?)", [item])?,
+//!         };
+//!         Ok(Response::Placed)
 //!     }
 //! }
 //!

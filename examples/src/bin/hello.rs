@@ -22,16 +22,22 @@ enum Command {
     Add(u64),
 }
 
+/// Responses are stored for retries, so they grow in the same way.
+#[derive(Serialize, Deserialize)]
+enum Response {
+    Sum(u64),
+}
+
 impl Replicated for Counter {
     type Command = Command;
-    type Response = u64;
+    type Response = Response;
 
     /// Every node applies the same commands in the same order, so this must be deterministic.
-    fn apply(&mut self, _: EntryMeta, command: Command) -> u64 {
+    fn apply(&mut self, _: EntryMeta, command: Command) -> Response {
         match command {
             Command::Add(amount) => self.value = self.value.wrapping_add(amount),
         }
-        self.value
+        Response::Sum(self.value)
     }
 }
 
@@ -60,7 +66,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // Any node takes commands: it waits for the election, and forwards them to the leader.
     for amount in [1, 2, 39] {
-        let sum = one.execute(Command::Add(amount)).await?;
+        let Response::Sum(sum) = one.execute(Command::Add(amount)).await?;
         println!("added {amount}: the sum is {sum}");
     }
 

@@ -26,7 +26,7 @@ struct Queue {
 }
 
 impl Replicated for Queue {
-    // Stored data fixes this type. Begin your own program with an enum, which can get further commands.
+    // Stored data fixes these types. Begin your own program with enums, which can get further variants.
     type Command = ();
     type Response = u64;
 

@@ -64,9 +64,14 @@ use crate::state_machine::{
 ///     PayIn(u64),
 /// }
 ///
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// enum Response {
+///     Total(u64),
+/// }
+///
 /// impl DurableStateMachine for Till {
 ///     type Command = Command;
-///     type Response = u64;
+///     type Response = Response;
 ///
 ///     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError> {
 ///         let mut transaction = self.0.begin()?;
@@ -74,7 +79,7 @@ use crate::state_machine::{
 ///             match command {
 ///                 Command::PayIn(amount) => transaction.total += amount,
 ///             }
-///             Ok(transaction.total)
+///             Ok(Response::Total(transaction.total))
 ///         })?;
 ///         for (key, value) in records {
 ///             match value {

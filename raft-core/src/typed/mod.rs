@@ -36,15 +36,20 @@
 //!     PayIn(i64),
 //! }
 //!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! enum Response {
+//!     Total(i64),
+//! }
+//!
 //! impl TypedStateMachine for Till {
 //!     type Command = Command;
-//!     type Response = i64; // The new total.
+//!     type Response = Response;
 //!
-//!     fn apply(&mut self, _: EntryMeta, command: Command) -> i64 {
+//!     fn apply(&mut self, _: EntryMeta, command: Command) -> Response {
 //!         match command {
 //!             Command::PayIn(amount) => self.0 += amount,
 //!         }
-//!         self.0
+//!         Response::Total(self.0)
 //!     }
 //!
 //!     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
@@ -70,10 +75,11 @@
 //!
 //! let within = Duration::from_secs(10);
 //! let session = node.open_session(SessionLimits::default(), within).await?;
-//! assert_eq!(session.execute(&Command::PayIn(30), within).await?, 30); // Paid in once, even if it was proposed again.
+//! let Response::Total(held) = session.execute(&Command::PayIn(30), within).await?;
+//! assert_eq!(held, 30); // Paid in once, even if it was proposed again.
 //! session.close(within).await?;
 //!
-//! let (_, held) = node.propose(&Command::PayIn(12)).await?; // Without a session: if the answer is lost, the outcome is unknown.
+//! let (_, Response::Total(held)) = node.propose(&Command::PayIn(12)).await?; // Without a session: if the answer is lost, the outcome is unknown.
 //! assert_eq!(held, 42);
 //! # Ok(())
 //! # }

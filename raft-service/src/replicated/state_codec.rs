@@ -47,13 +47,18 @@ use super::state_type::{Decoded, Encoding, StateType};
 ///     Take(String),
 /// }
 ///
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// enum Response {
+///     Taken { is_new: bool },
+/// }
+///
 /// impl AsyncStateMachine for Names {
 ///     type Command = Command;
-///     type Response = bool;
+///     type Response = Response;
 ///
-///     async fn apply(&mut self, _: EntryMeta, command: Command) -> bool {
+///     async fn apply(&mut self, _: EntryMeta, command: Command) -> Response {
 ///         match command {
-///             Command::Take(name) => self.taken.write().await.insert(name),
+///             Command::Take(name) => Response::Taken { is_new: self.taken.write().await.insert(name) },
 ///         }
 ///     }
 ///

@@ -62,20 +62,26 @@ impl<A: DeserializeOwned + Send + Sync + 'static> Service<A> {
     ///     Draw,
     /// }
     ///
+    /// #[derive(serde::Serialize, serde::Deserialize)]
+    /// enum Response {
+    ///     Drawn(u64),
+    /// }
+    ///
     /// impl Replicated for Tickets {
     ///     type Command = Command;
-    ///     type Response = u64;
+    ///     type Response = Response;
     ///
-    ///     fn apply(&mut self, _: EntryMeta, command: Command) -> u64 {
+    ///     fn apply(&mut self, _: EntryMeta, command: Command) -> Response {
     ///         match command {
     ///             Command::Draw => self.0 += 1,
     ///         }
-    ///         self.0
+    ///         Response::Drawn(self.0)
     ///     }
     /// }
     ///
     /// async fn draw(tickets: State<Group<Tickets>>, key: IdempotencyKey) -> Result<Json<u64>, Problem> {
-    ///     Ok(Json(tickets.execute_keyed(key, Command::Draw).await?))
+    ///     let Response::Drawn(number) = tickets.execute_keyed(key, Command::Draw).await?;
+    ///     Ok(Json(number))
     /// }
     ///
     /// #[tokio::main]

@@ -54,6 +54,7 @@ impl Transaction {
 
 impl Command for Transaction {
     /// The rows of each statement, as JSON.
+    // Stored data fixes this type. Begin your own program with an enum, which can get further variants.
     type Response = String;
 
     const LATEST_VERSION: u16 = 1;

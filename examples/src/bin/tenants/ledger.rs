@@ -37,7 +37,7 @@ pub(crate) fn options() -> Options {
 }
 
 impl Command for Change {
-    /// The new balance of the account, in cents.
+    /// The new balance of the account, in cents. Stored data fixes this type: begin your own program with an enum, which can grow.
     type Response = i64;
 
     /// Runs in a transaction on every replica of the tenant, so this must be deterministic.

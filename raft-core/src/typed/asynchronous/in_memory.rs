@@ -42,16 +42,21 @@ use crate::typed::{EntryMeta, TypedStateMachine, decode_committed};
 ///     Add(u64),
 /// }
 ///
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// enum Response {
+///     Total(u64),
+/// }
+///
 /// impl AsyncStateMachine for Sum {
 ///     type Command = Command;
-///     type Response = u64;
+///     type Response = Response;
 ///
-///     async fn apply(&mut self, _: EntryMeta, command: Command) -> u64 {
+///     async fn apply(&mut self, _: EntryMeta, command: Command) -> Response {
 ///         let mut sum = self.0.write().await;
 ///         match command {
 ///             Command::Add(number) => *sum = sum.wrapping_add(number),
 ///         }
-///         *sum
+///         Response::Total(*sum)
 ///     }
 ///
 ///     async fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
@@ -72,7 +77,7 @@ use crate::typed::{EntryMeta, TypedStateMachine, decode_committed};
 /// #     .start()
 /// #     .await?;
 /// # node.found().await?;
-/// # assert_eq!(node.propose(&Command::Add(7)).await?.1, 7);
+/// # assert!(matches!(node.propose(&Command::Add(7)).await?.1, Response::Total(7)));
 /// # Ok(node.shutdown().await?)
 /// # }
 /// ```

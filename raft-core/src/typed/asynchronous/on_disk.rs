@@ -52,15 +52,20 @@ use crate::typed::records::Records;
 ///     PayIn(u64),
 /// }
 ///
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// enum Response {
+///     Total(u64),
+/// }
+///
 /// impl AsyncDurableStateMachine for Till {
 ///     type Command = Command;
-///     type Response = u64;
+///     type Response = Response;
 ///
 ///     async fn apply(&mut self, batch: AsyncBatch<'_, Self>) -> Result<(), DurableError> {
 ///         let mut transaction = self.0.begin().await?;
 ///         let records = batch
 ///             .run_async(async |_, command| match command {
-///                 Command::PayIn(amount) => Ok(transaction.add(amount).await?),
+///                 Command::PayIn(amount) => Ok(Response::Total(transaction.add(amount).await?)),
 ///             })
 ///             .await?;
 ///         for (key, value) in records {
