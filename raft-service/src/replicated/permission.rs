@@ -80,7 +80,7 @@ impl<'a> Permission<'a> {
                 .to_owned()
         } else {
             format!(
-                "To rename the field, give it #[serde(rename = {name:?})], or in protobuf [json_name = {name:?}]"
+                "To rename the field, give it #[serde(rename = {name:?})], or in protobuf a one-word name as its json_name"
             )
         };
         let mut message = format!(
