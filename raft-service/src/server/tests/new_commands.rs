@@ -4,10 +4,13 @@ use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use raft_core::node::NodeEvent;
 use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::rollouts::{Fleet, Tally};
-use super::until;
+use super::{DEADLINE, until};
 use crate::{EntryMeta, IdempotencyKey, Replicated};
 
 #[derive(Serialize, Deserialize)]
@@ -91,17 +94,21 @@ async fn a_fallback_takes_the_place_of_a_new_variant_until_the_rollout_ends() {
 async fn a_new_command_that_is_not_deterministic_gets_a_warning() {
     let (mut fleet, old) = Fleet::of::<Tally<First>>(false).await;
     old[0].execute(First::Add).await.unwrap();
+
     let mut groups = Vec::new();
-    for upgraded in fleet.start_all::<Sum>(1..=3).await {
-        groups.push(upgraded.group().await);
+    let mut verified = JoinSet::new();
+    for id in 1..=3 {
+        let group = fleet.start::<Sum>(id).await.group().await;
+        let mut events = group.node().await.unwrap().events();
+        verified.spawn(async move {
+            while !matches!(events.next().await.unwrap(), NodeEvent::Verified(_)) {}
+        });
+        groups.push(group);
     }
 
     // The verification of the new build must not be the one that finds it.
-    let has_verified = async |id| {
-        let (_, events) = fleet.cluster.send(id, "GET", "/raft/events").await;
-        events.contains(r#""verified""#)
-    };
-    until(async || has_verified(1).await || has_verified(2).await || has_verified(3).await).await;
+    let first = timeout(DEADLINE, verified.join_next()).await;
+    first.unwrap().unwrap().unwrap();
 
     let node = groups[0].node().await.unwrap();
     groups[0].execute(Second::Stamp).await.unwrap();
