@@ -6,6 +6,9 @@
 //!   by clients would wait for each other.
 //! - Any other request waits for a regular place. It is rejected if the reserve overflows, because a probe may be queued
 //!   behind it. During an [overload](super::overload), it is rejected at once.
+//!
+//! A connection in use gives up its place only for a request that waits. Clients open spare connections in a peak, and a new
+//! connection costs more than a request, so making room for each would let the peak sustain itself.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -49,6 +52,8 @@ pub(crate) struct Capacity {
     regular: watch::Sender<usize>,
     /// The number of connections in the reserve.
     in_reserve: watch::Sender<usize>,
+    /// The number of requests in the reserve that cannot be served there.
+    waiting: watch::Sender<usize>,
     /// Held by the connection that gets the next regular place. The lock is fair.
     turn: Mutex<()>,
     /// Requests of nodes and operators may last long, so they get only half of the reserve.
@@ -77,6 +82,9 @@ pub(crate) struct Unanswered<'a> {
     stage: Stage,
 }
 
+/// Counts a request that waits for a regular place.
+struct Waiting<'a>(&'a Capacity);
+
 #[derive(Clone, Copy)]
 enum Stage {
     BeforeHandler,
@@ -104,6 +112,7 @@ impl Capacity {
             limits,
             regular: watch::Sender::new(0),
             in_reserve: watch::Sender::new(0),
+            waiting: watch::Sender::new(0),
             turn: Mutex::new(()),
             for_cluster: Arc::new(Semaphore::new(RESERVE / 2)),
             unanswered: AtomicUsize::new(0),
@@ -180,15 +189,34 @@ impl Capacity {
         }
     }
 
-    /// Whether some connection lacks a regular place.
-    pub(crate) fn is_crowded(&self) -> bool {
-        *self.in_reserve.borrow() > 0
+    /// Whether a request waits for a regular place.
+    pub(crate) fn is_place_wanted(&self) -> bool {
+        *self.waiting.borrow() > 0
     }
 
+    /// Waits until some connection lacks a regular place.
     pub(crate) async fn crowded(&self) {
-        let mut in_reserve = self.in_reserve.subscribe();
         // It cannot fail, because `self` has the sender.
-        let _ = in_reserve.wait_for(|count| *count > 0).await;
+        let _ = self
+            .in_reserve
+            .subscribe()
+            .wait_for(|count| *count > 0)
+            .await;
+    }
+
+    /// Waits until a connection that has been used must make room, if it gets no request meanwhile.
+    pub(crate) async fn needs_room(&self, idle_since: Instant) {
+        self.crowded().await;
+
+        let mut waiting = self.waiting.subscribe();
+        let is_spare = async {
+            sleep_until(idle_since + FIRST_REQUEST_WITHIN).await;
+            self.crowded().await;
+        };
+        tokio::select! {
+            _ = waiting.wait_for(|count| *count > 0) => {}
+            () = is_spare => {}
+        }
     }
 
     fn connections_max(&self) -> usize {
@@ -267,13 +295,18 @@ impl Place {
             match caller {
                 Caller::Probe => Ok(()),
                 Caller::Cluster => {
+                    let is_queued = capacity.for_cluster.available_permits() == 0;
+                    let _waiting = is_queued.then(|| Waiting::begin(capacity));
                     let permit = Arc::clone(&capacity.for_cluster).acquire_owned();
                     let permit = timeout(CLUSTER_WAIT_MAX, permit).await.map_err(|_| Full)?;
                     *self.for_cluster.lock().await = permit.ok();
                     Ok(())
                 }
                 Caller::Client if capacity.is_full() && capacity.overload.is_current() => Err(Full),
-                Caller::Client => pending().await,
+                Caller::Client => {
+                    let _waiting = Waiting::begin(capacity);
+                    pending().await
+                }
             }
         };
 
@@ -334,6 +367,19 @@ impl Drop for Place {
             &self.capacity.in_reserve
         };
         count.send_modify(|count| *count -= 1);
+    }
+}
+
+impl<'a> Waiting<'a> {
+    fn begin(capacity: &'a Capacity) -> Self {
+        capacity.waiting.send_modify(|count| *count += 1);
+        Self(capacity)
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.waiting.send_modify(|count| *count -= 1);
     }
 }
 
@@ -472,6 +518,26 @@ mod tests {
         give_up(&places[0], LOST_MIN);
 
         assert_eq!(admits(&capacity, Caller::Client), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_in_use_makes_room_only_for_a_request_that_waits() {
+        let (capacity, places) = server(17);
+        let must_close = |idle_since| capacity.needs_room(idle_since).now_or_never().is_some();
+
+        let idle_since = Instant::now();
+        for caller in [Caller::Probe, Caller::Cluster] {
+            assert!(places[16].admit(caller).await.is_ok());
+            assert!(!must_close(idle_since) && !capacity.is_place_wanted());
+        }
+
+        let mut waiting = Box::pin(places[16].admit(Caller::Client));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        assert!(must_close(idle_since) && capacity.is_place_wanted());
+        drop(waiting);
+
+        advance(FIRST_REQUEST_WITHIN).await;
+        assert!(must_close(idle_since) && !must_close(Instant::now()));
     }
 
     #[tokio::test(start_paused = true)]

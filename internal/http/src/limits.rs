@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct HttpLimits {
-    /// The maximum number of open connections. Default 1000. If another client connects, connections without a request
+    /// The maximum number of open connections. Default 1000. If a further client has a request, connections without one
     /// are closed to make room. If there are none, it waits in a reserve of 32 further connections, and gets status 503
     /// if that overflows. Health probes, other nodes and requests below `/raft` are served within the reserve.
     ///

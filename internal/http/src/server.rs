@@ -26,7 +26,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::body::respond;
@@ -466,7 +466,15 @@ impl Shared {
         }
 
         let must_make_room = async {
-            self.capacity.crowded().await;
+            loop {
+                // Until then, requests must not pay for this loop.
+                self.capacity.crowded().await;
+                tokio::select! {
+                    biased;
+                    () = self.capacity.needs_room(Instant::now()) => break,
+                    () = has_asked.notified() => {}
+                }
+            }
             // A shutdown would replace `Connection: upgrade` in the response.
             while asks_for_upgrade.load(Ordering::Relaxed) {
                 sleep(FIRST_REQUEST_WITHIN).await;
@@ -505,7 +513,8 @@ impl Shared {
 
         let mut response = respond(router, request, self.budget.buffers(), idle_timeout).await;
         // Without notice, the client's next request could cross the closing of the connection.
-        let must_close = self.capacity.is_crowded() || client.must_reconnect();
+        let must_close =
+            !place.is_regular() || self.capacity.is_place_wanted() || client.must_reconnect();
         if must_close && response.status() != StatusCode::SWITCHING_PROTOCOLS {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);

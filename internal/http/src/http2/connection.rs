@@ -67,8 +67,11 @@ enum Due {
     After(Duration),
     /// It has had no request yet, and is safe for this time.
     Unused(Arc<Place>, Duration),
-    /// It makes room for others, or else stays for this time.
-    Idle(Duration),
+    /// It makes room for others, or else stays for a time.
+    Idle {
+        since: Instant,
+        rest: Duration,
+    },
 }
 
 pub(crate) async fn serve(
@@ -200,7 +203,10 @@ impl Connection<'_> {
         match &self.place {
             _ if self.closing_since.is_some() => Due::After(rest_of(NOTICE_WITHIN)),
             None => Due::After(Duration::ZERO),
-            Some(_) if self.has_asked => Due::Idle(rest_of(self.limits.idle_timeout.0)),
+            Some(_) if self.has_asked => Due::Idle {
+                since: self.idle_since,
+                rest: rest_of(self.limits.idle_timeout.0),
+            },
             Some(place) if self.calls.is_empty() => Due::Unused(Arc::clone(place), Duration::ZERO),
             // A peer needs some round trips for its proof.
             Some(place) => Due::Unused(Arc::clone(place), rest_of(FIRST_REQUEST_WITHIN)),
@@ -358,10 +364,10 @@ impl Due {
                 }
                 server.gives_up_on(&place).await;
             }
-            Self::Idle(time) => tokio::select! {
-                () = server.capacity.crowded() => {}
+            Self::Idle { since, rest } => tokio::select! {
+                () = server.capacity.needs_room(since) => {}
                 () = server.stops() => {}
-                () = sleep(time) => {}
+                () = sleep(rest) => {}
             },
         }
     }
