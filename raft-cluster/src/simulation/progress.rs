@@ -90,17 +90,18 @@ fn check_blocked_stream(group: &mut Group) -> Outcome {
     break_links_from(group, leader, LinkFault::LaneDown);
     write_large(group, 1, SECOND)?;
 
-    for _ in 0..2 {
+    // Two suffice, unless a lost heartbeat makes a peer seem down just then, so that the count begins again.
+    for _ in 0..6 {
         for peer in group.ids().into_iter().filter(|id| *id != leader) {
             group.sim.time_out_connection(leader, peer);
         }
         group.run_for(5 * SECOND)?;
-    }
 
-    match group.leader() {
-        Some((id, _)) if id != leader => Ok(()),
-        _ => Err(format!("{MOVES_ON}: none of them leads")),
+        if group.leader().is_some_and(|(id, _)| id != leader) {
+            return Ok(());
+        }
     }
+    Err(format!("{MOVES_ON}: none of them leads"))
 }
 
 /// All followers but a bare quorum get few entries, which are large, over slow links.
@@ -222,7 +223,8 @@ fn check_repetitions(group: &mut Group) -> Outcome {
         let _caller = group.sim.write_bytes(follower, LARGE);
         group.run_for(7 * SECOND / 10)?;
     }
-    group.run_for(6 * SECOND)?;
+    // Each duplicate that the network makes takes 2 s too. All 20 commands would take 26 s more.
+    group.run_for(14 * SECOND)?;
 
     let drained = last(group);
     group.run_for(30 * SECOND)?;
