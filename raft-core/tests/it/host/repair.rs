@@ -167,6 +167,10 @@ async fn a_machine_that_opens_slowly_delays_no_other_group() {
     let builder = hosts.builder(3).wait_for_slow_replicas(false);
     let host = succeeds(builder.runtime(Handle::current()).start()).await;
     hosts.running.insert(3, host);
+
+    // Group 1 opens on a real thread, so by the paused clock it may be slow too.
+    let has_started = async || hosts.host(3).node(group(1)).is_some();
+    hosts.until(has_started).await;
     succeeds(hosts.node(3, 1).watch().wait_for(|it| it.leader.is_some())).await;
     assert_eq!(hosts.state(3, 2).await, Some(GroupState::Starting));
     assert!(!waiting.is_finished());
