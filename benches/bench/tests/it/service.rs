@@ -36,7 +36,12 @@ fn start(meter: &Meter, directory: &Path) -> Vec<u16> {
              transport = 'tcp'
              listen = '127.0.0.1:{raft}'
              directory = '{id}'
-             tuning = {{ election_timeout = '2s', heartbeat_interval = '600ms', disk_stall_timeout = '60s' }}"
+             [raft.tuning]
+             election_timeout = '2s'
+             heartbeat_interval = '600ms'
+             disk_stall_timeout = '60s'
+             # A log thread that runs the event loop also writes to sockets, which would count as bytes of the log.
+             blocking_sync_timeout = 'off'"
         );
         let file = directory.join(format!("{id}.toml"));
         std::fs::write(&file, text).unwrap();
