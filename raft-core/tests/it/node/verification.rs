@@ -126,6 +126,20 @@ async fn lead(cluster: &Cluster, node: u64) {
     }
 }
 
+/// Stops the followers once they have caught up, and then the leader, so that no log is shorter than that of node 1.
+/// Otherwise node 1 may win the next election: a member that refuses a pre-vote for a shorter log campaigns itself.
+async fn stop_leader_last(cluster: &mut Cluster) {
+    let leader = cluster.leader().await;
+    for follower in (1..=3).filter(|node| *node != leader) {
+        let last = succeeds(cluster.node(leader).status()).await.raft.last;
+        let node = cluster.node(follower);
+        succeeds(node.wait_for(|status| status.raft.durable >= last.index)).await;
+        cluster.stop_node(follower).await;
+    }
+
+    cluster.stop_node(leader).await;
+}
+
 async fn verify(cluster: &Cluster) -> Verification {
     let attempt = async || cluster.node(cluster.leader().await).verify(HOUR).await;
     until(attempt, Result::is_ok).await.unwrap()
@@ -197,7 +211,7 @@ async fn a_finding_outlasts_purges_and_restarts_and_decides_elections() {
     )
     .await;
     for _ in 0..8 {
-        cluster.stop_all().await;
+        stop_leader_last(&mut cluster).await;
         cluster.start_node(1).await;
         assert_eq!(succeeds(cluster.node(1).status()).await.diverged, [id(1)]);
         cluster.start_node(2).await;
