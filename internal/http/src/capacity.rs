@@ -7,8 +7,8 @@
 //! - Any other request waits for a regular place. It is rejected if the reserve overflows, because a probe may be queued
 //!   behind it. During an [overload](super::overload), it is rejected at once.
 //!
-//! A connection in use gives up its place only for a request that waits. Clients open spare connections in a peak, and a new
-//! connection costs more than a request, so making room for each would let the peak sustain itself.
+//! A connection in use gives up its place only for a request that waits, or when the reserve is half full. Clients open spare
+//! connections in a peak, and a new connection costs more than a request, so making room for each would let the peak sustain itself.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -36,6 +36,9 @@ pub(crate) const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(1);
 
 /// The number of connections beyond `connections_max`.
 const RESERVE: usize = 32;
+/// From this many connections in the reserve on, clients are turned away without having waited with a request: HTTP/2 streams
+/// at once, and slow handshakes when it overflows.
+const HALF_RESERVE: usize = RESERVE / 2;
 /// The number of connections beyond a reserve that is stuck. Only peers are served on them.
 const SURPLUS: usize = 32;
 /// The time for which a connection may stay in a reserve that overflows.
@@ -176,7 +179,7 @@ impl Capacity {
             return None;
         }
 
-        let has_room = *self.in_reserve.borrow() < RESERVE / 2;
+        let has_room = *self.in_reserve.borrow() < HALF_RESERVE;
         has_room.then(|| self.enter())
     }
 
@@ -189,9 +192,9 @@ impl Capacity {
         }
     }
 
-    /// Whether a request waits for a regular place.
+    /// Whether connections in use must make room.
     pub(crate) fn is_place_wanted(&self) -> bool {
-        *self.waiting.borrow() > 0
+        *self.waiting.borrow() > 0 || *self.in_reserve.borrow() >= HALF_RESERVE
     }
 
     /// Waits until some connection lacks a regular place.
@@ -209,12 +212,14 @@ impl Capacity {
         self.crowded().await;
 
         let mut waiting = self.waiting.subscribe();
+        let mut in_reserve = self.in_reserve.subscribe();
         let is_spare = async {
             sleep_until(idle_since + FIRST_REQUEST_WITHIN).await;
             self.crowded().await;
         };
         tokio::select! {
             _ = waiting.wait_for(|count| *count > 0) => {}
+            _ = in_reserve.wait_for(|count| *count >= HALF_RESERVE) => {}
             () = is_spare => {}
         }
     }
@@ -521,7 +526,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_in_use_makes_room_only_for_a_request_that_waits() {
+    async fn a_connection_in_use_makes_room_for_a_request_that_waits_but_not_for_a_probe() {
         let (capacity, places) = server(17);
         let must_close = |idle_since| capacity.needs_room(idle_since).now_or_never().is_some();
 
@@ -538,6 +543,18 @@ mod tests {
 
         advance(FIRST_REQUEST_WITHIN).await;
         assert!(must_close(idle_since) && !must_close(Instant::now()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_in_use_makes_room_when_the_reserve_is_half_full_without_a_request() {
+        let (capacity, _places) = server(16 + HALF_RESERVE - 1);
+        let mut must_close = Box::pin(capacity.needs_room(Instant::now()));
+        assert!(must_close.as_mut().now_or_never().is_none());
+        assert!(!capacity.is_place_wanted());
+
+        let _in_handshake = capacity.enter();
+        assert!(must_close.now_or_never().is_some());
+        assert!(capacity.is_place_wanted());
     }
 
     #[tokio::test(start_paused = true)]
