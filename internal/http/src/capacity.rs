@@ -9,6 +9,9 @@
 //!
 //! A connection in use gives up its place only for a request that waits, or when the reserve is half full. Clients open spare
 //! connections in a peak, and a new connection costs more than a request, so making room for each would let the peak sustain itself.
+//!
+//! Over HTTP/1.1, only a response can announce a closing, and a request that crosses any other has an unknown outcome. So busy
+//! connections make room first, and those between two requests only if that is not enough.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -22,7 +25,7 @@ use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse as _, Response};
 use raft_cluster::api::Problem;
 use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::limits::HttpLimits;
 use super::overload::Overload;
@@ -33,6 +36,8 @@ pub const HOPS: HeaderName = HeaderName::from_static("raft-hops");
 pub const UNHANDLED: HeaderName = HeaderName::from_static("raft-unhandled");
 /// The time that a new client has for its first request when others wait, or when the server stops.
 pub(crate) const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(1);
+/// The time in which responses must free [`HALF_RESERVE`] places. At that rate, the whole reserve moves up within [`GRACE`].
+pub(crate) const ROOM_WITHIN: Duration = Duration::from_millis(100);
 
 /// The number of connections beyond `connections_max`.
 const RESERVE: usize = 32;
@@ -57,6 +62,8 @@ pub(crate) struct Capacity {
     in_reserve: watch::Sender<usize>,
     /// The number of requests in the reserve that cannot be served there.
     waiting: watch::Sender<usize>,
+    /// Counts the responses that have closed their connections to make room. It wraps around.
+    reclaimed: AtomicUsize,
     /// Held by the connection that gets the next regular place. The lock is fair.
     turn: Mutex<()>,
     /// Requests of nodes and operators may last long, so they get only half of the reserve.
@@ -106,6 +113,15 @@ pub(crate) enum Caller {
     Client,
 }
 
+/// How a connection ends between two requests.
+#[derive(Clone, Copy)]
+pub(crate) enum Closing {
+    /// HTTP/2 tells the client which of its requests are still served.
+    #[cfg(feature = "http2")]
+    Announced,
+    Silent,
+}
+
 /// The server has no place for a request.
 pub(crate) struct Full;
 
@@ -116,8 +132,9 @@ impl Capacity {
             regular: watch::Sender::new(0),
             in_reserve: watch::Sender::new(0),
             waiting: watch::Sender::new(0),
+            reclaimed: AtomicUsize::new(0),
             turn: Mutex::new(()),
-            for_cluster: Arc::new(Semaphore::new(RESERVE / 2)),
+            for_cluster: Arc::new(Semaphore::new(HALF_RESERVE)),
             unanswered: AtomicUsize::new(0),
             overload: Overload::default(),
             overflow: Notify::new(),
@@ -197,6 +214,15 @@ impl Capacity {
         *self.waiting.borrow() > 0 || *self.in_reserve.borrow() >= HALF_RESERVE
     }
 
+    /// Whether a response must close its connection to make room. If so, it is counted.
+    pub(crate) fn reclaims_place(&self) -> bool {
+        let is_wanted = self.is_place_wanted();
+        if is_wanted {
+            self.reclaimed.fetch_add(1, Ordering::Relaxed);
+        }
+        is_wanted
+    }
+
     /// Waits until some connection lacks a regular place.
     pub(crate) async fn crowded(&self) {
         // It cannot fail, because `self` has the sender.
@@ -208,19 +234,48 @@ impl Capacity {
     }
 
     /// Waits until a connection that has been used must make room, if it gets no request meanwhile.
-    pub(crate) async fn needs_room(&self, idle_since: Instant) {
+    pub(crate) async fn needs_room(&self, idle_since: Instant, closing: Closing) {
         self.crowded().await;
 
-        let mut waiting = self.waiting.subscribe();
-        let mut in_reserve = self.in_reserve.subscribe();
+        let is_wanted = async {
+            match closing {
+                #[cfg(feature = "http2")]
+                Closing::Announced => self.place_wanted().await,
+                Closing::Silent => self.responses_free_too_little().await,
+            }
+        };
         let is_spare = async {
             sleep_until(idle_since + FIRST_REQUEST_WITHIN).await;
             self.crowded().await;
         };
         tokio::select! {
-            _ = waiting.wait_for(|count| *count > 0) => {}
-            _ = in_reserve.wait_for(|count| *count >= HALF_RESERVE) => {}
+            () = is_wanted => {}
             () = is_spare => {}
+        }
+    }
+
+    async fn responses_free_too_little(&self) {
+        loop {
+            self.place_wanted().await;
+            let before = self.reclaimed.load(Ordering::Relaxed);
+            sleep(ROOM_WITHIN).await;
+
+            let freed = self.reclaimed.load(Ordering::Relaxed).wrapping_sub(before);
+            if freed < HALF_RESERVE && self.is_place_wanted() {
+                return;
+            }
+        }
+    }
+
+    async fn place_wanted(&self) {
+        let mut waiting = self.waiting.subscribe();
+        let mut in_reserve = self.in_reserve.subscribe();
+
+        while !self.is_place_wanted() {
+            tokio::select! {
+                _ = waiting.changed() => {}
+                _ = in_reserve.changed() => {}
+            }
         }
     }
 
@@ -525,36 +580,73 @@ mod tests {
         assert_eq!(admits(&capacity, Caller::Client), None);
     }
 
+    /// The time after which an HTTP/1.1 connection that is idle from now on must close.
+    async fn stays_for(capacity: &Capacity) -> Duration {
+        let idle_since = Instant::now();
+        capacity.needs_room(idle_since, Closing::Silent).await;
+        idle_since.elapsed()
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_connection_in_use_makes_room_for_a_request_that_waits_but_not_for_a_probe() {
         let (capacity, places) = server(17);
-        let must_close = |idle_since| capacity.needs_room(idle_since).now_or_never().is_some();
-
-        let idle_since = Instant::now();
         for caller in [Caller::Probe, Caller::Cluster] {
             assert!(places[16].admit(caller).await.is_ok());
-            assert!(!must_close(idle_since) && !capacity.is_place_wanted());
+            assert!(!capacity.reclaims_place());
+            assert_eq!(stays_for(&capacity).await, FIRST_REQUEST_WITHIN);
         }
 
         let mut waiting = Box::pin(places[16].admit(Caller::Client));
         assert!(waiting.as_mut().now_or_never().is_none());
-        assert!(must_close(idle_since) && capacity.is_place_wanted());
-        drop(waiting);
-
-        advance(FIRST_REQUEST_WITHIN).await;
-        assert!(must_close(idle_since) && !must_close(Instant::now()));
+        assert!(capacity.reclaims_place());
+        assert_eq!(stays_for(&capacity).await, ROOM_WITHIN);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_in_use_makes_room_when_the_reserve_is_half_full_without_a_request() {
         let (capacity, _places) = server(16 + HALF_RESERVE - 1);
-        let mut must_close = Box::pin(capacity.needs_room(Instant::now()));
+        let mut stays = Box::pin(stays_for(&capacity));
+        assert!(stays.as_mut().now_or_never().is_none());
+        assert!(!capacity.reclaims_place());
+
+        let _in_handshake = capacity.enter();
+        assert!(capacity.reclaims_place());
+        assert_eq!(stays.await, ROOM_WITHIN);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_between_two_requests_stays_while_responses_make_enough_room() {
+        let (capacity, _places) = server(16 + HALF_RESERVE);
+
+        for (responses, periods) in [(HALF_RESERVE - 1, 1), (HALF_RESERVE, 2)] {
+            let mut stays = Box::pin(stays_for(&capacity));
+            assert!(stays.as_mut().now_or_never().is_none());
+
+            assert!((0..responses).all(|_| capacity.reclaims_place()));
+            assert_eq!(stays.await, periods * ROOM_WITHIN);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_between_two_requests_stays_if_its_place_is_no_longer_wanted() {
+        let (capacity, mut places) = server(16 + HALF_RESERVE);
+        let mut stays = Box::pin(stays_for(&capacity));
+        assert!(stays.as_mut().now_or_never().is_none());
+
+        places.pop();
+        assert_eq!(stays.await, FIRST_REQUEST_WITHIN);
+    }
+
+    // Its responses free no place, so it would keep its own for as long as it has short pauses.
+    #[cfg(feature = "http2")]
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_that_can_announce_its_closing_makes_room_at_once() {
+        let (capacity, _places) = server(16 + HALF_RESERVE - 1);
+        let mut must_close = Box::pin(capacity.needs_room(Instant::now(), Closing::Announced));
         assert!(must_close.as_mut().now_or_never().is_none());
-        assert!(!capacity.is_place_wanted());
 
         let _in_handshake = capacity.enter();
         assert!(must_close.now_or_never().is_some());
-        assert!(capacity.is_place_wanted());
     }
 
     #[tokio::test(start_paused = true)]

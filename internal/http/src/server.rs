@@ -30,7 +30,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::body::respond;
-use super::capacity::{self, Caller, FIRST_REQUEST_WITHIN, Full, Place};
+use super::capacity::{self, Caller, Closing, FIRST_REQUEST_WITHIN, Full, Place};
 use super::connector::ALPN_HTTP2;
 #[cfg(feature = "http2")]
 use super::http2;
@@ -471,7 +471,7 @@ impl Shared {
                 self.capacity.crowded().await;
                 tokio::select! {
                     biased;
-                    () = self.capacity.needs_room(Instant::now()) => break,
+                    () = self.capacity.needs_room(Instant::now(), Closing::Silent) => break,
                     () = has_asked.notified() => {}
                 }
             }
@@ -514,8 +514,8 @@ impl Shared {
         let mut response = respond(router, request, self.budget.buffers(), idle_timeout).await;
         // Without notice, the client's next request could cross the closing of the connection.
         let must_close =
-            !place.is_regular() || self.capacity.is_place_wanted() || client.must_reconnect();
-        if must_close && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            || !place.is_regular() || self.capacity.reclaims_place() || client.must_reconnect();
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS && must_close() {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
         }
@@ -553,3 +553,71 @@ async fn secure(
 
 const PLAIN_TEXT_REFUSED: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\n\
     connection: close\r\ncontent-length: 36\r\n\r\nuse https:// here, and not http://\r\n";
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, DuplexStream, duplex};
+
+    use super::*;
+    use crate::capacity::ROOM_WITHIN;
+
+    /// The client of the only place. When it has got its first response, further connections make the server want that place.
+    async fn client_of_a_wanted_place() -> (DuplexStream, Vec<Place>) {
+        let limits = HttpLimits {
+            connections_max: 1,
+            ..HttpLimits::default()
+        };
+        let router = Router::new().fallback(async || ());
+        let limits = watch::channel(limits).1;
+        let server = Shared::new(router, PeerRoute::default(), None, limits, false);
+        let capacity = Arc::clone(&server.capacity);
+
+        let address = SocketAddr::from(([127, 0, 0, 1], 1));
+        let client = Client {
+            address,
+            connected_to: ServerAddress(address),
+            certificate: None,
+            renewals: CredentialExpiry::never(),
+        };
+        let (mut stream, accepted) = duplex(4096);
+        tokio::spawn(server.serve_http1(Box::new(accepted), client, capacity.enter()));
+        assert!(!ask(&mut stream).await.contains("connection: close"));
+
+        let mut others = Vec::new();
+        while !capacity.is_place_wanted() {
+            others.push(capacity.enter());
+        }
+        (stream, others)
+    }
+
+    async fn ask(stream: &mut DuplexStream) -> String {
+        let request = b"GET / HTTP/1.1\r\nhost: test\r\n\r\n";
+        stream.write_all(request).await.unwrap();
+
+        let mut response = Vec::new();
+        while !response.ends_with(b"\r\n\r\n") {
+            response.push(stream.read_u8().await.unwrap());
+        }
+        String::from_utf8(response).unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_busy_client_learns_from_a_response_that_it_loses_its_place() {
+        let (mut stream, _others) = client_of_a_wanted_place().await;
+        let closed = timeout(ROOM_WITHIN / 2, stream.read_u8()).await;
+        assert!(closed.is_err(), "{closed:?}");
+
+        let response = ask(&mut stream).await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+        assert!(response.contains("connection: close"), "{response}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_pauses_loses_its_place_without_a_response() {
+        let (mut stream, _others) = client_of_a_wanted_place().await;
+        let answered_at = Instant::now();
+
+        assert_eq!(stream.read(&mut [0]).await.unwrap(), 0);
+        assert_eq!(answered_at.elapsed(), ROOM_WITHIN);
+    }
+}

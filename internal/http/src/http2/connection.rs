@@ -28,7 +28,7 @@ use super::held::HeldRejections;
 use super::send::Reply;
 use super::turns::Turns;
 use super::wire::Wire;
-use crate::capacity::{self, Caller, FIRST_REQUEST_WITHIN, Place};
+use crate::capacity::{self, Caller, Closing, FIRST_REQUEST_WITHIN, Place};
 use crate::limits::HttpLimits;
 use crate::peers::{Answer, PeerProof};
 use crate::shared::{Client, Shared};
@@ -365,7 +365,7 @@ impl Due {
                 server.gives_up_on(&place).await;
             }
             Self::Idle { since, rest } => tokio::select! {
-                () = server.capacity.needs_room(since) => {}
+                () = server.capacity.needs_room(since, Closing::Announced) => {}
                 () = server.stops() => {}
                 () = sleep(rest) => {}
             },
