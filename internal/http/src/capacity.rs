@@ -10,8 +10,8 @@
 //! A connection in use gives up its place only for a request that waits, or when the reserve is half full. Clients open spare
 //! connections in a peak, and a new connection costs more than a request, so making room for each would let the peak sustain itself.
 //!
-//! Over HTTP/1.1, only a response can announce a closing, and a request that crosses any other has an unknown outcome. So busy
-//! connections make room first, and those between two requests only if that is not enough.
+//! Over HTTP/1.1, only a response can announce a closing, and a request that crosses any other has an unknown outcome. So a busy
+//! connection makes room with its next response, and between two requests only if that is too slow.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -64,6 +64,8 @@ pub(crate) struct Capacity {
     waiting: watch::Sender<usize>,
     /// Counts the responses that have closed their connections to make room. It wraps around.
     reclaimed: AtomicUsize,
+    /// The last time at which an HTTP/2 stream found no room. Unlike a new connection, it cannot wait for responses.
+    stream_rejected_at: watch::Sender<Option<Instant>>,
     /// Held by the connection that gets the next regular place. The lock is fair.
     turn: Mutex<()>,
     /// Requests of nodes and operators may last long, so they get only half of the reserve.
@@ -119,7 +121,8 @@ pub(crate) enum Closing {
     /// HTTP/2 tells the client which of its requests are still served.
     #[cfg(feature = "http2")]
     Announced,
-    Silent,
+    /// HTTP/1.1 has no notice for that. The last request began at this time.
+    Silent { asked_at: Instant },
 }
 
 /// The server has no place for a request.
@@ -133,6 +136,7 @@ impl Capacity {
             in_reserve: watch::Sender::new(0),
             waiting: watch::Sender::new(0),
             reclaimed: AtomicUsize::new(0),
+            stream_rejected_at: watch::Sender::new(None),
             turn: Mutex::new(()),
             for_cluster: Arc::new(Semaphore::new(HALF_RESERVE)),
             unanswered: AtomicUsize::new(0),
@@ -197,6 +201,9 @@ impl Capacity {
         }
 
         let has_room = *self.in_reserve.borrow() < HALF_RESERVE;
+        if !has_room {
+            self.stream_rejected_at.send_replace(Some(Instant::now()));
+        }
         has_room.then(|| self.enter())
     }
 
@@ -241,7 +248,7 @@ impl Capacity {
             match closing {
                 #[cfg(feature = "http2")]
                 Closing::Announced => self.place_wanted().await,
-                Closing::Silent => self.responses_free_too_little().await,
+                Closing::Silent { asked_at } => self.place_wanted_without_notice(asked_at).await,
             }
         };
         let is_spare = async {
@@ -252,6 +259,18 @@ impl Capacity {
             () = is_wanted => {}
             () = is_spare => {}
         }
+    }
+
+    /// Waits until a place is wanted, and the response to the connection's next request would free it too late.
+    async fn place_wanted_without_notice(&self, asked_at: Instant) {
+        let mut stream_rejected_at = self.stream_rejected_at.subscribe();
+        tokio::select! {
+            () = sleep_until(asked_at + FIRST_REQUEST_WITHIN) => {}
+            _ = stream_rejected_at.wait_for(|at| *at >= Some(asked_at)) => {}
+            () = self.responses_free_too_little() => {}
+        }
+
+        self.place_wanted().await;
     }
 
     async fn responses_free_too_little(&self) {
@@ -267,7 +286,8 @@ impl Capacity {
         }
     }
 
-    async fn place_wanted(&self) {
+    /// Waits until connections in use must make room.
+    pub(crate) async fn place_wanted(&self) {
         let mut waiting = self.waiting.subscribe();
         let mut in_reserve = self.in_reserve.subscribe();
 
@@ -582,9 +602,16 @@ mod tests {
 
     /// The time after which an HTTP/1.1 connection that is idle from now on must close.
     async fn stays_for(capacity: &Capacity) -> Duration {
-        let idle_since = Instant::now();
-        capacity.needs_room(idle_since, Closing::Silent).await;
-        idle_since.elapsed()
+        stays_after(capacity, Instant::now()).await
+    }
+
+    /// The same, if its last request began at `asked_at`.
+    async fn stays_after(capacity: &Capacity, asked_at: Instant) -> Duration {
+        let since = Instant::now();
+        capacity
+            .needs_room(since, Closing::Silent { asked_at })
+            .await;
+        since.elapsed()
     }
 
     #[tokio::test(start_paused = true)]
@@ -635,6 +662,30 @@ mod tests {
 
         places.pop();
         assert_eq!(stays.await, FIRST_REQUEST_WITHIN);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_without_recent_requests_makes_room_at_once_but_not_for_a_probe() {
+        let asked_at = Instant::now();
+        advance(FIRST_REQUEST_WITHIN).await;
+
+        for (in_reserve, stays) in [(1, FIRST_REQUEST_WITHIN), (HALF_RESERVE, Duration::ZERO)] {
+            let (capacity, _places) = server(16 + in_reserve);
+            assert_eq!(stays_after(&capacity, asked_at).await, stays);
+        }
+    }
+
+    #[cfg(feature = "http2")]
+    #[tokio::test(start_paused = true)]
+    async fn a_rejected_stream_makes_the_connections_that_are_idle_then_give_way_at_once() {
+        let (capacity, _places) = server(16 + HALF_RESERVE);
+        let asked_at = Instant::now();
+        advance(ROOM_WITHIN).await;
+        assert!(capacity.enter_stream(Caller::Client).is_none());
+        assert_eq!(stays_after(&capacity, asked_at).await, Duration::ZERO);
+
+        advance(ROOM_WITHIN).await;
+        assert_eq!(stays_for(&capacity).await, ROOM_WITHIN);
     }
 
     // Its responses free no place, so it would keep its own for as long as it has short pauses.

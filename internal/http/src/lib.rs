@@ -22,6 +22,7 @@ mod connector;
 #[cfg(feature = "http2")]
 #[doc(hidden)]
 pub mod grpc;
+mod http1;
 #[cfg(feature = "http2")]
 mod http2;
 mod limits;

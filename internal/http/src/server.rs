@@ -1,36 +1,24 @@
 //! Accepts connections and serves requests.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::Request;
-use axum::http::header::{CONNECTION, UPGRADE};
-use axum::http::{HeaderName, HeaderValue, StatusCode};
-use axum::response::Response;
 use futures_util::FutureExt as _;
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use raft_cluster::internal::erased::boxed;
 use raft_transport_stream::CredentialExpiry;
 use raft_transport_stream::tls::Credentials;
 use socket2::SockRef;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use super::body::respond;
-use super::capacity::{self, Caller, Closing, FIRST_REQUEST_WITHIN, Full, Place};
+use super::capacity::Place;
 use super::connector::ALPN_HTTP2;
 #[cfg(feature = "http2")]
 use super::http2;
@@ -38,7 +26,7 @@ use super::limits::HttpLimits;
 use super::peers::PeerRoute;
 use super::port_runtime::{self, PortRuntime};
 use super::shared::{Client, ServerAddress, ServerTls, Shared};
-use super::socket::{self, Stream, WriteLimit};
+use super::socket::{self, Stream};
 use super::trusted::WhileTrusted;
 
 /// Serves an axum [`Router`]. The module `raft_admin::http` has an example.
@@ -390,145 +378,6 @@ impl Shared {
         }
         Ok(())
     }
-
-    /// Serves the whole connection on the application's runtime, so that its requests need no change of thread.
-    async fn serve_http1(
-        self: Arc<Self>,
-        stream: Box<dyn Stream>,
-        client: Client,
-        place: Place,
-    ) -> io::Result<()> {
-        let elsewhere = self.has_port_runtime.then(|| self.application.clone());
-        let served = Box::pin(async move {
-            tokio::select! {
-                biased;
-                never = place.move_up() => match never {},
-                ended = self.converse(stream, &client, &place) => ended,
-            }
-        });
-
-        match elsewhere {
-            Some(application) => {
-                // Unlike a handle, it aborts the task when it is dropped.
-                let mut task = JoinSet::new();
-                task.spawn_on(served, &application);
-                task.join_next().await.unwrap_or(Ok(Ok(())))?
-            }
-            None => served.await,
-        }
-    }
-
-    /// Serves the requests of a connection, one after the other.
-    async fn converse(
-        self: &Arc<Self>,
-        stream: Box<dyn Stream>,
-        client: &Client,
-        place: &Place,
-    ) -> io::Result<()> {
-        let limits = self.limits.borrow().clone();
-        let stream = WriteLimit::new(stream, limits.unread_timeout.0);
-        let reusable = reusable_for(limits.idle_timeout.0);
-
-        let has_asked = Notify::new();
-        let asks_for_upgrade = AtomicBool::new(false);
-        let service = service_fn(|mut request: Request<Incoming>| {
-            has_asked.notify_one();
-            asks_for_upgrade.store(request.headers().contains_key(UPGRADE), Ordering::Relaxed);
-
-            self.describe(&mut request, client);
-
-            // If the client has left already, hyper never polls the future.
-            let unanswered = place.begin_request();
-            let answered = self.answer(request, client, place, limits.idle_timeout.0);
-            let reusable = reusable.clone();
-            unanswered.answer(answered).map(|mut answer| {
-                asks_for_upgrade.store(false, Ordering::Relaxed);
-                answer.headers_mut().insert(KEEP_ALIVE, reusable);
-                Ok::<_, Infallible>(answer)
-            })
-        });
-
-        let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            // Hyper's own buffers are outside `buffer_bytes_max`, and grow to 400 KiB each by default.
-            .max_buf_size(128 << 10)
-            .header_read_timeout(limits.idle_timeout.0)
-            .serve_connection(TokioIo::new(stream), service)
-            .with_upgrades();
-        let mut connection = pin!(connection);
-
-        // The first request of a new client may be on its way.
-        tokio::select! {
-            biased;
-            ended = connection.as_mut() => return ended.map_err(io::Error::other),
-            () = has_asked.notified() => {}
-            () = self.gives_up_on(place) => return Ok(()),
-        }
-
-        let must_make_room = async {
-            loop {
-                // Until then, requests must not pay for this loop.
-                self.capacity.crowded().await;
-                tokio::select! {
-                    biased;
-                    () = self.capacity.needs_room(Instant::now(), Closing::Silent) => break,
-                    () = has_asked.notified() => {}
-                }
-            }
-            // A shutdown would replace `Connection: upgrade` in the response.
-            while asks_for_upgrade.load(Ordering::Relaxed) {
-                sleep(FIRST_REQUEST_WITHIN).await;
-            }
-        };
-        tokio::select! {
-            biased;
-            ended = connection.as_mut() => return ended.map_err(io::Error::other),
-            () = must_make_room => {}
-            () = self.stops() => {}
-        }
-
-        // Ends now if there is no request, otherwise after the answer.
-        connection.as_mut().graceful_shutdown();
-        let ended = self.overdue.run_until_cancelled(connection).await;
-        ended.unwrap_or(Ok(())).map_err(io::Error::other)
-    }
-
-    async fn answer(
-        &self,
-        request: Request<Incoming>,
-        client: &Client,
-        place: &Place,
-        idle_timeout: Duration,
-    ) -> Response {
-        let admitted = if place.is_regular() {
-            Ok(())
-        } else {
-            Box::pin(place.admit(Caller::of(&request))).await
-        };
-        let router = match admitted {
-            Ok(()) if place.sheds(&request) => Router::new().fallback(async || capacity::busy()),
-            Ok(()) => self.router.clone(),
-            Err(Full) => Router::new().fallback(async || capacity::full()),
-        };
-
-        let mut response = respond(router, request, self.budget.buffers(), idle_timeout).await;
-        // Without notice, the client's next request could cross the closing of the connection.
-        let must_close =
-            || !place.is_regular() || self.capacity.reclaims_place() || client.must_reconnect();
-        if response.status() != StatusCode::SWITCHING_PROTOCOLS && must_close() {
-            let close = HeaderValue::from_static("close");
-            response.headers_mut().insert(CONNECTION, close);
-        }
-        response
-    }
-}
-
-/// The header by which a client learns how long it can use an idle connection again.
-pub(crate) const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-
-fn reusable_for(idle_timeout: Duration) -> HeaderValue {
-    let value = HeaderValue::try_from(format!("timeout={}", idle_timeout.as_secs()));
-    value.unwrap_or(HeaderValue::from_static("timeout=0"))
 }
 
 /// The stream after the handshake. `None` if the client speaks plain HTTP; it is told so.
@@ -553,71 +402,3 @@ async fn secure(
 
 const PLAIN_TEXT_REFUSED: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\n\
     connection: close\r\ncontent-length: 36\r\n\r\nuse https:// here, and not http://\r\n";
-
-#[cfg(test)]
-mod tests {
-    use tokio::io::{AsyncReadExt as _, DuplexStream, duplex};
-
-    use super::*;
-    use crate::capacity::ROOM_WITHIN;
-
-    /// The client of the only place. When it has got its first response, further connections make the server want that place.
-    async fn client_of_a_wanted_place() -> (DuplexStream, Vec<Place>) {
-        let limits = HttpLimits {
-            connections_max: 1,
-            ..HttpLimits::default()
-        };
-        let router = Router::new().fallback(async || ());
-        let limits = watch::channel(limits).1;
-        let server = Shared::new(router, PeerRoute::default(), None, limits, false);
-        let capacity = Arc::clone(&server.capacity);
-
-        let address = SocketAddr::from(([127, 0, 0, 1], 1));
-        let client = Client {
-            address,
-            connected_to: ServerAddress(address),
-            certificate: None,
-            renewals: CredentialExpiry::never(),
-        };
-        let (mut stream, accepted) = duplex(4096);
-        tokio::spawn(server.serve_http1(Box::new(accepted), client, capacity.enter()));
-        assert!(!ask(&mut stream).await.contains("connection: close"));
-
-        let mut others = Vec::new();
-        while !capacity.is_place_wanted() {
-            others.push(capacity.enter());
-        }
-        (stream, others)
-    }
-
-    async fn ask(stream: &mut DuplexStream) -> String {
-        let request = b"GET / HTTP/1.1\r\nhost: test\r\n\r\n";
-        stream.write_all(request).await.unwrap();
-
-        let mut response = Vec::new();
-        while !response.ends_with(b"\r\n\r\n") {
-            response.push(stream.read_u8().await.unwrap());
-        }
-        String::from_utf8(response).unwrap()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_busy_client_learns_from_a_response_that_it_loses_its_place() {
-        let (mut stream, _others) = client_of_a_wanted_place().await;
-        let closed = timeout(ROOM_WITHIN / 2, stream.read_u8()).await;
-        assert!(closed.is_err(), "{closed:?}");
-
-        let response = ask(&mut stream).await;
-        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
-        assert!(response.contains("connection: close"), "{response}");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_client_that_pauses_loses_its_place_without_a_response() {
-        let (mut stream, _others) = client_of_a_wanted_place().await;
-        let answered_at = Instant::now();
-
-        assert_eq!(stream.read(&mut [0]).await.unwrap(), 0);
-        assert_eq!(answered_at.elapsed(), ROOM_WITHIN);
-    }
-}

@@ -38,7 +38,7 @@ use tokio::time::Instant;
 #[cfg(feature = "http2")]
 use self::lease::Spares;
 use super::connector::{Connector, Trust, host_and_port};
-use super::server::KEEP_ALIVE;
+use super::http1::KEEP_ALIVE;
 
 /// Sends HTTP requests. Connections stay open for later requests, also of its clones. It needs a Tokio runtime.
 #[derive(Clone, Debug, Default)]
