@@ -25,7 +25,7 @@ use super::capacity::{self, Caller, Capacity, Closing, FIRST_REQUEST_WITHIN, Ful
 use super::shared::{Client, Shared};
 use super::socket::{Stream, WriteLimit};
 
-/// What the client of a connection is doing.
+/// The request state of one connection.
 struct Activity {
     has_asked: Notify,
     last: Mutex<LastRequest>,
