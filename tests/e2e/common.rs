@@ -252,16 +252,21 @@ pub(crate) fn on_free_ports(commands: &str) -> String {
 /// The leading digits of two ranges of ten ports. The ports that end with 1 to 6 are free, and given to no
 /// other test.
 pub(crate) fn free_decades() -> (u16, u16) {
-    let mut free = Vec::new();
-    // Other tests take ports at the same time, so that some decades are not complete.
-    while free.len() < 2 {
-        let ports = free_ports(PORTS_TRIED);
-        let mut decades: Vec<u16> = ports.iter().map(|port| port / 10).collect();
-        decades.dedup();
-        decades.retain(|decade| (1..=6).all(|digit| ports.contains(&(decade * 10 + digit))));
-        free.extend(decades);
-    }
-    (free[0], free[1])
+    (free_decade(), free_decade())
 }
 
-const PORTS_TRIED: usize = 100;
+fn free_decade() -> u16 {
+    // Other tests take ports at the same time, so that some decades are not complete.
+    loop {
+        let ports = free_ports(PORTS_TRIED);
+        let is_complete =
+            |decade: &u16| (1..=6).all(|digit| ports.contains(&(decade * 10 + digit)));
+
+        if let Some(decade) = ports.iter().map(|port| port / 10).find(is_complete) {
+            return decade;
+        }
+    }
+}
+
+/// So many consecutive ports always include those that end with 1 to 6 of one decade.
+const PORTS_TRIED: usize = 15;

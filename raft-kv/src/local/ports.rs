@@ -1,47 +1,101 @@
 //! Finds free ports.
 
-use std::net::{Ipv4Addr, TcpListener};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::collections::VecDeque;
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::process;
+use std::sync::{LazyLock, Mutex, PoisonError};
 
 use raft_admin::failure::Failure;
 
+const FIRST: u16 = 12_000;
+const PORTS: u16 = 20_000;
+const BLOCK_PORTS: u16 = 100;
+
+/// A quarter of all blocks, so that a long-lived process leaves some to the others.
+const RESERVATIONS_MAX: usize = 50;
+
 /// Returns `count` free ports of the loopback address.
 ///
-/// They are below the ports that the system gives to outgoing connections, because a node that is down must
-/// find its port free when it comes back. Each process begins at another port, and gives out no port twice
-/// until it has used all.
+/// A node that is down must find its port free when it comes back. So the ports are below those that the system gives to
+/// outgoing connections, and no other process gets them from this function while the caller runs. That reservation covers
+/// the caller's last 50 blocks of 100 ports. A process gets no port twice until it has used all.
 ///
 /// # Errors
 /// [`Failure`] if there are not so many.
 pub fn free_ports(count: usize) -> Result<Vec<u16>, Failure> {
-    let offset = u16::try_from(std::process::id() % u32::from(PORTS)).unwrap_or_default();
-    let mut ports = Vec::with_capacity(count);
-    for _ in 0..PORTS {
-        if ports.len() == count {
-            return Ok(ports);
-        }
-        // Processes with neighbouring numbers begin far from each other.
-        let step = NEXT.fetch_add(1, Ordering::Relaxed);
-        let at = offset.wrapping_mul(STRIDE).wrapping_add(step) % PORTS;
-        let port = FIRST + at;
-        if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
-            ports.push(port);
-        }
-    }
-    Err(Failure::new(format!(
-        "there are no {count} free ports from {FIRST} to {} on this machine",
-        FIRST + PORTS
-    )))
+    static ALLOCATOR: LazyLock<Mutex<Allocator>> =
+        LazyLock::new(|| Mutex::new(Allocator::new(process::id())));
+
+    let mut allocator = ALLOCATOR.lock().unwrap_or_else(PoisonError::into_inner);
+    allocator.take(count)
 }
 
-const FIRST: u16 = 12_000;
-const PORTS: u16 = 20_000;
-const STRIDE: u16 = 61;
+/// Gives out the ports of the blocks that it has reserved.
+struct Allocator {
+    /// The next port to try, counted from [`FIRST`].
+    offset: u16,
+    has_reserved_block: bool,
+    /// A socket on the first port of a block reserves the block. The system releases it however the process ends.
+    reservations: VecDeque<UdpSocket>,
+}
 
-static NEXT: AtomicU16 = AtomicU16::new(0);
+impl Allocator {
+    /// Processes begin at different blocks, because the children of one that has ended may still use its ports.
+    fn new(process_id: u32) -> Self {
+        let block = process_id % u32::from(PORTS / BLOCK_PORTS);
+        Self {
+            offset: u16::try_from(block).unwrap_or_default() * BLOCK_PORTS,
+            has_reserved_block: false,
+            reservations: VecDeque::new(),
+        }
+    }
+
+    fn take(&mut self, count: usize) -> Result<Vec<u16>, Failure> {
+        let candidates = (0..PORTS).filter_map(|_| self.try_next());
+        let ports: Vec<u16> = candidates.take(count).collect();
+
+        if ports.len() < count {
+            return Err(Failure::new(format!(
+                "there are no {count} free ports from {FIRST} to {} on this machine",
+                FIRST + PORTS
+            )));
+        }
+        Ok(ports)
+    }
+
+    /// Advances by one port, and returns it if it can be given out.
+    fn try_next(&mut self) -> Option<u16> {
+        let port = FIRST + self.offset;
+        let begins_block = self.offset.is_multiple_of(BLOCK_PORTS);
+        self.offset = (self.offset + 1) % PORTS;
+
+        if begins_block {
+            self.has_reserved_block = self.reserve(port);
+            return None;
+        }
+
+        let is_free =
+            self.has_reserved_block && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+        is_free.then_some(port)
+    }
+
+    fn reserve(&mut self, first_port: u16) -> bool {
+        let Ok(socket) = UdpSocket::bind((Ipv4Addr::LOCALHOST, first_port)) else {
+            return false;
+        };
+
+        if self.reservations.len() == RESERVATIONS_MAX {
+            self.reservations.pop_front();
+        }
+        self.reservations.push_back(socket);
+        true
+    }
+}
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
@@ -51,5 +105,27 @@ mod tests {
         ports.sort_unstable();
         ports.dedup();
         assert_eq!(ports.len(), 8);
+    }
+
+    #[test]
+    fn processes_that_begin_at_one_block_share_no_port_although_nothing_listens() {
+        let mut processes = [Allocator::new(7), Allocator::new(7)];
+
+        let mut ports = BTreeSet::new();
+        for turn in 0..6 {
+            ports.extend(processes[turn % 2].take(70).unwrap());
+        }
+
+        assert_eq!(ports.len(), 6 * 70);
+    }
+
+    #[test]
+    fn a_process_reserves_a_limited_number_of_blocks() {
+        let mut allocator = Allocator::new(process::id());
+
+        let count = (RESERVATIONS_MAX + 1) * usize::from(BLOCK_PORTS);
+        allocator.take(count).unwrap();
+
+        assert_eq!(allocator.reservations.len(), RESERVATIONS_MAX);
     }
 }
