@@ -103,10 +103,10 @@ const TESTED_ELSEWHERE: &[Step] = &[
     ("operate/certificates.md", "Rotate the CA"),
 ];
 
-/// The processes that the examples start end with them. Their loops poll faster, and give up. With the long timeouts, a stall
-/// of the test machine changes no leader.
+/// The processes that the examples start end with them, and a failure shows the ends of their logs. The examples' loops poll
+/// faster, and give up. With the long timeouts, a stall of the test machine changes no leader.
 const PRELUDE: &str = r#"
-trap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT
+trap 'kill -9 $(jobs -p) 2>/dev/null || true; tail -n 20 ./*.log >&2 || true' EXIT
 sleep() { [ "$SECONDS" -lt 400 ] || exit 1; command sleep 0.2; }
 export {KV,SQLITE,TENANTS}__RAFT__TUNING__{ELECTION_TIMEOUT=1500ms,DISK_STALL_TIMEOUT=60s,SLOW_DISK_HANDOVER=false}
 export TENANTS__PLACEMENT__MOVE_DELAY=1s
