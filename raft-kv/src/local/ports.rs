@@ -21,7 +21,7 @@ const RESERVATIONS_MAX: usize = 50;
 /// the caller's last 50 blocks of 100 ports. A process gets no port twice until it has used all.
 ///
 /// # Errors
-/// [`Failure`] if there are not so many.
+/// [`Failure`] if there are not so many, or if other processes have reserved all 200 blocks.
 pub fn free_ports(count: usize) -> Result<Vec<u16>, Failure> {
     static ALLOCATOR: LazyLock<Mutex<Allocator>> =
         LazyLock::new(|| Mutex::new(Allocator::new(process::id())));
@@ -74,9 +74,7 @@ impl Allocator {
             return None;
         }
 
-        let is_free =
-            self.has_reserved_block && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        is_free.then_some(port)
+        (self.has_reserved_block && is_free(port)).then_some(port)
     }
 
     fn reserve(&mut self, first_port: u16) -> bool {
@@ -90,6 +88,12 @@ impl Allocator {
         self.reservations.push_back(socket);
         true
     }
+}
+
+/// A node may outlive the process that has reserved its port, and one on QUIC listens only on UDP.
+fn is_free(port: u16) -> bool {
+    let address = (Ipv4Addr::LOCALHOST, port);
+    TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
 }
 
 #[cfg(test)]
@@ -117,6 +121,18 @@ mod tests {
         }
 
         assert_eq!(ports.len(), 6 * 70);
+    }
+
+    #[test]
+    fn a_port_that_is_in_use_for_tcp_or_udp_is_left_out() {
+        let mut allocator = Allocator::new(process::id());
+        let ports = allocator.take(3).unwrap();
+        let _tcp = TcpListener::bind((Ipv4Addr::LOCALHOST, ports[0])).unwrap();
+        let _udp = UdpSocket::bind((Ipv4Addr::LOCALHOST, ports[1])).unwrap();
+
+        allocator.offset = ports[0] - FIRST;
+
+        assert_eq!(allocator.take(1).unwrap(), [ports[2]]);
     }
 
     #[test]
