@@ -96,12 +96,16 @@ beside() {
   jobs+=($!)
 }
 
-# finish COMMAND...: runs it, and waits for the others. Fails if any of them fails.
+# finish COMMAND...: runs it, and waits for the others. Fails if any of them fails, and then the output ends with a failure.
 finish() {
   local code=0 job
   "$@" || code=$?
   for job in "${!jobs[@]}"; do
-    wait "${jobs[job]}" || code=$?
+    if wait "${jobs[job]}"; then
+      [ "$code" = 0 ] || continue
+    else
+      code=$?
+    fi
     cat "$outputs/$job"
   done
   return "$code"

@@ -197,12 +197,16 @@ pub(crate) fn bash(place: &Path, script: &str) -> Command {
     command
 }
 
+/// Makes the processes that a script starts end with it, and adds the ends of their logs to its standard error.
+pub(crate) const CLEAN_UP: &str =
+    "trap 'kill -9 $(jobs -p) 2>/dev/null || true; tail -n 20 ./*.log >&2 || true' EXIT";
+
 /// Runs commands of a page with free ports, and returns their output. They must succeed.
 pub(crate) fn run_page(place: &Path, commands: &[&str]) -> String {
     let commands = on_free_ports(&commands.join("\n"));
     // A page's loops wait without limit, so `sleep` enforces one.
     let script = format!(
-        "trap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT
+        "{CLEAN_UP}
         waited=0
         sleep() {{ [ $((waited += $1)) -le 120 ] || exit 1; command sleep $1; }}
         {commands}"

@@ -1,7 +1,7 @@
 //! Runs the procedures of the operator's pages with real processes, and checks the data that they leave.
 
 use super::text::{fenced_blocks, page, pages, section, sections, shell_blocks};
-use crate::common::{bash, mentions, on_free_ports, raftctl_program, succeeds};
+use crate::common::{CLEAN_UP, bash, mentions, on_free_ports, raftctl_program, succeeds};
 
 /// A page of `docs`, and the title of one of its sections.
 type Step = (&'static str, &'static str);
@@ -103,10 +103,8 @@ const TESTED_ELSEWHERE: &[Step] = &[
     ("operate/certificates.md", "Rotate the CA"),
 ];
 
-/// The processes that the examples start end with them, and a failure shows the ends of their logs. The examples' loops poll
-/// faster, and give up. With the long timeouts, a stall of the test machine changes no leader.
+/// The examples' loops poll faster, and give up. With the long timeouts, a stall of the test machine changes no leader.
 const PRELUDE: &str = r#"
-trap 'kill -9 $(jobs -p) 2>/dev/null || true; tail -n 20 ./*.log >&2 || true' EXIT
 sleep() { [ "$SECONDS" -lt 400 ] || exit 1; command sleep 0.2; }
 export {KV,SQLITE,TENANTS}__RAFT__TUNING__{ELECTION_TIMEOUT=1500ms,DISK_STALL_TIMEOUT=60s,SLOW_DISK_HANDOVER=false}
 export TENANTS__PLACEMENT__MOVE_DELAY=1s
@@ -130,7 +128,7 @@ fn restoring_from(source: &str, step: Step) -> String {
 /// Runs the shell blocks of these sections, and then `more`, in one shell and on free ports. Returns the output.
 fn run(steps: &[Step], more: &str) -> String {
     raftctl_program(); // Fails with advice if it is not built.
-    let script = on_free_ports(&format!("{PRELUDE}{}{more}", commands(steps)));
+    let script = on_free_ports(&format!("{CLEAN_UP}{PRELUDE}{}{more}", commands(steps)));
     // The reader fills in the folder and the time. A hidden block of each section sets `before`.
     let script = script
         .replace("/mnt/backups", "backups")
