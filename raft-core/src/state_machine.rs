@@ -13,6 +13,7 @@
 
 mod capabilities;
 mod digest;
+mod fuse;
 pub(crate) mod meter;
 pub(crate) mod ownership;
 mod replaced;
@@ -35,6 +36,7 @@ use crate::time::ClusterTime;
 
 pub(crate) use self::capabilities::Capabilities;
 pub use self::digest::{DigestView, StateHasher};
+pub(crate) use self::fuse::Fuse;
 pub(crate) use self::replay::{BeginReplay, Replay};
 pub(crate) use self::view::Body;
 pub use self::view::SnapshotView;
@@ -115,7 +117,7 @@ pub trait StateMachine: Send + 'static {
     /// Replaces the whole state by a snapshot. After an error the machine is not used again.
     ///
     /// # Errors
-    /// [`StateMachineError`] stops the node.
+    /// [`StateMachineError`] stops the node. So does an error of `from`, even if the machine ignores it.
     fn restore(
         &mut self,
         meta: &SnapshotMeta,

@@ -89,6 +89,9 @@ impl DigestView {
     pub(crate) fn compute_until(self, stopping: &AtomicBool) -> Result<u128, StateMachineError> {
         let mut hasher = StateHasher { sum: 0, stopping };
         (self.add_records)(&mut hasher)?;
+
+        // The machine may have ignored the error of a record.
+        hasher.check_running()?;
         Ok(hasher.sum)
     }
 }
@@ -100,9 +103,7 @@ impl StateHasher<'_> {
     /// # Errors
     /// [`StateMachineError`] if the node is stopping. Return it.
     pub fn add(&mut self, fields: &[&[u8]]) -> Result<(), StateMachineError> {
-        if self.stopping.load(Ordering::Relaxed) {
-            return Err(StateMachineError::new("the node is stopping"));
-        }
+        self.check_running()?;
         let mut record = Xxh3Default::new();
         for field in fields {
             record.update(&(field.len() as u64).to_le_bytes());
@@ -110,6 +111,13 @@ impl StateHasher<'_> {
         }
         self.sum = self.sum.wrapping_add(record.digest128());
         Ok(())
+    }
+
+    fn check_running(&self) -> Result<(), StateMachineError> {
+        match self.stopping.load(Ordering::Relaxed) {
+            true => Err(StateMachineError::new("the node is stopping")),
+            false => Ok(()),
+        }
     }
 }
 
@@ -151,5 +159,11 @@ mod tests {
     fn a_digest_does_not_delay_a_stop() {
         let stopping = AtomicBool::new(true);
         assert!(view(&[&[b"a"]]).compute_until(&stopping).is_err());
+    }
+
+    #[test]
+    fn a_digest_that_lacks_a_record_fails_although_the_machine_ignores_that() {
+        let careless = DigestView::new(|hasher| hasher.add(&[b"a"]).or(Ok(())));
+        assert!(careless.compute_until(&AtomicBool::new(true)).is_err());
     }
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 
+use super::fuse::Fuse;
 use crate::checkpoint::stub::Spooled;
 use crate::checkpoint::{Checkpoint, ScratchDirectory};
 use crate::machine_error::StateMachineError;
@@ -32,7 +33,7 @@ pub(crate) enum Body {
 type WriteOnce = Box<dyn FnOnce(&mut dyn Write) -> Result<(), StateMachineError> + Send>;
 
 impl SnapshotView {
-    /// A view that the function `write` writes out.
+    /// A view that the function `write` writes out. If its writer fails, the view fails, even if `write` ignores the error.
     pub fn new<F>(write: F) -> Self
     where
         F: FnOnce(&mut dyn Write) -> Result<(), StateMachineError> + Send + 'static,
@@ -113,6 +114,10 @@ impl SnapshotView {
     /// # Errors
     /// [`StateMachineError`] of the machine or of `out`. A placeholder and a declined view have no state to write.
     pub fn write(self, out: &mut dyn Write) -> Result<(), StateMachineError> {
+        Fuse::new(out).lend(|out| self.write_parts(out))
+    }
+
+    fn write_parts(self, out: &mut dyn Write) -> Result<(), StateMachineError> {
         self.head.into_iter().try_for_each(|write| write(out))?;
         match self.body {
             Body::Stream(write) => write(out),

@@ -25,7 +25,7 @@ use crate::restoration::{Restoration, Unfinished};
 use crate::snapshot::{SnapshotHeader, SnapshotMeta};
 use crate::state_machine::ownership::Ownership;
 use crate::state_machine::{
-    CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
+    CommandVersions, Committed, Fuse, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
 };
 use crate::store::{LogReader, SnapshotStore, StoreError};
 use crate::time::ClusterTime;
@@ -320,12 +320,16 @@ impl Applier {
         self.must_know(meta.header.command_version, meta.id())?;
         self.enter_group(&meta.header.membership)?;
         let store = Arc::clone(&self.snapshots);
-        let (meta, data) = store
-            .open(meta.id())
-            .map_err(|error| StopReason::Store(Arc::new(error)))?;
+        let unreadable = |error| StopReason::Store(Arc::new(error));
+        // A machine on disk that ignored the corruption would keep a part of the state for good. A checkpoint verifies itself.
+        if !self.has_directory && self.is_on_disk()? {
+            open(store.as_ref(), meta, true).map_err(unreadable)?;
+        }
+        let (meta, data) = store.open(meta.id()).map_err(unreadable)?;
 
         let mut data = SnapshotLoad::begin(self.group, &meta, data);
-        let restored = self.call(|machine| machine.restore(&meta, &mut data));
+        let restored =
+            self.call(|machine| Fuse::new(&mut data).lend(|from| machine.restore(&meta, from)));
         // The machine may have failed because its snapshot is damaged.
         restored.map_err(|reason| match open(store.as_ref(), &meta, true) {
             Err(error) if error.is_damage() => StopReason::Store(Arc::new(error)),
