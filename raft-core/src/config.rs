@@ -179,8 +179,8 @@ pub struct Config {
     /// The number of snapshots kept. Default 2: the newest, and the one before it in case the newest cannot
     /// be read. With 2 or more the log stays back to the snapshot before the newest, whatever
     /// [`Config::trailing_entries`] and [`Config::trailing_bytes`] say, unless the disk is full. So the log can be twice as
-    /// long as with 1. With [sessions](crate::sessions), the first snapshot purges nothing, so that a
-    /// [subscription](crate::Node::subscribe) can still begin before it.
+    /// long as with 1. With [sessions](crate::sessions), the older snapshot is the one from which a
+    /// [subscription](crate::Node::subscribe) can reach the trailing entries, and the first snapshot purges nothing.
     pub snapshots_retained: usize,
     /// The pause after which the leader [verifies](crate::node::Node::verify) again that all members have the same
     /// state, also in an idle group. A new leader begins at a random time within the first interval. At least the

@@ -218,6 +218,30 @@ impl NodeSnapshots {
         }
         Ok(named)
     }
+
+    /// As [`SnapshotStore::retain`]. If the snapshot that ends at `spared` would go, it takes the place of the oldest that would stay.
+    pub(crate) fn retain_sparing(
+        &self,
+        keep: usize,
+        through: LogIndex,
+        spared: Option<LogIndex>,
+    ) -> Result<(), StoreError> {
+        if let Some(spared) = spared {
+            let mut listed = self.list()?;
+            listed.retain(|meta| meta.id().index <= through);
+            let position = listed.iter().position(|meta| meta.id().index == spared);
+            let between = position.and_then(|end| listed.get(keep.max(2) - 1..end));
+
+            for meta in between.unwrap_or_default() {
+                // A user's store need not have this method. It then keeps the newest snapshots.
+                if let Err(error) = self.store.remove_snapshot(meta) {
+                    tracing::debug!(%error, "cannot keep an older snapshot for subscribers");
+                    break;
+                }
+            }
+        }
+        self.retain(keep, through)
+    }
 }
 
 impl SnapshotStore for NodeSnapshots {

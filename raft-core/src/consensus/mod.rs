@@ -115,6 +115,7 @@ impl Raft {
     pub fn new(setup: Setup, recovery: Recovery, applied: LogIndex, now: Timestamp) -> Self {
         // Everything that the state machine contains is committed (rule 45).
         let committed = recovery.committed().max(applied);
+        let compaction = Compaction::after(&recovery);
         let mut log = recovery.log;
         // A log can have entries of a later term than the stored one: those of the founding, and those that
         // a received snapshot covers.
@@ -151,7 +152,7 @@ impl Raft {
             may_found_alone: false,
             obstacle: None,
             apply: ApplyQueue::new(applied, recovery.integrity),
-            compaction: Compaction::after(recovery.snapshot.as_ref()),
+            compaction,
             reads: Reads::new(first_request),
             forwards: Forwards::new(first_request),
             now,

@@ -11,6 +11,7 @@ use crate::entry::{Entry, Findings, OutlinedEntry, Payload};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::HardState;
 use crate::id::{ChainLink, LogId, LogIndex, RecoveryEpoch};
+use crate::restoration::Restoration;
 use crate::snapshot::SnapshotMeta;
 use crate::time::ClusterTime;
 
@@ -29,6 +30,10 @@ pub struct Recovery {
     pub(super) log: LogView,
     pub(super) memberships: Memberships,
     pub(super) jump: Option<Jump>,
+    /// The last entries of all stored snapshots.
+    pub(crate) stored_snapshots: Vec<LogId>,
+    /// The last end of a restore in the log, or zero.
+    pub(super) restored_at: LogIndex,
     /// The index through which everything was committed, according to the entries.
     pub(super) committed: LogIndex,
     pub(super) former: Option<FormerIncarnations>,
@@ -105,6 +110,8 @@ impl Recovery {
             memberships: Memberships::new(base),
             committed: LogIndex::ZERO,
             jump: None,
+            stored_snapshots: Vec::new(),
+            restored_at: LogIndex::ZERO,
             former: None,
             findings: None,
             integrity: Integrity::Intact,
@@ -164,6 +171,9 @@ impl Recovery {
             self.memberships.push(entry.id(), Arc::clone(membership));
         }
         self.jump = Jump::of(&entry).or(self.jump);
+        if let Some(Restoration::End { .. }) = entry.payload().as_restoration() {
+            self.restored_at = entry.index();
+        }
         // Findings concern a committed entry, so they are true even if their own entry is never committed.
         if let EntryKind::Verification(VerificationEntry::Findings(findings)) =
             EntryKind::of(&entry)

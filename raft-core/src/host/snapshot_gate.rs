@@ -121,6 +121,10 @@ impl SnapshotStore for SnapshotGate {
         pass(&self.0, SnapshotStore::data_directory).ok()?
     }
 
+    fn remove_snapshot(&self, meta: &SnapshotMeta) -> Result<(), StoreError> {
+        pass(&self.0, |store| store.remove_snapshot(meta))?
+    }
+
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
         pass(&self.0, |store| store.retain(keep, through))?
     }

@@ -103,8 +103,8 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// [`StoreError`] of the medium.
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError>;
 
-    /// Removes one listed snapshot durably, even the newest. A node never calls this: only
-    /// [`undo_restore`](crate::recover::undo_restore) does.
+    /// Removes one listed snapshot durably, even the newest. [`undo_restore`](crate::recover::undo_restore) needs this. A node calls it
+    /// to keep an older snapshot for [subscribers](crate::Node::subscribe) in place of a newer one, and does without if it fails.
     ///
     /// # Errors
     /// [`StoreError`] of the medium. The default fails with [`StoreError::Misuse`].

@@ -374,8 +374,8 @@ impl<S: TypedState> Group<S> {
     /// ```
     ///
     /// A subscription never skips a command. It ends with a [`SubscriptionError`](raft_core::node::SubscriptionError), which says how to
-    /// continue. A node that is removed or cut off [reports that](Subscription::next) too. The node keeps nothing for a subscriber that is
-    /// away, so keep messages that must be delivered in the state, and send them in a [leader task](Group::while_leader).
+    /// continue. A node that is removed or cut off [reports that](Subscription::next) too. A subscriber that is away can
+    /// continue only within the trailing entries, so keep messages that must be delivered in the state, and send them in a [leader task](Group::while_leader).
     ///
     /// # Errors
     /// As [`Group::node`].

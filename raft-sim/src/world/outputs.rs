@@ -57,7 +57,8 @@ impl Cluster {
             // Fails if the caller has gone.
             Output::Status(status, reply) => drop(reply.send(status)),
             Output::SendSnapshot(delivery) => self.send_snapshot((id, process), delivery)?,
-            Output::RetainSnapshots { count, through } => node.retain_snapshots(count, through),
+            // Like a store that cannot remove a single snapshot, this disk spares none.
+            Output::RetainSnapshots { count, through, .. } => node.retain_snapshots(count, through),
             // The simulated transport reads the addresses from the replica, a disk is full only by a fault, and no caller
             // listens to events.
             Output::Members(_) | Output::ClaimSpace(_) | Output::Event(_) => {}

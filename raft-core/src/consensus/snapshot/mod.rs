@@ -6,6 +6,7 @@
 mod jump;
 pub(super) mod restore;
 mod room;
+mod subscribers;
 
 use std::collections::BTreeSet;
 
@@ -16,17 +17,21 @@ use super::state::role::Leader;
 use super::state::snapshot_cost::SnapshotCost;
 use super::state::timer::Timer;
 use super::state::{Compaction, NodeState};
+use super::stored_state::Recovery;
 use crate::config::Config;
 use crate::id::{LogId, LogIndex, NodeId, Term};
 use crate::snapshot::SnapshotMeta;
 use crate::time::Timestamp;
 
 impl Compaction {
-    /// The state of a node that starts with this snapshot.
-    pub(super) fn after(snapshot: Option<&SnapshotMeta>) -> Self {
+    /// The state of a node that starts with these stores.
+    pub(super) fn after(recovery: &Recovery) -> Self {
+        let snapshot = recovery.snapshot.as_ref();
         Self {
             snapshot: snapshot.map(SnapshotMeta::id),
             snapshot_bytes: snapshot.map_or(0, |meta| meta.size),
+            previous: recovery.oldest_replay_start(),
+            restored_at: recovery.restored_at,
             ..Self::default()
         }
     }
@@ -131,6 +136,7 @@ impl NodeState {
 
     fn keep_snapshot(&mut self, meta: &SnapshotMeta, needed_after: LogIndex) {
         let newest = self.compaction.snapshot;
+        let keeps_previous = self.keeps_previous(meta.id().index);
         if newest.is_none_or(|newest| newest.index <= meta.id().index) {
             // If the last snapshot was unreadable, this one replaces it.
             self.compaction.no_campaign_until = Timestamp::ZERO;
@@ -144,7 +150,10 @@ impl NodeState {
         }
 
         let end = meta.id().index;
-        self.compaction.previous = self.compaction.snapshot.replace(meta.id());
+        self.compaction.snapshot = Some(meta.id());
+        if !keeps_previous {
+            self.compaction.previous = newest;
+        }
         self.count_bytes_since_snapshot();
 
         let Config {

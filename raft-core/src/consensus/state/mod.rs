@@ -200,8 +200,10 @@ pub(crate) struct Compaction {
     /// The size of that snapshot, in bytes.
     pub(crate) snapshot_bytes: u64,
     pub(crate) cost: SnapshotCost,
-    /// The last entry of the snapshot before it. The node falls back to that one if the newest is corrupt.
+    /// The last entry of the stored snapshot before it. The node falls back to that one if the newest is corrupt.
     pub(crate) previous: Option<LogId>,
+    /// The last known end of a restore, or zero. No subscription replays a session table across it.
+    pub(crate) restored_at: LogIndex,
     /// Whether subscriptions must begin at a snapshot, or at the start of the log, to replay a session table.
     pub(crate) has_sessions: bool,
     /// Whether a snapshot is being taken.

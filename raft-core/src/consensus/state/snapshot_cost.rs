@@ -43,6 +43,14 @@ pub(crate) struct Room {
 }
 
 impl SnapshotCost {
+    /// The cost of a snapshot of this many bytes.
+    pub(crate) fn of_size(bytes: u64) -> Self {
+        Self {
+            bytes,
+            ..Self::default()
+        }
+    }
+
     /// Whether node `id` should take a snapshot, after it has applied this much since the last one.
     #[inline]
     pub(crate) fn is_due(&self, config: &Config, id: NodeId, entries: u64, bytes: u64) -> bool {

@@ -16,7 +16,7 @@ use crate::node::workers::snapshot_worker::SnapshotKeeper;
 use crate::node::workers::trial::Trial;
 use crate::node::{NodeEvent, StopReason};
 use crate::snapshot::ContentDigest;
-use crate::store::{SnapshotRead, SnapshotStore};
+use crate::store::SnapshotRead;
 use crate::transport::{Envelope, OutboundSnapshot, Transport};
 
 /// The space that stays free beside the scratch file of a state that is sent without a snapshot.
@@ -33,8 +33,12 @@ pub(super) enum SnapshotJob {
     Send(Delivery),
     /// Give a state to the transport without storing it.
     SendState(Box<UnstoredState>),
-    /// Remove old snapshots, of those that end at `through` or before, except the newest `count`.
-    Retain { count: usize, through: LogIndex },
+    /// Remove old snapshots, of those that end at `through` or before, except `count`: the newest, and `spared`.
+    Retain {
+        count: usize,
+        through: LogIndex,
+        spared: Option<LogIndex>,
+    },
     /// Load the session table for a subscription.
     StartReplay(ReplayStart),
 }
@@ -63,8 +67,12 @@ impl Worker for SnapshotWorker {
                 SnapshotJob::TryBackup(trial) => context.complete(Completion::Tried(trial.run())),
                 SnapshotJob::Send(delivery) => self.send(delivery, context),
                 SnapshotJob::SendState(state) => self.send_state(*state, context),
-                SnapshotJob::Retain { count, through } => {
-                    if let Err(error) = snapshots.retain(count, through) {
+                SnapshotJob::Retain {
+                    count,
+                    through,
+                    spared,
+                } => {
+                    if let Err(error) = snapshots.retain_sparing(count, through, spared) {
                         let group = shared.identity.group;
                         tracing::warn!(%group, %error, "failed to remove old snapshots");
                     }

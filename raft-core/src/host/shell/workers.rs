@@ -192,8 +192,19 @@ impl Driver for Shell {
             Output::Digest(job) => self.post(workers, SnapshotJob::Digest(job)),
             Output::SendSnapshot(delivery) => self.post(workers, SnapshotJob::Send(delivery)),
             Output::SendState(state) => self.post(workers, SnapshotJob::SendState(state)),
-            Output::RetainSnapshots { count, through } => {
-                self.post(workers, SnapshotJob::Retain { count, through });
+            Output::RetainSnapshots {
+                count,
+                through,
+                spared,
+            } => {
+                self.post(
+                    workers,
+                    SnapshotJob::Retain {
+                        count,
+                        through,
+                        spared,
+                    },
+                );
             }
             Output::ClaimSpace(bytes) => self.claim(workers, bytes),
             Output::Event(event) => workers.shared.signals.publish(*event),

@@ -72,8 +72,8 @@ impl Node {
     ///
     /// The node defers the removal of entries and snapshots that the subscription needs. Once a removal is due, the stores
     /// may grow by `held_bytes_max` bytes of entries and snapshots. Beyond that, or if the disk is nearly full, the
-    /// subscription ends with [`SubscriptionError::TooSlow`]. The node does not store subscriptions: subscribe again
-    /// right after a restart, before the next snapshot purges the log.
+    /// subscription ends with [`SubscriptionError::TooSlow`]. The node does not store subscriptions. A subscriber that is away
+    /// can continue within the [trailing entries](crate::config::Config::trailing_entries), also after restarts of the node.
     ///
     /// A subscriber never delays writes, and only its own node keeps anything for it. With sessions, that node also keeps the last
     /// snapshot before the unread entries and all later ones, so allow for several snapshots in `held_bytes_max`. The subscriptions of a

@@ -47,6 +47,8 @@ pub enum Output {
         count: usize,
         /// All snapshots after this index stay.
         through: LogIndex,
+        /// The snapshot that ends here takes the place of the oldest of those that stay, if it is older.
+        spared: Option<LogIndex>,
     },
     /// Count this many bytes of the disk as taken.
     ClaimSpace(u64),

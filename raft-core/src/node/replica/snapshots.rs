@@ -197,6 +197,7 @@ impl Replica {
         let Replaced {
             meta, ends_delay, ..
         } = replaced;
+        self.raft.note_restore(meta.id().index);
         self.raft.snapshot_cost().forget();
         // The earlier snapshot and its log can undo the restore.
         self.raft.snapshot_cost().room.is_being_made = false;
@@ -236,7 +237,12 @@ impl Replica {
                 true => 1,
                 false => self.raft.config().snapshots_retained,
             };
-            let removal = Removal::Snapshots { count, through };
+            let newest = self.snapshotting.newest().filter(|_| count > 1);
+            let removal = Removal::Snapshots {
+                count,
+                through,
+                spared: newest.and_then(|newest| self.raft.spared_snapshot(newest.id().index)),
+            };
             if self.retention.permits(removal) {
                 self.remove(removal);
             }

@@ -65,7 +65,15 @@ impl Replica {
                 purge_through: Some(through),
                 ..Write::default()
             })),
-            Removal::Snapshots { count, through } => Output::RetainSnapshots { count, through },
+            Removal::Snapshots {
+                count,
+                through,
+                spared,
+            } => Output::RetainSnapshots {
+                count,
+                through,
+                spared,
+            },
         });
     }
 }

@@ -28,8 +28,13 @@ pub(crate) struct Hold {
 pub(crate) enum Removal {
     /// Purges the log through this entry.
     Entries(ChainLink),
-    /// Removes the snapshots that end at `through` or before, except the newest `count`.
-    Snapshots { count: usize, through: LogIndex },
+    /// Removes the snapshots that end at `through` or before, except the newest `count`. If `spared` is older than those, it takes
+    /// the place of their oldest. A store may be unable to do that, so holds do not rely on it.
+    Snapshots {
+        count: usize,
+        through: LogIndex,
+        spared: Option<LogIndex>,
+    },
 }
 
 /// The holds, and the removals that wait for them.
@@ -177,7 +182,7 @@ impl Retention {
 
     /// The oldest known snapshot that the removal leaves; zero if it removes no snapshots.
     fn oldest_kept(&self, removal: Removal) -> LogIndex {
-        let Removal::Snapshots { count, through } = removal else {
+        let Removal::Snapshots { count, through, .. } = removal else {
             return LogIndex::ZERO;
         };
         let covered = self.snapshots.iter().filter(|last| **last <= through);
@@ -188,6 +193,15 @@ impl Retention {
     fn forget_snapshots(&mut self, removal: Removal) {
         let oldest = self.oldest_kept(removal);
         self.snapshots.retain(|last| *last >= oldest);
+
+        if let Removal::Snapshots {
+            spared: Some(spared),
+            ..
+        } = removal
+            && let [first, _, ..] = self.snapshots.as_mut_slice()
+        {
+            *first = spared.min(*first);
+        }
     }
 }
 
@@ -233,12 +247,28 @@ mod tests {
         let (mut retention, hold) = held(19, true);
         retention.snapshot_stored(index(20), 0);
         let (count, through) = (1, index(25));
-        let snapshots = Removal::Snapshots { count, through };
+        let snapshots = Removal::Snapshots {
+            count,
+            through,
+            spared: None,
+        };
         assert!(retention.permits(purge(10)));
         assert!(!retention.permits(purge(11)) && !retention.permits(snapshots));
         hold.move_to(index(20));
         assert_eq!(retention.release(), Some(purge(11)));
         assert_eq!(retention.release(), Some(snapshots));
+    }
+
+    #[test]
+    fn a_replay_keeps_the_spared_snapshot_when_a_later_one_has_given_way() {
+        let (mut retention, _hold) = held(15, true);
+        retention.snapshot_stored(index(20), 0);
+        assert!(retention.permits(Removal::Snapshots {
+            count: 2,
+            through: index(20),
+            spared: Some(index(5))
+        }));
+        assert!(retention.permits(purge(5)) && !retention.permits(purge(6)));
     }
 
     #[test]

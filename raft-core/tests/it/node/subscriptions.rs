@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use raft_core::config::Config;
 use raft_core::id::LogIndex;
 use raft_core::internal::sim::{Call, Request, Sequence};
-use raft_core::node::{Node, StopReason, Subscription, SubscriptionError};
+use raft_core::node::{Node, Status, StopReason, Subscription, SubscriptionError};
 use raft_core::sessions::{SessionId, SessionLimits, Sessions, plain};
 use raft_test_support::{
     Book, Cluster, cluster_test, count_down, found_if_new, in_memory, on_snapshot_open,
@@ -363,4 +363,71 @@ async fn a_subscriber_with_sessions_resumes_before_the_first_snapshot_also_after
     soon(node.wait_for(|status| status.raft.purged > LogIndex::ZERO))
         .await
         .unwrap();
+}
+
+/// A node with 10 trailing entries, whose log is purged already.
+async fn node_with_a_short_tail() -> (Cluster, Node) {
+    let mut cluster = Cluster::unstarted(1);
+    cluster.config.trailing_entries = 10;
+    cluster.config.snapshot_entries = 50;
+    let node = start_with_sessions(&mut cluster).await;
+
+    for _ in 0..2 {
+        for _ in 0..20 {
+            propose(&node, plain(b"seen".to_vec())).await;
+        }
+        snapshot_of(&node).await;
+    }
+    (cluster, node)
+}
+
+/// Takes a snapshot, as a service does at its stop, and restarts the node.
+async fn restart_after_a_snapshot(cluster: &mut Cluster) -> Node {
+    snapshot_of(cluster.node(1)).await;
+    cluster.stop_node(1).await;
+    start_with_sessions(cluster).await
+}
+
+#[cluster_test(start_paused = true)]
+async fn restarts_cut_off_no_subscriber_within_the_trailing_entries() {
+    let (mut cluster, mut node) = node_with_a_short_tail().await;
+    let unseen = propose(&node, plain(b"unseen".to_vec())).await;
+
+    for _ in 0..4 {
+        propose(&node, plain(b"unseen".to_vec())).await;
+        node = restart_after_a_snapshot(&mut cluster).await;
+    }
+
+    let mut subscription = node.subscribe(unseen, MUCH);
+    assert_eq!(lines(&mut subscription, 5).await, ["unseen"; 5]);
+}
+
+#[cluster_test(start_paused = true)]
+async fn frequent_snapshots_do_not_keep_the_log_from_being_purged() {
+    let (_cluster, node) = node_with_a_short_tail().await;
+
+    for _ in 0..150 {
+        let last = propose(&node, plain(b"line".to_vec())).await;
+        snapshot_of(&node).await;
+
+        let is_short = |status: &Status| last.get() - status.raft.purged.get() <= 50 + 10;
+        soon(node.wait_for(is_short)).await.unwrap();
+    }
+}
+
+#[cluster_test(start_paused = true)]
+async fn the_snapshot_of_a_restore_stays_for_the_subscribers_after_it() {
+    let (mut cluster, node) = node_with_a_short_tail().await;
+    let (description, backup) = in_memory(soon(node.create_backup()).await.unwrap());
+    let restore = node.restore_backup(description, Cursor::new(backup));
+    soon(restore).await.unwrap();
+    let unseen = propose(&node, plain(b"unseen".to_vec())).await;
+
+    cluster.stop_node(1).await;
+    start_with_sessions(&mut cluster).await;
+    restart_after_a_snapshot(&mut cluster).await;
+    let node = restart_after_a_snapshot(&mut cluster).await;
+
+    let mut subscription = node.subscribe(unseen, MUCH);
+    assert_eq!(lines(&mut subscription, 1).await, ["unseen"]);
 }

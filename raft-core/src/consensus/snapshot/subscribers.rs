@@ -1,0 +1,75 @@
+//! Keeps the snapshot from which a subscriber can reach the trailing entries.
+//!
+//! With sessions, a subscription begins at a snapshot, or at the start of the log. Stops and backups take snapshots at any time, so
+//! the newest two may be a few entries apart. A new snapshot therefore takes the place of one that is still among the trailing
+//! entries, and the one before stays.
+//!
+//! ```text
+//!  previous            | trailing entries
+//!     v                |      superseded   new
+//!  ---+----------------+----------+---------+
+//!     stays, with its log         goes
+//! ```
+
+use crate::consensus::Raft;
+use crate::consensus::state::NodeState;
+use crate::consensus::state::snapshot_cost::SnapshotCost;
+use crate::consensus::stored_state::Recovery;
+use crate::id::{LogId, LogIndex};
+
+impl NodeState {
+    /// Whether the previous snapshot, or without one the empty state, outlasts a snapshot that ends at `end`.
+    pub(super) fn keeps_previous(&self, end: LogIndex) -> bool {
+        let (compaction, config) = (&self.compaction, &self.config);
+        let previous = compaction.previous.unwrap_or_default().index;
+        let is_usable = compaction.has_sessions
+            && config.snapshots_retained > 1
+            && previous >= self.log.base().id.index.max(compaction.restored_at);
+        if !is_usable || end <= self.snapshot_end() {
+            return is_usable;
+        }
+
+        let trailing_after =
+            self.log
+                .purge_end(end, config.trailing_entries, config.trailing_bytes);
+        if self.snapshot_end() <= trailing_after {
+            return false;
+        }
+
+        // If snapshots keep coming early, the log must still be purged as often as without them.
+        let size = match compaction.cost.room.copies_nothing {
+            true => 0,
+            false => compaction.snapshot_bytes,
+        };
+        let needed_through = trailing_after.max(previous);
+        let entries = needed_through.distance_from(previous);
+        let bytes = self.log.bytes_between(previous, needed_through);
+        !SnapshotCost::of_size(size).is_due(config, self.id, entries, bytes)
+    }
+}
+
+impl Raft {
+    /// The snapshot that must stay for subscribers when the newest one ends at `newest`, although there may be later ones.
+    pub(crate) fn spared_snapshot(&self, newest: LogIndex) -> Option<LogIndex> {
+        let previous = self.state.compaction.previous?;
+        self.state.keeps_previous(newest).then_some(previous.index)
+    }
+
+    /// Tells that a backup has replaced the state at this index.
+    pub(crate) fn note_restore(&mut self, at: LogIndex) {
+        self.state.compaction.restored_at = at;
+    }
+}
+
+impl Recovery {
+    /// The oldest stored snapshot before the node's own from which a subscription can reach the log's end. `None` if there is
+    /// none, or if a subscription can begin with the empty state.
+    pub(super) fn oldest_replay_start(&self) -> Option<LogId> {
+        let own = self.snapshot.as_ref()?.id().index;
+        let first = self.log.base().id.index.max(self.restored_at);
+        let stored = self.stored_snapshots.iter().copied();
+        stored
+            .filter(|id| first > LogIndex::ZERO && (first..own).contains(&id.index))
+            .min_by_key(|id| id.index)
+    }
+}
