@@ -19,7 +19,8 @@ use crate::state_machine::{Committed, StateMachine, StateMachineError};
 /// Otherwise a crash between the two could apply a command twice or never.
 ///
 /// [`StateMachine::last_applied`] must return the `through` of the last transaction. That entry may have
-/// changed only the table, or nothing.
+/// changed only the table, or nothing. The node asks before each transaction. If the answer has advanced by itself, a different replica
+/// uses the database too, and the node stops. So a machine on a database server should read it from there each time.
 ///
 /// Without such an entry, the machine [begins from a snapshot](crate::typed::DurableStateMachine#an-existing-database).
 pub trait DurableSessions: StateMachine {

@@ -37,6 +37,8 @@ pub struct Sessions<M> {
     table: Table,
     meter: SessionMeter,
     keeping: Keeping<M>,
+    /// The position in which this replica has left a machine on disk.
+    left_at: Option<LogId>,
 }
 
 /// The way in which a machine keeps the table.
@@ -60,6 +62,7 @@ impl<M: StateMachine> Sessions<M> {
             machine,
             table: Table::default(),
             meter: SessionMeter::default(),
+            left_at: None,
             keeping: Keeping {
                 is_on_disk: false,
                 ownership: None,
@@ -90,14 +93,38 @@ impl<M: StateMachine> Sessions<M> {
         let Some(through) = batch.last().map(|committed| committed.id) else {
             return Ok(Vec::new());
         };
+        self.check_sole_writer()?;
+
         let mut taken = Batch::with_capacity(batch.len());
         for committed in batch {
             taken.take(&mut self.table, committed)?;
         }
         let apply = self.keeping.apply;
         let responses = apply(&mut self.machine, &taken, through, &mut self.table)?;
+        self.left_at = Some(through);
         self.meter.set(self.table.reading());
         Ok(taken.replies(&responses))
+    }
+
+    /// Fails if a user's database has advanced by itself. That is the only sign of a second replica if its records name no owner.
+    fn check_sole_writer(&self) -> Result<(), StateMachineError> {
+        if self.keeping.ownership.is_none() {
+            return Ok(());
+        }
+
+        let left_at = self.left_at.unwrap_or_default();
+        match self.machine.last_applied() {
+            Some(found) if found.index > left_at.index => Err(StateMachineError::new(format!(
+                "its database has advanced to entry {found} without this replica, so a different one uses it too. Each replica needs \
+                 a database of its own: give this one an empty database"
+            ))),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn machine_for_tests(&mut self) -> &mut M {
+        &mut self.machine
     }
 
     #[cfg(test)]
@@ -129,6 +156,7 @@ impl<M: DurableSessions> Sessions<M> {
         Ok(Self {
             table,
             meter,
+            left_at: machine.last_applied(),
             machine,
             keeping: Keeping {
                 is_on_disk: true,
@@ -186,12 +214,14 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
     ) -> Result<(), StateMachineError> {
         let (mut table, own) = saved::read_snapshot(from)?;
         table.end_after(meta.id().index);
+        self.check_sole_writer()?;
         if let Some(ownership) = &self.keeping.ownership {
             ownership.keep_copy(&mut self.machine, meta.id().index)?;
         }
 
         let mut from = own.bytes(from);
         (self.keeping.restore)(&mut self.machine, &own.meta(meta), &mut from, &table)?;
+        self.left_at = self.machine.last_applied();
         self.meter.set(table.reading());
         self.table = table;
         Ok(())
@@ -263,7 +293,10 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
     }
 
     fn advance_to(&mut self, through: LogId) -> Result<(), StateMachineError> {
-        (self.keeping.advance_to)(&mut self.machine, through)
+        self.check_sole_writer()?;
+        (self.keeping.advance_to)(&mut self.machine, through)?;
+        self.left_at = Some(through);
+        Ok(())
     }
 
     fn membership_changed(&mut self, at: LogId, membership: &Membership) {

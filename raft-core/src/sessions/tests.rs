@@ -487,6 +487,19 @@ fn a_machine_on_disk_finds_its_sessions_again() {
     Sessions::durable(spoilt).unwrap_err();
 }
 
+#[test]
+fn a_database_that_advances_by_itself_gets_no_further_command() {
+    let mut machine = Sessions::durable(ContentDigest::default()).unwrap();
+    apply(&mut machine, 1, &[Request::Open(limits())]);
+    machine.machine_for_tests().counter.kept = Some(log_id(1, 2));
+
+    let applied = machine.apply(&[committed(2, 2, &execute(1, 1, 1, "a"))]);
+
+    let error = applied.unwrap_err().to_string();
+    assert!(error.contains("a different one uses it too"), "{error}");
+    assert_eq!(machine.machine().counter.applied.len(), 0);
+}
+
 fn any_request() -> impl Strategy<Value = Request> {
     let session = || 1..6_u64;
     let id = |index| SessionId::new(LogIndex::new(index));

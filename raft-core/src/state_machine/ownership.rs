@@ -106,8 +106,8 @@ impl Ownership {
         facts.standing = standing;
     }
 
-    /// Makes this replica the owner from the next transaction on.
-    pub(crate) fn bind(&self, binding: Binding) {
+    /// Makes this replica the owner from the next transaction on. Fails for the database of a different cluster, group or node.
+    pub(crate) fn bind(&self, binding: Binding) -> Result<(), StateMachineError> {
         let replica = binding.replica;
         let mut facts = self.facts();
         facts.group = replica.group;
@@ -116,20 +116,24 @@ impl Ownership {
         facts.is_named_alone = binding.is_named_alone;
 
         if !facts.is_stored {
-            return;
+            return Ok(());
         }
 
-        facts.is_left_over = binding.began_empty
-            && facts.found.is_some_and(|found| {
-                found.has_place_of(replica) && found.incarnation != replica.incarnation
-            });
-        facts.current = Some(Owner {
+        let own = Owner {
             cluster: replica.cluster,
             group: replica.group,
             node: replica.node,
             incarnation: replica.incarnation,
             founding: facts.found.and_then(|found| found.founding),
-        });
+        };
+        if let Some(found) = facts.found {
+            if !found.has_place_of(own) {
+                return Err(stranger(found, own));
+            }
+            facts.is_left_over = binding.began_empty && !found.is_same_replica(own);
+        }
+        facts.current = Some(own);
+        Ok(())
     }
 
     /// The owner to store.
@@ -142,14 +146,12 @@ impl Ownership {
         self.facts().is_left_over
     }
 
-    /// The error for a database of a different cluster, group or node, if it is one.
-    pub(crate) fn stranger(&self, replica: Identity) -> Option<StateMachineError> {
-        let found = self.facts().found.filter(|it| !it.has_place_of(replica))?;
-        Some(StateMachineError::new(format!(
-            "its database belongs to {found}, and this is node {} in group {} of cluster {}. Each replica needs a database of its \
-             own. {NEW_DATABASE}",
-            replica.node, replica.group, replica.cluster
-        )))
+    /// Fails if the records name `stored`, and that is a different replica than the one which has found them empty.
+    pub(crate) fn check_stored(&self, stored: Option<Owner>) -> Result<(), StateMachineError> {
+        match stored.zip(self.current()) {
+            Some((stored, own)) if !stored.is_same_replica(own) => Err(stranger(stored, own)),
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Fails unless the database may have a state of the group that was bootstrapped as `founding`. That is `None` for a state from
@@ -256,8 +258,12 @@ impl Standing {
 }
 
 impl Owner {
-    fn has_place_of(self, replica: Identity) -> bool {
-        (self.cluster, self.group, self.node) == (replica.cluster, replica.group, replica.node)
+    fn has_place_of(self, other: Self) -> bool {
+        (self.cluster, self.group, self.node) == (other.cluster, other.group, other.node)
+    }
+
+    fn is_same_replica(self, other: Self) -> bool {
+        self.has_place_of(other) && self.incarnation == other.incarnation
     }
 }
 
@@ -269,4 +275,14 @@ impl fmt::Display for Owner {
             self.node, self.group, self.cluster
         )
     }
+}
+
+fn stranger(found: Owner, own: Owner) -> StateMachineError {
+    let found = match found.has_place_of(own) {
+        true => format!("a different process that runs as {found}"),
+        false => found.to_string(),
+    };
+    StateMachineError::new(format!(
+        "its database belongs to {found}, and this is {own}. Each replica needs a database of its own. {NEW_DATABASE}"
+    ))
 }

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::node::TypedCommands;
 use super::panic::{naming_async_command, naming_command};
-use super::records::{Position, Records, StoredKeys};
+use super::records::{Position, Records, StoredKeys, owner_in};
 use super::response::encode_response;
 use super::{EntryMeta, command_versions, decode_committed};
 use crate::checkpoint::StateDirectory;
@@ -20,7 +20,7 @@ use crate::snapshot::SnapshotMeta;
 use crate::state_machine::ownership::Ownership;
 use crate::state_machine::stamp::{Stamper, Stamping, Stamps};
 use crate::state_machine::{
-    CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
+    CommandVersions, Committed, DigestView, Fuse, RestoreCheck, SnapshotView, StateMachine,
     StateMachineError, default_kind,
 };
 
@@ -36,7 +36,7 @@ use crate::state_machine::{
 /// applies their commands again at its next start.
 ///
 /// A batch has one record for the position, and one for each session or named request that it changes or ends. A session's record
-/// holds the responses that its client has not acknowledged. The library reads all records once at each start. From then on it keeps
+/// holds the responses that its client has not acknowledged. The library reads all records at each start. From then on it keeps
 /// the sessions in memory too, and adds them to snapshots.
 ///
 /// [`StateMachine`] has the rules for determinism. One thread at a time calls the machine, and every call may
@@ -121,7 +121,8 @@ use crate::state_machine::{
 /// no digest, nothing can be compared, and each keeps its database.
 ///
 /// The records name their cluster, group and node. A replica replaces the database that an earlier replica of its node and group
-/// has left. It stops at any other, and changes nothing in it.
+/// has left. It stops at any other, and changes nothing in it. It also stops if a different replica takes its new database first, as
+/// when several nodes are given one address.
 #[doc(alias("IOnDiskStateMachine", "BatchingFSM", "persistent"))]
 pub trait DurableStateMachine: Sized + Send + 'static {
     /// The type of the commands. An encoded command may be as large as an entry.
@@ -147,10 +148,11 @@ pub trait DurableStateMachine: Sized + Send + 'static {
     /// command is invalid, say so in its response: an error would stop every member, at every start.
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError>;
 
-    /// Every stored record, in any order. A new database has none. Called once, by [`Durable::open`].
+    /// Every stored record, in any order. A new database has none. Called by [`Durable::open`], and again until a new database has
+    /// applied its first commands. Read them from the database each time: they show whether a different replica uses it too.
     ///
     /// # Errors
-    /// Any error fails [`Durable::open`].
+    /// Any error fails [`Durable::open`], or stops the node.
     fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, DurableError>;
 
     /// A frozen view of the state, such as a read transaction; see [`StateMachine::snapshot`]. It need not
@@ -241,7 +243,13 @@ pub struct Durable<M> {
     ownership: Option<Arc<Ownership>>,
     /// Those of the next batch.
     stamps: Stamps,
+    /// The owner in the records is checked before each use of the database, until this many more batches of commands are applied.
+    checked_batches: u8,
 }
+
+/// Replicas that opened one empty database may all write their first records at the same moment, so one check is not enough. A
+/// replica that opens it later finds its owner at the start.
+const CHECKED_BATCHES: u8 = 4;
 
 impl<M: DurableStateMachine> Batch<'_, M> {
     /// Calls `apply` for each command. Returns the records to write in the same transaction: the position, and
@@ -317,6 +325,7 @@ impl<M: DurableStateMachine> Durable<M> {
             applied: position.map(|it| it.through),
             ownership: (!M::BEGINS_EMPTY).then(|| Arc::new(ownership())),
             stamps: Stamps::Absent,
+            checked_batches: position.map_or(CHECKED_BATCHES, |_| 0),
         };
         Sessions::with_records(durable, sessions)
     }
@@ -330,6 +339,27 @@ impl<M: DurableStateMachine> Durable<M> {
         let owner = self.ownership.as_ref().and_then(|it| it.current());
         Position { through, owner }
     }
+
+    /// Fails if a different replica has written to the database, which had no records when it was opened.
+    fn check_owner(&self) -> Result<(), StateMachineError> {
+        let Some(ownership) = self.ownership.as_ref().filter(|_| self.checked_batches > 0) else {
+            return Ok(());
+        };
+        let records = self.machine.records().map_err(StateMachineError::new)?;
+        ownership.check_stored(owner_in(&records)?)
+    }
+
+    /// Deletes all records, so that the next start does not take the database for a state of the group.
+    fn disown_state(&mut self) -> Result<(), StateMachineError> {
+        self.applied = None;
+        let batch = Batch {
+            commands: Vec::new(),
+            entries: &[],
+            stamps: Stamps::Absent,
+            finish: &mut |_| Ok(self.stored.clear()),
+        };
+        self.machine.apply(batch).map_err(StateMachineError::new)
+    }
 }
 
 impl<M: DurableStateMachine> DurableSessions for Durable<M> {
@@ -339,6 +369,11 @@ impl<M: DurableStateMachine> DurableSessions for Durable<M> {
         through: LogId,
         sessions: &mut RecordsOf<'_>,
     ) -> Result<Vec<Bytes>, StateMachineError> {
+        self.check_owner()?;
+        if !batch.is_empty() {
+            self.checked_batches = self.checked_batches.saturating_sub(1);
+        }
+
         let commands = batch.iter().map(decode_committed);
         let position = self.position(through);
         let mut responses = None;
@@ -371,11 +406,19 @@ impl<M: DurableStateMachine> DurableSessions for Durable<M> {
         from: &mut dyn Read,
         sessions: &[SessionRecord],
     ) -> Result<(), StateMachineError> {
+        self.check_owner()?;
+
         let position = self.position(meta.id());
         self.stored = StoredKeys::default();
         let records = self.stored.change(position, sessions.to_vec());
-        let restored = self.machine.restore(meta, from, records);
+        let mut from = Fuse::new(from);
+        let restored = self.machine.restore(meta, &mut from, records);
         restored.map_err(StateMachineError::new)?;
+        if let Err(ignored) = from.check() {
+            // The machine has committed a part of the state, with the position of the whole.
+            self.disown_state()?;
+            return Err(ignored.into());
+        }
 
         self.applied = Some(meta.id());
         if let Some(ownership) = &self.ownership {
@@ -407,6 +450,7 @@ impl<M: DurableStateMachine> StateMachine for Durable<M> {
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        self.check_owner()?;
         self.machine.snapshot().map_err(StateMachineError::new)
     }
 

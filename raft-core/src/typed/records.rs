@@ -68,6 +68,12 @@ impl StoredKeys {
         Records(records)
     }
 
+    /// The records of a transaction that deletes all of them.
+    pub(super) fn clear(&mut self) -> Records {
+        let keys = std::mem::take(&mut self.0).into_iter().chain([POSITION]);
+        Records(keys.map(|key| (key, None)).collect())
+    }
+
     /// Splits all stored records into their keys, the position and the sessions.
     pub(super) fn read(
         records: Vec<(u64, Vec<u8>)>,
@@ -94,6 +100,14 @@ impl StoredKeys {
             )));
         }
         Ok((Self(keys), position.map(|(it, _)| it), sessions))
+    }
+}
+
+/// The owner that the stored records name.
+pub(super) fn owner_in(records: &[(u64, Vec<u8>)]) -> Result<Option<Owner>, StateMachineError> {
+    match records.iter().find(|(key, _)| *key == POSITION) {
+        Some((_, record)) => Ok(decode_position(record)?.0.owner),
+        None => Ok(None),
     }
 }
 

@@ -157,12 +157,11 @@ pub(crate) fn recover(
         is_repairing,
         knows_all_snapshots,
     } = claim_stores(spec, &mut stores, &snapshots, machine.as_ref(), process)?;
-    let mut log = stores.log;
-    let stable = stores.stable;
+    let (mut log, stable) = (stores.log, stores.stable);
     let former = FormerIncarnations::load(stable.as_ref())?;
 
     let binding = || binding(spec, identity, is_hosted, former.as_ref(), &snapshots);
-    let ownership = bind_ownership(machine.as_ref(), binding);
+    let ownership = bind_ownership(machine.as_ref(), binding)?;
 
     let mut lacks_state = machine.is_stand_in();
     if let Some(applied) = machine.last_applied()
@@ -185,6 +184,7 @@ pub(crate) fn recover(
     }
     let mut builds =
         ledger.map(|ledger| BuildTracker::open(ledger, spec.group, stored.last.id.index));
+    let stored_snapshots = list.iter().map(SnapshotMeta::id).collect();
     let base = if lacks_state {
         let tracker = builds.as_deref_mut();
         base_without_state(machine.as_mut(), &snapshots, list, purged.id, tracker)?
@@ -207,9 +207,9 @@ pub(crate) fn recover(
     let state = base.as_ref().filter(|_| !lacks_state);
     let spooled = state.map_or(Ok(None), |it| snapshots.spooled(it))?;
     scan.gathering.open = spooled.as_ref().map(|it| it.restore);
-    let scanned = scan.read_all(reader.as_mut(), &bounds, &log.outline()?);
-    scanned.map_err(|error| name_stranger(error, ownership.as_deref(), identity))?;
+    scan.read_all(reader.as_mut(), &bounds, &log.outline()?)?;
     let mut recovery = scan.recovery.of_epoch(identity.epoch);
+    recovery.stored_snapshots = stored_snapshots;
     if lacks_state {
         recovery.integrity = Integrity::Missing;
     } else if ownership.is_some() && base.is_none() && kept.or(ahead).is_none() {
@@ -279,10 +279,14 @@ fn begin_recovery(
 fn bind_ownership(
     machine: &dyn StateMachine,
     binding: impl FnOnce() -> Binding,
-) -> Option<Arc<Ownership>> {
-    let ownership = machine.restore_check()?.capabilities.ownership?;
-    ownership.bind(binding());
-    Some(ownership)
+) -> Result<Option<Arc<Ownership>>, StartError> {
+    let check = machine.restore_check();
+    let ownership = check.and_then(|check| check.capabilities.ownership);
+    if let Some(ownership) = &ownership {
+        let rejected = |error| StartError::StateMachine(StopReason::StateMachine(Arc::new(error)));
+        ownership.bind(binding()).map_err(rejected)?;
+    }
+    Ok(ownership)
 }
 
 fn binding(
@@ -320,16 +324,6 @@ fn begin_tracked(
         tracker.begin(applier.is_on_disk().map_err(StartError::StateMachine)?);
     }
     Ok(())
-}
-
-/// A machine that does not fit the log may have the database of a different replica. That is the better explanation.
-fn name_stranger(error: StartError, ownership: Option<&Ownership>, own: Identity) -> StartError {
-    match (&error, ownership.and_then(|it| it.stranger(own))) {
-        (StartError::MachineAhead { .. }, Some(stranger)) => {
-            StartError::StateMachine(StopReason::StateMachine(Arc::new(stranger)))
-        }
-        _ => error,
-    }
 }
 
 /// Steps 0 to 2.

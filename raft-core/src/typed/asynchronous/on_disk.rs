@@ -111,10 +111,10 @@ pub trait AsyncDurableStateMachine: Sized + Send + 'static {
     /// diverge. If a command is invalid, say so in its response.
     async fn apply(&mut self, batch: AsyncBatch<'_, Self>) -> Result<(), DurableError>;
 
-    /// Every stored record, in any order. A new database has none.
+    /// Every stored record, in any order. A new database has none. See [`DurableStateMachine::records`].
     ///
     /// # Errors
-    /// Any error fails [`Durable::open_async`].
+    /// Any error fails [`Durable::open_async`], or stops the node.
     async fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, DurableError>;
 
     /// A frozen view of the state; see [`DurableStateMachine::snapshot`]. To stream a large one, begin a read transaction here, and

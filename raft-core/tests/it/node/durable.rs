@@ -39,7 +39,7 @@ impl Till {
         self.0.lock().unwrap()
     }
 
-    fn commit(&self, mut new: Disk, records: Records) {
+    pub(super) fn commit(&self, mut new: Disk, records: Records) {
         new.changed = 0;
         for (key, value) in records {
             new.changed += 1;

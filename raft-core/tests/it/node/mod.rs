@@ -4,6 +4,7 @@
 mod addresses;
 mod backups;
 mod builds;
+mod careless_machines;
 mod catching_up;
 mod checked_backups;
 mod cluster;
