@@ -106,7 +106,7 @@ fn go_on_with(cluster: &mut Cluster, (first, second): (u64, u64)) {
     let members = members_file(cluster, &[first, second]);
     let said = recover(cluster, first, &["--membership", members.to_str().unwrap()]);
     let plan = plan_file(&cluster.file(""));
-    let follow = format!("--follow {} --yes", plan.display());
+    let follow = format!("--follow {}\n", plan.display());
     assert!(said.contains(&follow), "{said}");
     recover(cluster, second, &["--follow", plan.to_str().unwrap()]);
     cluster.start(first).unwrap();

@@ -129,10 +129,10 @@ async fn a_single_foreign_disk_is_replaced_as_the_status_says() {
     group.fails("can-stop 2", "do not stop").await;
 
     if is_hosted() {
-        let remedy = format!("discard-group {GROUP} --host ID --yes");
+        let remedy = format!("discard-group {GROUP} --host ID");
         assert!(status.contains(&remedy), "{status}");
 
-        let mut discard = raftctl(&remedy.replace("ID", "3"));
+        let mut discard = raftctl(&remedy.replace("ID", "3 --yes"));
         discard.env("RAFT_NODES", group.urls.join(","));
         says(&output_of(discard).await, 0, "set aside");
     } else {
@@ -164,7 +164,7 @@ async fn a_second_group_with_a_leader_is_discarded_as_the_status_says_and_leaves
     site.create_on(3, [7], &alone).await;
     let status = format!("status --group 7 --nodes {},{}", site.url(3), site.url(1));
 
-    let remedy = "discard-group 7 --host ID --yes, with --accept-loss";
+    let remedy = "discard-group 7 --host ID, with --accept-loss";
     site.await_output(1, &status, 1, remedy).await;
     let discard = "discard-group 7 --host 3 --yes --accept-loss";
     says(&site.raftctl(1, discard).await, 0, "set aside");

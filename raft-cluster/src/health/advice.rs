@@ -88,7 +88,7 @@ fn start_afresh(node: &NodeView, if_lone: &str) -> String {
     let id = node.id;
     match hosted_group(node) {
         Some(group) => {
-            format!("discard this replica (raftctl discard-group {group} --host {id} --yes)")
+            format!("discard this replica (raftctl discard-group {group} --host {id})")
         }
         None if node.url.is_some() => if_lone.to_owned(),
         None => format!(
@@ -114,7 +114,7 @@ pub fn two_clusters(nodes: &[NodeView]) -> Option<String> {
 
     let remedy = match nodes.iter().find_map(hosted_group) {
         Some(group) => format!(
-            "discard each replica of the other (raftctl discard-group {group} --host ID --yes, with --accept-loss if the other has \
+            "discard each replica of the other (raftctl discard-group {group} --host ID, with --accept-loss if the other has \
              a leader). The hosts keep copies"
         ),
         None => "stop all nodes of the other. Then move their data directories aside, with any database outside them, and start \
@@ -279,7 +279,7 @@ fn given_up(node: &NodeView, leader: &NodeReport) -> Option<String> {
     (epoch < leader.recovery_epoch).then(|| {
         let if_lone = format!(
             "stop it, move its directory aside, and let it follow (raftctl recover DIRECTORY --follow PLAN --node {id} \
-             --store STORE --yes)"
+             --store STORE)"
         );
         format!(
             "node {id} was given up by a recovery of the group (it is of epoch {epoch}), and what it acknowledges is \

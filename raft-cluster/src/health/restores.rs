@@ -18,7 +18,7 @@ pub(super) fn troubles(directory: &DirectoryReport) -> impl Iterator<Item = Stri
     directory.restores.iter().filter(|it| it.left > 0).map(|restore| {
         format!(
             "a restore is unfinished, with {} done and {} left, of which {} cannot serve: unless it is still running, continue it \
-             with `{}`, or give it up with `raftctl restore --cancel --yes`",
+             with `{}`, or give it up with `raftctl restore --cancel`",
             counted(restore.done, "group"),
             restore.left,
             restore.reserved,

@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 use super::{Body, SnapshotView, StateMachineError};
 use crate::id::{GroupId, LogIndex};
 use crate::store::{create_directory, publish};
+use crate::units::ByteSize;
 
 /// The place for the copy of one replica's database.
 #[derive(Debug)]
@@ -43,7 +44,7 @@ impl DatabaseCopy {
         let group = self.group;
         let is_declined = matches!(view.body(), Body::Declined(_));
         if self.is_new && is_declined {
-            tracing::warn!(%group, "the group's state replaces a new database, of which the state machine declines a copy");
+            tracing::info!(%group, "the group's state replaces a new database, of which the state machine declines a copy");
             return Ok(());
         }
 
@@ -55,7 +56,7 @@ impl DatabaseCopy {
             false => "Fix that cause, and start the node again",
         };
         let folder = path::absolute(self.data_directory.join(FOLDER))?;
-        let copy = self.write(view, &folder).map_err(|error| {
+        let (copy, size) = self.write(view, &folder).map_err(|error| {
             StateMachineError::new(format!(
                 "cannot keep a copy of its database in {}, before the group's state replaces it: {error}. The database is \
                  unchanged. {remedy}",
@@ -63,32 +64,33 @@ impl DatabaseCopy {
             ))
         })?;
 
+        let kept = format!("Its snapshot of {size} is in {}", copy.display());
+        if self.is_new {
+            tracing::info!(%group, "the group's state replaces a new database. {kept}");
+            return Ok(());
+        }
+
         let group_flag = match self.is_hosted {
             true => format!(" --group {group}"),
             false => String::new(),
         };
-        let remedy = format!(
-            "Its snapshot is in {}. If the group lacks these rows, this command replaces the group's whole state by them: \
-             `raftctl restore {} --raw --above {replaced_at}{group_flag} --yes`. Otherwise delete the file",
-            copy.display(),
+        tracing::warn!(
+            %group,
+            "the group's state replaces a database that lacks the group's records. {kept}. If the group has these rows, or there \
+             were none, delete the file. Otherwise this command describes how to replace the group's whole state by them: \
+             `raftctl restore {} --raw --above {replaced_at}{group_flag}`",
             shell_word(&copy),
         );
-        if self.is_routine() {
-            tracing::info!(%group, "the group's state replaces a new database. {remedy}");
-        } else {
-            tracing::warn!(%group, "the group's state replaces a database that lacks the group's records. {remedy}");
-        }
         Ok(())
     }
 
-    /// A host gets a new database with every group that moves to it.
-    fn is_routine(&self) -> bool {
-        self.is_new && self.is_hosted
-    }
-
     /// A copy is named by its content. So a node that keeps failing after the copy does not fill its disk, and the equal new
-    /// databases of a host's groups share one file.
-    fn write(&self, view: SnapshotView, folder: &Path) -> Result<PathBuf, StateMachineError> {
+    /// databases of a host's groups share one file. Returns its path and its size.
+    fn write(
+        &self,
+        view: SnapshotView,
+        folder: &Path,
+    ) -> Result<(PathBuf, ByteSize), StateMachineError> {
         create_directory(folder).map_err(StateMachineError::new)?;
 
         let of_group = format!("g{}", self.group.get());
@@ -104,11 +106,12 @@ impl DatabaseCopy {
             return Err(error);
         }
 
-        let stem = if self.is_routine() { "new" } else { &of_group };
+        let stem = if self.is_new { "new" } else { &of_group };
         let copy = folder.join(format!("{stem}.{:016x}", out.get_ref().hasher.digest()));
         drop(out);
+        let size = ByteSize(fs::metadata(&aside)?.len());
         publish(&aside, &copy).map_err(StateMachineError::new)?;
-        Ok(copy)
+        Ok((copy, size))
     }
 }
 

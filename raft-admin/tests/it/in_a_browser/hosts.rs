@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 use tokio::time::interval;
 
 use super::browser::Browser;
+use super::open_as_operator;
 use crate::common::{until, voters};
 use crate::site::Site;
 
@@ -25,7 +26,7 @@ pub(super) fn groups_are_searched_and_opened(browser: &Browser) {
         site
     });
     // Most groups have no replica on this host.
-    browser.open(site.url(2));
+    open_as_operator(browser, site.url(2));
     browser.sees("#progress", "3 of 3 hosts answer, and lead 61 groups");
     browser.click("#next");
     let first = "#groups tbody tr:first-child";
@@ -115,11 +116,7 @@ pub(super) fn restoring_names_are_marked(browser: &Browser) {
             directory.get_or_create(name).await.unwrap();
         }
 
-        let new = NewRestore::new(
-            "monday".into(),
-            "raftctl restore monday --yes".into(),
-            false,
-        );
+        let new = NewRestore::new("monday".into(), "raftctl restore monday".into(), false);
         let begin = async || directory.restores().begin(new.clone()).await;
         let restore = until(begin, Result::is_ok).await.unwrap();
 

@@ -165,7 +165,7 @@ async fn a_name_without_its_backup_stays_reserved_until_the_restore_is_cancelled
     )
     .await;
     assert_eq!(fs::read_dir(site.place.path("saved")).unwrap().count(), 2);
-    site.run("status", 1, "saved --yes`").await;
+    site.run("status", 1, "saved`").await;
     site.run("backup next", 1, "a restore is unfinished").await;
     site.run("restore saved --at latest --yes", 1, "a different restore")
         .await;

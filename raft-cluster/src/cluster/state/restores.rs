@@ -202,13 +202,13 @@ impl RestoreTable {
             .find(|(id, it)| new.is_whole && it.is_whole && unfinished.contains(id));
         if let Some((_, rival)) = rival {
             return Err(format!(
-                "a different restore of the cluster is unfinished: continue it with `{}`, or give it up with `raftctl restore --cancel --yes`",
+                "a different restore of the cluster is unfinished: continue it with `{}`, or give it up with `raftctl restore --cancel`",
                 rival.command
             ));
         }
         if self.restores.len() >= RESTORES_MAX {
             return Err(format!(
-                "the cluster has its limit of {RESTORES_MAX} unfinished restores: continue them, or use `raftctl restore --cancel --yes`"
+                "the cluster has its limit of {RESTORES_MAX} unfinished restores: continue them, or use `raftctl restore --cancel`"
             ));
         }
 

@@ -71,7 +71,7 @@ async fn ready_directory(world: &World) -> Directory {
 async fn reserve(directory: &Directory) -> u64 {
     let new = NewRestore {
         key: "monday".to_owned(),
-        command: "raftctl restore monday --yes".to_owned(),
+        command: "raftctl restore monday".to_owned(),
         is_whole: true,
     };
     let restore = directory.restores().begin(new).await.unwrap().id;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use raft_core::host::GroupState;
 use raft_core::id::ClusterId;
+use raft_core::internal::states::{Standing, place_database};
 use raft_core::node::{Node, Status};
 use raft_core::typed::Durable;
 use raft_core::{Membership, ReadMode, codec};
@@ -13,6 +14,7 @@ use raft_test_support::{
 };
 
 use super::durable::Till;
+use super::load_progress::Log;
 
 /// A database without records.
 fn filled(total: u64) -> Till {
@@ -106,6 +108,38 @@ async fn without_a_service_the_copy_of_a_replaced_database_is_in_the_directory_o
 }
 
 #[cluster_test(start_paused = true)]
+async fn only_a_database_that_may_have_rows_is_replaced_with_a_warning() {
+    let log = Log::collect();
+    let directory = tempfile::tempdir().unwrap();
+    let (mut cluster, _tills) = start_all([700]).await;
+
+    for (node, standing) in [(2, Standing::Created), (3, Standing::Unknown)] {
+        let till = filled(1234);
+        let machine = Durable::open(till.clone()).unwrap();
+        place_database(&machine, directory.path(), &|| standing);
+        cluster.disks.insert(node, Disk::default());
+        cluster
+            .start_by(node, |cluster, _| cluster.builder_that_joins(node, machine))
+            .await;
+        succeeds(cluster.node(1).change_membership(add_learner(node))).await;
+        assert_eq!(total(&cluster, node, &till).await, 700);
+    }
+
+    let lines = log.lines_with("Its snapshot of 4B is in");
+    let [routine, warning] = lines.as_slice() else {
+        panic!("{lines:#?}");
+    };
+    assert!(
+        routine.contains("INFO") && !routine.contains("raftctl"),
+        "{routine}"
+    );
+    assert!(
+        warning.contains("WARN") && warning.contains("raftctl restore"),
+        "{warning}"
+    );
+}
+
+#[cluster_test(start_paused = true)]
 async fn equal_databases_are_not_transferred() {
     let (cluster, tills) = start_all([0; 3]).await;
     pay(&cluster, 1).await;
@@ -194,6 +228,77 @@ async fn the_database_of_a_different_cluster_or_node_is_rejected_at_the_start() 
         assert_says(error, "its database belongs to node 1 in group");
         assert_eq!(*till.disk(), before);
     }
+}
+
+/// Whether the node's replica has stopped.
+async fn has_stopped(cluster: &Cluster, node: u64) -> bool {
+    match cluster.host_of(node) {
+        Some(host) => {
+            let group = succeeds(host.group(GROUP)).await;
+            group.is_some_and(|group| group.state == GroupState::Stopped)
+        }
+        None => soon(cluster.node(node).status()).await.is_err(),
+    }
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_replica_leaves_a_database_alone_that_a_different_one_has_taken_since_its_opening() {
+    let till = filled(700);
+    let late = Durable::open(till.clone()).unwrap();
+    let mut cluster = Cluster::unstarted(1);
+    start(&mut cluster, 1, &till).await;
+    found_if_new(cluster.node(1)).await;
+    pay(&cluster, 1).await;
+
+    cluster.disks.insert(2, Disk::default());
+    cluster
+        .start_by(2, |cluster, _| cluster.builder_that_joins(2, late))
+        .await;
+    succeeds(cluster.node(1).change_membership(add_learner(2))).await;
+
+    until(async || has_stopped(&cluster, 2).await, |stopped| *stopped).await;
+    pay(&cluster, 1).await;
+    assert_eq!(total(&cluster, 1, &till).await, 702);
+    assert_eq!(till.disk().restores, 0);
+}
+
+/// A restart of a node that was stopped for its shared database must not let it continue.
+#[cluster_test(start_paused = true)]
+async fn the_database_of_a_different_member_is_rejected_although_it_fits_the_log() {
+    let (mut cluster, tills) = start_all([0; 3]).await;
+    pay(&cluster, 1).await;
+    for (node, till) in (1..).zip(&tills) {
+        assert_eq!(total(&cluster, node, till).await, 1);
+    }
+    cluster.stop_all().await;
+
+    let machine = Durable::open(tills[0].clone()).unwrap();
+    let error = fails(cluster.builder(2, machine).start()).await;
+    assert_says(error, "its database belongs to node 1 in group");
+}
+
+/// As if two replicas had adopted one database at the same moment, and the other had committed last.
+#[cluster_test(start_paused = true)]
+async fn a_replica_whose_records_were_overwritten_after_the_adoption_applies_no_command() {
+    let (cluster, tills) = start_all([0; 3]).await;
+    for node in 1..=3 {
+        let has_snapshot = |status: &Status| status.raft.snapshot.is_some();
+        succeeds(replica(&cluster, node).await.wait_for(has_snapshot)).await;
+    }
+    let leader = cluster.leader().await;
+    let (follower, own) = (1..).zip(&tills).find(|(node, _)| *node != leader).unwrap();
+    let (_, other) = (1..).zip(&tills).find(|(node, _)| *node == leader).unwrap();
+    let records = other.disk().records.clone();
+    own.disk().records = records;
+
+    pay(&cluster, 1).await;
+
+    until(
+        async || has_stopped(&cluster, follower).await,
+        |stopped| *stopped,
+    )
+    .await;
+    assert_eq!(own.disk().total, 0);
 }
 
 fn only(node: u64) -> Membership {

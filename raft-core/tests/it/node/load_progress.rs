@@ -16,10 +16,10 @@ const PIECE_TAKES: Duration = Duration::from_secs(60);
 static LINES: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 /// The lines that this process has logged at the default level.
-struct Log;
+pub(super) struct Log;
 
 impl Log {
-    fn collect() -> Self {
+    pub(super) fn collect() -> Self {
         tracing_subscriber::fmt()
             .with_ansi(false)
             .with_writer(|| Self)
@@ -27,7 +27,7 @@ impl Log {
         Self
     }
 
-    fn lines_with(&self, words: &str) -> Vec<String> {
+    pub(super) fn lines_with(&self, words: &str) -> Vec<String> {
         let mut lines = LINES.lock().expect("no test has panicked").clone();
         lines.retain(|line| line.contains(words));
         lines

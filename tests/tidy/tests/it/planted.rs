@@ -28,6 +28,20 @@ fn clean_code_has_no_findings() {
 }
 
 #[test]
+fn a_confirmed_command_in_a_message_is_found() {
+    let path = "raft-admin/src/a.rs";
+    for text in [
+        r#"f("run `raftctl restore {file} --yes`");"#,
+        r#"words.push("--yes");"#,
+    ] {
+        assert_found(path, text, &["without --yes"]);
+    }
+    for text in [r#"f("repeat with --yes");"#, "// As for `restore --yes`."] {
+        assert_found(path, text, &[]);
+    }
+}
+
+#[test]
 fn an_import_from_an_outer_ring_is_found() {
     let text = "use crate::id::Term;\nuse crate::node::Node;\n";
     let expected = "a.rs:2: `consensus` may not import `node`";

@@ -53,12 +53,32 @@ fn forbidden<'a>(path: &str, line: &Line, is_paused: bool) -> impl Iterator<Item
             code.contains("_ => {}") && path.starts_with("raft-core/src/consensus/"),
             "name what is ignored here, and say why",
         ),
+        (
+            confirms_command(line) && !RUN_COMMANDS.iter().any(|folder| path.starts_with(folder)),
+            "people paste commands: print it without --yes, so that it first describes its effect",
+        ),
     ];
 
     rules
         .into_iter()
         .filter(|(found, _)| *found)
         .map(|(_, text)| text)
+}
+
+/// The programs that run `raftctl` themselves, on clusters of their own.
+const RUN_COMMANDS: [&str; 3] = ["benches/", "raft-kv/src/demo/", "tests/"];
+
+/// Whether a string has `--yes` as an argument of a command. A sentence may ask for it, as in "repeat with --yes".
+fn confirms_command(line: &Line) -> bool {
+    let text = line.text.strip_suffix(&line.comment).unwrap_or(&line.text);
+    let mut befores = text.match_indices("--yes").map(|(at, _)| &text[..at]);
+    let is_in_sentence = |before: &str| {
+        let before = before.trim_end_matches([' ', '`']).to_lowercase();
+        ["with", "without", "add"]
+            .iter()
+            .any(|word| before.ends_with(word))
+    };
+    !line.is_test && befores.any(|before| !is_in_sentence(before))
 }
 
 fn unfinished(text: &str) -> bool {

@@ -29,6 +29,7 @@ use super::find_group;
 use super::hosted;
 use super::hosted_salvage::Survivor;
 use super::salvage;
+use crate::cli::config_source::read_text;
 use crate::cli::dry_run;
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::group_ref::GroupRef;
@@ -410,6 +411,8 @@ fn not_recovered() -> String {
     "the group is not recovered: repeat the command".into()
 }
 
+const CONFIRM_EACH: &str = "each of these commands only describes its effect until you add --yes";
+
 /// The next steps for the operator, each with its command.
 fn next_steps(plan: &RecoveryPlan, file: &Path, store: &StoreConfig) -> String {
     let config = config_option::for_other_node(store);
@@ -427,7 +430,7 @@ fn next_steps(plan: &RecoveryPlan, file: &Path, store: &StoreConfig) -> String {
     let others = plan.membership.members().iter();
     for (node, member) in others.filter(|(node, _)| **node != own) {
         step(format!(
-            "on node {node} ({}): {} recover ITS-DIRECTORY{config} --follow {} --yes",
+            "on node {node} ({}): {} recover ITS-DIRECTORY{config} --follow {}",
             member.address,
             program(),
             file.display()
@@ -436,11 +439,11 @@ fn next_steps(plan: &RecoveryPlan, file: &Path, store: &StoreConfig) -> String {
     step("start every member".into());
     step(format!(
         "before a node is added later, also with an old number and an empty directory: {} recover ITS-DIRECTORY{config} \
-         --follow {} --node NUMBER --store {store} --yes",
+         --follow {} --node NUMBER --store {store}",
         program(),
         file.display()
     ));
-    steps.truncate(steps.trim_end().len());
+    steps.push_str(CONFIRM_EACH);
     steps
 }
 
@@ -469,7 +472,7 @@ fn next_steps_on_hosts(
     for (lost, address) in left_out {
         steps.push(format!(
             "if host {lost} ({address}) returns, keep the clients of group {name} away from it, and delete only its old \
-             replica: {program} discard-group {group} --host {lost} --yes"
+             replica: {program} discard-group {group} --host {lost}"
         ));
     }
 
@@ -477,7 +480,7 @@ fn next_steps_on_hosts(
     let others = plan.membership.members().iter();
     for (node, member) in others.filter(|(node, _)| **node != own && old.contains(**node)) {
         steps.push(format!(
-            "on host {node} ({}), stopped: {program} recover ITS-DIRECTORY{config} --follow {} --yes",
+            "on host {node} ({}), stopped: {program} recover ITS-DIRECTORY{config} --follow {}",
             member.address,
             file.display()
         ));
@@ -485,9 +488,9 @@ fn next_steps_on_hosts(
 
     steps.push("start every member".into());
     steps.push(format!(
-        "add further hosts as usual. If one still has an old replica, first: {program} discard-group {group} --host NUMBER --yes"
+        "add further hosts as usual. If one still has an old replica, first: {program} discard-group {group} --host NUMBER"
     ));
-    steps.join("\n  ")
+    format!("{}\n{CONFIRM_EACH}", steps.join("\n  "))
 }
 
 fn cannot_recover() -> String {
@@ -646,10 +649,8 @@ fn open(store: &StoreConfig) -> Result<Stores, Failure> {
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> {
-    let text = fs::read(path).or_fail(|| format!("cannot read {}", path.display()))?;
-    // Some editors write a byte-order mark.
-    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
-    serde_json::from_slice(text).or_fail(|| format!("cannot use {}", path.display()))
+    let text = read_text(path)?;
+    serde_json::from_str(&text).or_fail(|| format!("cannot use {}", path.display()))
 }
 
 /// Prints the result, unless the output is for a program.

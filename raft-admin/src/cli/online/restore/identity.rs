@@ -39,12 +39,12 @@ pub(super) fn of_folder(source: &Path, manifests: &Manifests, flags: &ExtraFlags
 pub(super) fn command(source: &Path, mut options: Vec<String>, flags: &ExtraFlags) -> String {
     options.extend(flags.any_cluster.then(|| "--any-cluster".to_owned()));
     options.extend(flags.any_kind.then(|| "--any-kind".to_owned()));
-    options.push("--yes".to_owned());
 
     // The URL of a bucket stays as it is.
     let source = source.canonicalize().unwrap_or_else(|_| source.to_owned());
     let source = quoted(&source.to_string_lossy());
-    let command = printable::line(&format!("raftctl restore {source} {}", options.join(" ")));
+    options.insert(0, format!("raftctl restore {source}"));
+    let command = printable::line(&options.join(" "));
     if command.len() > COMMAND_BYTES_MAX {
         return "raftctl restore, with the same arguments".to_owned();
     }

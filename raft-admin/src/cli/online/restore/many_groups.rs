@@ -48,7 +48,7 @@ pub(crate) async fn restore(
             .find(|it| it.key == new.key && it.is_sealed)
     {
         complain(format_args!(
-            "continuing an unfinished restore. To restore every group again, first use `restore --cancel --yes`"
+            "continuing an unfinished restore. To restore every group again, first use `restore --cancel`"
         ));
         done_before = earlier.done;
         pending = Some(reservations.pending(earlier.id).await?);
@@ -265,7 +265,7 @@ async fn leave_unfinished(
 
     if restore.reserved > 0 {
         return Failure::new(format!(
-            "{failure}\ngroups that answer 503 until they are restored, or until `restore --cancel --yes`: {}",
+            "{failure}\ngroups that answer 503 until they are restored, or until `restore --cancel`: {}",
             restore.reserved
         ));
     }
