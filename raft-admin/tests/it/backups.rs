@@ -212,6 +212,41 @@ async fn a_raw_snapshot_becomes_the_state_and_the_log_continues_above_its_index(
 }
 
 #[cluster_test(worker_threads = 2)]
+async fn a_sqlite_file_is_not_imported_without_its_wal_or_its_hot_journal() {
+    const DATABASE: &[u8] = b"SQLite format 3\0 and its pages";
+    const IMPORT: &str = "--raw --above 1 --yes";
+
+    let service = Service::start("prod", Last::of("orders", 9)).await;
+    let path = |name: &str| service.group.place.path().join(name);
+    #[cfg(unix)]
+    std::os::unix::fs::symlink(path("file"), path("link")).unwrap();
+
+    for (name, in_use, idle) in [
+        ("file-wal", [7; 4_152].as_slice(), [7; 32].as_slice()),
+        ("file-wal", &[7; 4_152], &[]),
+        ("file-journal", &[0xd9; 512], &[0; 512]),
+        ("file-journal", &[0xd9; 512], &[]),
+    ] {
+        fs::write(path(name), in_use).unwrap();
+        service.rejects(DATABASE, IMPORT, "VACUUM INTO").await;
+        service.rejects(DATABASE, "--raw --above 1", name).await;
+
+        if cfg!(unix) {
+            let through_link = format!("restore link {IMPORT}");
+            let error = service.raftctl(&through_link, Vec::new()).await;
+            assert!(error.unwrap_err().contains(name));
+        }
+        assert_eq!(fs::read(path(name)).unwrap(), in_use);
+        assert_eq!(fs::read(path("file")).unwrap(), DATABASE);
+
+        service.restore(b"no database", IMPORT).await.unwrap();
+        fs::write(path(name), idle).unwrap();
+        service.restore(DATABASE, IMPORT).await.unwrap();
+        assert_eq!(service.group.machines[&1].state(), DATABASE);
+    }
+}
+
+#[cluster_test(worker_threads = 2)]
 async fn inspect_describes_and_verifies_a_backup_without_a_cluster() {
     let service = Service::start("prod", Last::of("orders", 9)).await;
     service.group.node(1).shutdown().await.unwrap();

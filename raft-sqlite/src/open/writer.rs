@@ -200,8 +200,8 @@ fn connect(files: &Files, options: &Options, dialect: Dialect) -> Result<Connect
     let has_schema = sql.prepare("SELECT 1 FROM sqlite_schema")?.exists([])?;
     if has_schema && !sql.table_exists(None, "_raft")? {
         return Err(Error::rejected(
-            "this database is not replicated, so the other members lack its content: move it aside, and import it with \
-             `raftctl restore --raw`",
+            "this database is not replicated, so the other members lack its content: copy it with `VACUUM INTO`, move it aside with its WAL, \
+             and import the copy with `raftctl restore --raw`",
         ));
     }
 

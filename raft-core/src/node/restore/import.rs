@@ -20,6 +20,8 @@ impl BackupDescription {
     /// `last_index`, or to [`Node::restore_backup`](crate::node::Node::restore_backup), which first appends empty
     /// entries up to there.
     ///
+    /// The bytes must be the whole state. For a SQLite database, pass the file that `VACUUM INTO` writes.
+    ///
     /// The description is for any cluster and any kind of state machine. So only the machine's
     /// [check](crate::state_machine::StateMachine::restore_check) protects against bytes that it cannot restore.
     ///

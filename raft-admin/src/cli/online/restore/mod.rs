@@ -10,6 +10,7 @@ mod plan;
 mod progress;
 mod readiness;
 mod reservations;
+mod sqlite;
 mod stopped;
 mod unreserved;
 mod upload;
@@ -55,6 +56,10 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
     let cannot = || format!("cannot restore {name}, so the group is unchanged");
     let mut input = BackupInput::open(file).or_fail(cannot)?;
     let raw_above = raw_index(session, file).or_fail(cannot)?;
+    if raw_above.is_some() && is_regular_file(file) {
+        sqlite::check_whole(file).or_fail(cannot)?;
+    }
+
     if !yes {
         let target = timeout(COMPARE_WITHIN, any_status(session))
             .await
