@@ -64,8 +64,8 @@ pub(crate) struct Reporters {
 struct Survey {
     /// The first script that the history lacks. The first format proposes it as it is, so a renumbered one has no SQL.
     missing: Option<Script>,
-    /// The first script that the database has applied with a different text.
-    edited: Option<Script>,
+    /// Names the scripts that the database has applied with a different text.
+    edited: Option<String>,
     /// The reason why it is unknown which scripts must run.
     conflict: Option<Rejection>,
     /// Empty unless it was asked for, and a migration is missing.
@@ -209,7 +209,7 @@ impl Proposer {
             return None;
         }
 
-        state.report_edit(survey.edited.as_ref());
+        state.report_edit(survey.edited.as_deref());
 
         let obstacle = match (&survey.missing, &state.failure) {
             (Some(missing), Some(failure))
@@ -321,9 +321,9 @@ impl State {
         }
     }
 
-    fn report_edit(&self, edited: Option<&Script>) {
+    fn report_edit(&self, edited: Option<&str>) {
         match (&self.reporters, edited) {
-            (Some(reporters), _) => (reporters.edit)(edited.map(Script::to_string)),
+            (Some(reporters), _) => (reporters.edit)(edited.map(str::to_owned)),
             (None, Some(script)) => {
                 tracing::warn!("{script} was edited after this database had applied it");
             }
@@ -372,7 +372,7 @@ impl Survey {
         };
         Ok(Self {
             missing,
-            edited: comparison.edited.map(Script::without_sql),
+            edited: comparison.edits(),
             conflict: None,
             plan,
         })

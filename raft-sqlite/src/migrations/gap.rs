@@ -26,15 +26,18 @@ impl Gap {
         }
 
         let history = history::read(sql)?;
-        let checksums: BTreeSet<_> = scripts.iter().map(|script| &script.checksum).collect();
+        let checksums: BTreeSet<_> = scripts
+            .iter()
+            .map(|script| script.checksum.digits())
+            .collect();
         let foreign = history
             .values()
-            .rfind(|record| !checksums.contains(&record.checksum));
+            .rfind(|record| !checksums.contains(record.checksum.digits()));
 
         // The database may have the script's number for a different script, which the program has moved.
         let is_pending = |script: &&Script| {
             history.get(&script.number).is_none_or(|record| {
-                record.checksum != script.checksum && checksums.contains(&record.checksum)
+                record.checksum != script.checksum && checksums.contains(record.checksum.digits())
             })
         };
         let pending = scripts.iter().filter(is_pending);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use rusqlite::Connection;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::checksum::Checksum;
 use super::script::Script;
 use crate::error::Error;
 use crate::schema::tables;
@@ -20,7 +21,7 @@ pub(crate) type History = BTreeMap<i64, Record>;
 pub(crate) struct Record {
     pub(super) number: i64,
     pub(super) name: String,
-    pub(super) checksum: String,
+    pub(super) checksum: Checksum,
     /// False if the database had its effect already: from a baseline, from a different tool, or under a different number.
     pub(crate) has_run: bool,
 }
@@ -35,7 +36,7 @@ pub(crate) fn read(sql: &Connection) -> Result<History, Error> {
         let record = Record {
             number: row.get(0)?,
             name: row.get(1)?,
-            checksum: row.get(2)?,
+            checksum: Checksum(row.get(2)?),
             has_run: row.get(3)?,
         };
         Ok((record.number, record))
@@ -86,7 +87,7 @@ pub(crate) fn add(sql: &Connection, script: &Script, has_run: bool) -> Result<()
     create(sql)?;
     sql.execute(
         "INSERT INTO _raft_migrations VALUES (?, ?, ?, ?)",
-        (script.number, &script.name, &script.checksum, has_run),
+        (script.number, &script.name, &script.checksum.0, has_run),
     )?;
     Ok(())
 }

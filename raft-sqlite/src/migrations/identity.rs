@@ -15,7 +15,9 @@ pub(crate) struct Comparison<'a> {
     /// Those whose number the history lacks, in order.
     pub(crate) unrecorded: Vec<Unrecorded<'a>>,
     /// The first one that was applied with a different text.
-    pub(crate) edited: Option<&'a Script>,
+    edited: Option<&'a Script>,
+    /// Those of which a release through 0.1.8 has run the wrong lines, with what it did.
+    misread: Vec<(&'a Script, &'a str)>,
 }
 
 pub(crate) struct Unrecorded<'a> {
@@ -50,6 +52,24 @@ struct Sides<'a> {
     resolve: Resolve<'a>,
 }
 
+impl Comparison<'_> {
+    /// Names the scripts whose effect on the database is not that of their current text. `was edited` follows it in a warning.
+    pub(crate) fn edits(&self) -> Option<String> {
+        let Some((last, _)) = self.misread.last() else {
+            return self.edited.map(Script::to_string);
+        };
+
+        let facts = self.misread.iter();
+        let facts =
+            facts.map(|(script, misreading)| format!("has misread {script} (it {misreading})"));
+        let facts = Vec::from_iter(facts).join(", and ");
+        Some(match self.edited {
+            Some(edited) => format!("an earlier release {facts}. Also, {edited}"),
+            None => format!("an earlier release {facts}. So in effect, {last}"),
+        })
+    }
+}
+
 /// Rejects a script that can be neither run nor omitted safely.
 pub(crate) fn compare<'a>(
     scripts: &'a [Script],
@@ -61,7 +81,10 @@ pub(crate) fn compare<'a>(
         history,
         resolve,
     };
-    let mut comparison = Comparison::default();
+    let mut comparison = Comparison {
+        misread: misread(scripts, history),
+        ..Comparison::default()
+    };
 
     for script in scripts.iter().filter(|script| !sides.is_unchanged(script)) {
         let twin = sides.twin_of(script);
@@ -72,6 +95,10 @@ pub(crate) fn compare<'a>(
 
         let Some(record) = history.get(&script.number) else {
             let is_renumbered = is_applied_as(twin.or_else(|| sides.relative_of(script)))?;
+            if let Some(flaw) = script.flaw.as_ref().filter(|_| !is_renumbered) {
+                return Err(script.failure(&Rejection::new(flaw.clone())).into());
+            }
+
             comparison.unrecorded.push(Unrecorded {
                 script,
                 is_renumbered,
@@ -88,6 +115,16 @@ pub(crate) fn compare<'a>(
         }
     }
     Ok(comparison)
+}
+
+fn misread<'a>(scripts: &'a [Script], history: &History) -> Vec<(&'a Script, &'a str)> {
+    let with_misreading = |script: &'a Script| {
+        let misreading = script.misreading.as_deref()?;
+        let mut runs = history.values().filter(|record| record.has_run);
+        runs.any(|run| run.checksum == script.checksum && !run.checksum.is_corrected())
+            .then_some((script, misreading))
+    };
+    scripts.iter().filter_map(with_misreading).collect()
 }
 
 impl Sides<'_> {
@@ -255,5 +292,60 @@ fn name_of(record: &Record) -> String {
         format!("script {} of a list", record.number)
     } else {
         record.name.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::checksum::Checksum;
+    use super::*;
+
+    fn edits_after(text: &str, is_by_0_1_8: bool, has_run: bool) -> Option<String> {
+        let script = Script::new(1, "1_a", text);
+        let record = Record {
+            number: 1,
+            name: script.name.clone(),
+            checksum: match is_by_0_1_8 {
+                true => Checksum::of(text, false),
+                false => script.checksum.clone(),
+            },
+            has_run,
+        };
+
+        let scripts = [script];
+        let history = History::from([(1, record)]);
+        let comparison = compare(&scripts, &history, &|_| Ok(None)).unwrap();
+        assert!(comparison.unrecorded.is_empty());
+        comparison.edits()
+    }
+
+    #[test]
+    fn only_a_database_that_has_run_a_misread_script_names_its_lines() {
+        for (text, words) in [
+            (
+                "A;\n-- Migrate: downloads\nB;\n\nC;\n",
+                "it skipped its lines 3 to 5)",
+            ),
+            ("A;\nB;\0C;", "it skipped its line 2)"),
+            ("A;\0\nB;", "it skipped its line 2)"),
+            (
+                "-- Title\n-- Up\nA;\n-- Down\nB;",
+                "it ran its down section in line 5)",
+            ),
+        ] {
+            let edits = edits_after(text, true, true).unwrap();
+            assert!(edits.contains(words), "{edits}");
+
+            assert_eq!(edits_after(text, false, true), None, "{text:?}");
+            assert_eq!(edits_after(text, true, false), None, "{text:?}");
+        }
+
+        for text in [
+            "A;\n-- migrate:down\nB;",
+            "A;\n-- Migrate: downloads",
+            "A;\0",
+        ] {
+            assert_eq!(edits_after(text, true, true), None, "{text:?}");
+        }
     }
 }

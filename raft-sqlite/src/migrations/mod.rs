@@ -1,9 +1,11 @@
 //! The numbered scripts that create and change a schema.
 
+mod checksum;
 mod folder;
 pub(crate) mod gap;
 pub(crate) mod history;
 pub(crate) mod identity;
+mod misreading;
 mod names;
 pub(crate) mod schemas;
 mod script;
@@ -29,7 +31,7 @@ use crate::schema::tables;
 ///
 /// A database gets its missing migrations before its next command or query, in the order of their numbers. They share one entry of
 /// the log with their whole text, so a member with an older program applies them too. Each runs as one transaction, and must add no
-/// violation of a foreign key. A down section, such as `-- migrate:down`, never runs.
+/// violation of a foreign key. A [down section](#sections), such as `-- migrate:down`, never runs.
 ///
 /// If a migration fails, that database is unavailable for commands and queries. See
 /// [`Command::needs_migrations`](crate::Command::needs_migrations).
@@ -72,6 +74,20 @@ use crate::schema::tables;
 ///
 /// A migration from the deprecated list has no name, which fits any. So a different text under its number counts as an edit, unless
 /// the former text has moved to a different number.
+///
+/// # Sections
+///
+/// A marker is a comment on a line of its own, outside literals and block comments. Only whole words count, in any case.
+///
+/// | a down section begins at | and ends at |
+/// |---|---|
+/// | `-- migrate:down`, `-- +goose Down` or `-- +migrate Down`, with any options | the same marker with `up` |
+/// | `-- Down` or `-- Down Migration`, if the script begins with `-- Up`. Comments, pragmas and `BEGIN` may precede that | the end |
+///
+/// A script fails if a comment could be either a marker or a sentence, as `-- Migrate: down to one table` could. It also fails if
+/// it has a NUL character outside its down sections.
+///
+/// If a release through 0.1.8 has run different lines of a script, that database keeps its result, and the status names the lines.
 ///
 /// # The rules of a script
 ///

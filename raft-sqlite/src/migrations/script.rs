@@ -3,10 +3,10 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_128;
 
+use super::checksum::Checksum;
 use super::names::number_of;
-use super::sections;
+use super::{misreading, sections};
 use crate::error::{Error, Rejection};
 use crate::schema::calls;
 
@@ -16,21 +16,31 @@ pub(crate) struct Script {
     pub(crate) number: i64,
     /// It begins with the number. Empty for a script from a list.
     pub(super) name: String,
-    pub(crate) checksum: String,
+    pub(super) checksum: Checksum,
     pub(crate) is_baseline: bool,
+    /// Without the down sections. So the result of an entry does not depend on how a member would find those.
     pub(crate) sql: String,
+    /// The reason why it must not be proposed.
+    #[serde(skip)]
+    pub(super) flaw: Option<String>,
+    /// What releases through 0.1.8 did with it, if that was wrong.
+    #[serde(skip)]
+    pub(super) misreading: Option<String>,
 }
 
 impl Script {
     pub(crate) fn new(number: i64, name: &str, sql: &str) -> Self {
-        // Git may change the line ends of a checkout, which is not an edit.
-        let checksum = xxh3_128(sql.replace("\r\n", "\n").as_bytes());
+        let up = sections::up(sql);
+        let misreading = misreading::describe(sql, &up);
+
         Self {
             number,
             name: name.to_owned(),
-            checksum: format!("{checksum:032x}"),
+            checksum: Checksum::of(sql, misreading.is_some()),
             is_baseline: false,
-            sql: sections::up(sql),
+            sql: up.sql,
+            flaw: up.flaw,
+            misreading,
         }
     }
 
@@ -41,8 +51,11 @@ impl Script {
         Ok(Self::new(number, name, sql))
     }
 
+    /// Whether both run the same statements under the same number.
     pub(crate) fn is_same_as(&self, other: &Self) -> bool {
-        self.number == other.number && self.checksum == other.checksum
+        self.number == other.number
+            && self.checksum == other.checksum
+            && self.checksum.is_corrected() == other.checksum.is_corrected()
     }
 
     /// Whether it only keeps its number in use.

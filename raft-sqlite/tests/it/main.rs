@@ -19,6 +19,7 @@ mod power;
 mod proposals;
 mod reads;
 mod restores;
+mod sections;
 mod stamped;
 mod suites;
 mod verification;

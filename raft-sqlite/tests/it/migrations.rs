@@ -212,6 +212,12 @@ fn a_down_section_never_runs() {
         format!("\u{feff}-- +goose Down\r\nDROP TABLE t;\r\n-- +goose Up\r\n{create}"),
         format!("-- +migrate Up\n{create}\n-- +migrate Down\nDROP TABLE t;"),
         format!("------\n-- Up\n{create}\n-- Down\nDROP TABLE t;"),
+        format!("-- Adds t.\n/* A title */\n-- Up\n{create}\n-- Down\nDROP TABLE t;"),
+        format!("PRAGMA foreign_keys = ON;\n-- UP --\n{create}\n-- DOWN --\nDROP TABLE t;"),
+        format!("-- Up Migration\n{create}\n-- Down Migration\nDROP TABLE t;"),
+        format!("{create}\n-- migrate: down\n-- Migrate: update nothing\nDROP TABLE t;"),
+        format!("{create}\n--+goose down (drops it)\nDROP TABLE t;\0"),
+        format!("{create}\n-- migrate:down drops it\nDROP TABLE t;"),
         format!("SELECT 1;\n-- up\nSELECT 2;\n-- down\n{create}"),
     ] {
         let files = [DirEntry::File(File::new("1_a.sql", script.as_bytes()))];

@@ -168,6 +168,23 @@ async fn a_failed_migration_keeps_commands_out_of_the_log_and_an_edited_one_does
 }
 
 #[cluster_test(start_paused = true)]
+async fn every_member_runs_a_script_past_its_comments_and_none_runs_one_with_a_nul() {
+    let first = format!(
+        "-- A title\n-- Up\n-- Migrate: downloads get a table\n{CREATE};\n-- Down\nDROP TABLE t;"
+    );
+    let mut members = Members::start(3, &[&first]).await;
+    members.run(1, INSERT).await.unwrap();
+
+    members.restart(1, &[&first, "DELETE FROM t;\0"]).await;
+    let reason = members.propose(1, INSERT).await.unwrap_err().to_string();
+    assert!(reason.contains("line 1 has a NUL"), "{reason}");
+
+    for id in 1..=3 {
+        assert_eq!(members.number(id, "SELECT count(*) FROM t").await, 1);
+    }
+}
+
+#[cluster_test(start_paused = true)]
 async fn a_restored_database_is_migrated_again() {
     let members = Members::start(3, &[CREATE]).await;
     members.run(1, INSERT).await.unwrap();

@@ -1,0 +1,37 @@
+//! Identifies the text of a script.
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
+
+/// Follows the digits if releases through 0.1.8 would run different statements of the same text. They take that for an edit.
+const CORRECTED: char = '+';
+
+/// A checksum as the log and the history store it. Two are equal if their texts are, whichever release has read those.
+#[derive(Clone, Debug, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Checksum(pub(super) String);
+
+impl Checksum {
+    pub(super) fn of(text: &str, is_corrected: bool) -> Self {
+        // Git may change the line ends of a checkout, which is not an edit.
+        let hash = xxh3_128(text.replace("\r\n", "\n").as_bytes());
+
+        let mut stored = format!("{hash:032x}");
+        stored.extend(is_corrected.then_some(CORRECTED));
+        Self(stored)
+    }
+
+    pub(super) fn digits(&self) -> &str {
+        self.0.trim_end_matches(CORRECTED)
+    }
+
+    pub(super) fn is_corrected(&self) -> bool {
+        self.0.ends_with(CORRECTED)
+    }
+}
+
+impl PartialEq for Checksum {
+    fn eq(&self, other: &Self) -> bool {
+        self.digits() == other.digits()
+    }
+}
