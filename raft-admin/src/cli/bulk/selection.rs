@@ -12,11 +12,15 @@ pub(in crate::cli) const SELECTION_HELP: &str = "On hosts: all, names and ids su
 
 /// One value of `--groups`.
 #[derive(Clone, Debug)]
-pub(in crate::cli) struct Selector(Vec<Term>);
+pub(in crate::cli) struct Selector {
+    text: String,
+    /// Each with its own part of the text.
+    terms: Vec<(String, Term)>,
+}
 
 /// The groups that any of some selectors matches. Without a selector, all groups.
 #[derive(Clone, Debug, Default)]
-pub(in crate::cli) struct Selection(Vec<Term>);
+pub(in crate::cli) struct Selection(Vec<Selector>);
 
 #[derive(Clone, Debug)]
 enum Term {
@@ -29,8 +33,12 @@ enum Term {
 
 impl Selection {
     pub(in crate::cli) fn of<'a>(selectors: impl IntoIterator<Item = &'a Selector>) -> Self {
-        let terms = selectors.into_iter().flat_map(|selector| &selector.0);
-        Self(terms.cloned().collect())
+        Self(selectors.into_iter().cloned().collect())
+    }
+
+    fn each_term(&self) -> impl Iterator<Item = &Term> {
+        let terms = self.0.iter().flat_map(|selector| &selector.terms);
+        terms.map(|(_, term)| term)
     }
 
     /// Whether the command line has `--groups`.
@@ -40,7 +48,7 @@ impl Selection {
     }
 
     pub(in crate::cli) fn is_all(&self) -> bool {
-        self.0.is_empty() || self.0.iter().any(|term| matches!(term, Term::All))
+        self.0.is_empty() || self.each_term().any(|term| matches!(term, Term::All))
     }
 
     /// The values of `--groups` that give this selection, in a fixed order. Empty for all groups.
@@ -49,13 +57,13 @@ impl Selection {
         if self.is_all() {
             return BTreeSet::new();
         }
-        self.0.iter().map(Term::to_string).collect()
+        self.each_term().map(Term::to_string).collect()
     }
 
     /// Whether a term is exactly the id or the name of this group.
     #[cfg(feature = "client")]
     pub(in crate::cli) fn singles_out(&self, group: Candidate<'_>) -> bool {
-        self.0.iter().any(|term| match term {
+        self.each_term().any(|term| match term {
             Term::Number(number) => !number.select([group]).is_empty(),
             Term::Ids(range) => *range == (group.id..=group.id),
             Term::Name(name) => group.name() == Some(name),
@@ -63,34 +71,31 @@ impl Selection {
         })
     }
 
-    /// The ids of the selected groups. Fails if a term matches none, because a typo must not pass for finished work.
+    /// The ids of the selected groups. Fails if a term matches none, because a typo must not pass for finished work. Also fails if
+    /// a term is the name of one group, and selects a different one.
     pub(in crate::cli) fn choose<'a>(
         &self,
         groups: impl IntoIterator<Item = Candidate<'a>>,
     ) -> Result<BTreeSet<u64>, Failure> {
-        self.choose_among(&Vec::from_iter(groups))
+        self.choose_among(&Vec::from_iter(groups), &[])
     }
 
-    fn choose_among<'a>(&self, groups: &[Candidate<'a>]) -> Result<BTreeSet<u64>, Failure> {
-        let all: BTreeSet<u64> = groups.iter().map(|group| group.id).collect();
+    /// As [`Self::choose`], for a command that cannot select every group. The operator may still mean one of the `others`.
+    pub(in crate::cli) fn choose_among(
+        &self,
+        groups: &[Candidate<'_>],
+        others: &[Candidate<'_>],
+    ) -> Result<BTreeSet<u64>, Failure> {
+        for selector in &self.0 {
+            selector.check_unambiguous(groups, others)?;
+        }
         if self.is_all() {
-            return Ok(all);
+            return Ok(Term::All.select(groups));
         }
 
-        let having = |pattern: &str, text: fn(&Candidate<'a>) -> Option<&'a str>| {
-            let fits = |group: &&Candidate<'a>| text(group).is_some_and(|it| is_match(pattern, it));
-            Vec::from_iter(groups.iter().filter(fits).map(|group| group.id))
-        };
-
         let mut chosen = BTreeSet::new();
-        for term in &self.0 {
-            let found = match term {
-                Term::All => all.iter().copied().collect(),
-                Term::Number(number) => Vec::from_iter(number.select(groups.iter().copied())),
-                Term::Ids(range) => all.range(range.clone()).copied().collect(),
-                Term::Name(pattern) => having(pattern, |group| group.name()),
-                Term::Label(pattern) => having(pattern, |group| Some(group.label)),
-            };
+        for term in self.each_term() {
+            let found = term.select(groups);
             if found.is_empty() {
                 return Err(Failure::new(format!(
                     "nothing was done: no group matches {term}. Correct --groups"
@@ -102,19 +107,110 @@ impl Selection {
     }
 }
 
+impl Selector {
+    /// A service's clients may choose the names, and scripts pass those on. So a name must never act as a pattern, a range or a list.
+    fn check_unambiguous(
+        &self,
+        groups: &[Candidate<'_>],
+        others: &[Candidate<'_>],
+    ) -> Result<(), Failure> {
+        let mut of_all_terms = BTreeSet::new();
+        for (text, term) in &self.terms {
+            let selected = term.select(groups);
+            match term {
+                // An id must work whatever the names are, because it is the way out.
+                Term::Number(_) if self.terms.len() == 1 => return Ok(()),
+                Term::Number(_) => {}
+                Term::Label(_) => {
+                    check_literal(text, &selected, groups, others, |group| group.label == text)?;
+                }
+                _ => check_literal(text, &selected, groups, others, |group| {
+                    has_name(group, text)
+                })?,
+            }
+            of_all_terms.extend(selected);
+        }
+
+        let text = &self.text;
+        check_literal(text, &of_all_terms, groups, others, |group| {
+            has_name(group, text)
+        })
+    }
+}
+
+fn has_name(group: Candidate<'_>, name: &str) -> bool {
+    group.label == name && group.name().is_some()
+}
+
+/// Fails if a group has exactly this `text`, and a `selected` one has not.
+fn check_literal(
+    text: &str,
+    selected: &BTreeSet<u64>,
+    groups: &[Candidate<'_>],
+    others: &[Candidate<'_>],
+    has_text: impl Fn(Candidate<'_>) -> bool,
+) -> Result<(), Failure> {
+    let having_text = |among: &[Candidate<'_>]| -> BTreeSet<u64> {
+        let found = among.iter().filter(|group| has_text(**group));
+        found.map(|group| group.id).collect()
+    };
+
+    let mut literal = having_text(groups);
+    if literal.is_empty() {
+        literal = having_text(others);
+    }
+    if literal.is_empty() || selected.is_subset(&literal) {
+        return Ok(());
+    }
+
+    let options = Vec::from_iter(literal.iter().map(|id| format!("--groups {id}")));
+    Err(Failure::new(format!(
+        "nothing was done: a group is called {text:?}, and as a selection that also means different groups. For that group, write \
+         `{}`. For the others, write their ids or a different pattern, such as 'label=*' for all",
+        options.join(" ")
+    )))
+}
+
+impl Term {
+    fn select(&self, groups: &[Candidate<'_>]) -> BTreeSet<u64> {
+        let such_that = |fits: &dyn Fn(Candidate<'_>) -> bool| {
+            let found = groups.iter().filter(|group| fits(**group));
+            found.map(|group| group.id).collect()
+        };
+
+        match self {
+            Self::All => such_that(&|_| true),
+            Self::Number(number) => number.select(groups.iter().copied()),
+            Self::Ids(range) => such_that(&|group| range.contains(&group.id)),
+            Self::Name(pattern) => {
+                such_that(&|group| group.name().is_some_and(|name| is_match(pattern, name)))
+            }
+            Self::Label(pattern) => such_that(&|group| is_match(pattern, group.label)),
+        }
+    }
+}
+
 impl FromStr for Selector {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let only = |part: &str, term| Some(vec![(part.to_owned(), term)]);
         let terms = match text.split_once('=') {
-            Some(("name", pattern)) => Some(vec![Term::Name(pattern.to_owned())]),
-            Some(("label", pattern)) => Some(vec![Term::Label(pattern.to_owned())]),
-            None if text == "all" => Some(vec![Term::All]),
-            _ => text.split(',').map(list_item).collect(),
+            Some(("name", pattern)) => only(pattern, Term::Name(pattern.to_owned())),
+            Some(("label", pattern)) => only(pattern, Term::Label(pattern.to_owned())),
+            None if text == "all" => only(text, Term::All),
+            _ => text
+                .split(',')
+                .map(|item| Some((item.to_owned(), list_item(item)?)))
+                .collect(),
         };
-        terms
-            .map(Self)
-            .ok_or("write all, names and ids such as acme,7,100-199, name=TEXT or label=TEXT")
+
+        Ok(Self {
+            text: text.to_owned(),
+            terms: terms.ok_or(
+                "write all, names and ids such as acme,7,100-199, name=TEXT or label=TEXT",
+            )?,
+        })
     }
 }
 
@@ -158,6 +254,7 @@ fn is_match(pattern: &str, text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::group_name::ids_of;
 
     fn chosen(values: &[&str]) -> Result<Vec<u64>, Failure> {
         let groups = [(0, "a,b=c"), (7, "acme"), (8, "acme-test"), (u64::MAX, "")];
@@ -176,6 +273,63 @@ mod tests {
         );
         assert_eq!(chosen(&["label=acme", "label=a,b=c"]).unwrap(), [0, 7]);
         assert_eq!(chosen(&["label=acme*"]).unwrap(), [7, 8]);
+    }
+
+    fn named(name: &str) -> Candidate<'_> {
+        Candidate::new(*ids_of(name).start(), name)
+    }
+
+    fn selection(value: &str) -> Selection {
+        Selection::of(&[value.parse::<Selector>().unwrap()])
+    }
+
+    #[test]
+    fn a_name_never_selects_a_different_group() {
+        let neighbours = [named("Acme"), named("Apex"), Candidate::new(7, "")];
+
+        for name in [
+            "A*",
+            "*",
+            "all",
+            "Acme,Apex",
+            "7,7",
+            "1-9",
+            "name=Acme",
+            "label=A*",
+        ] {
+            let tenant = named(name);
+            let groups = [&neighbours[..], &[tenant]].concat();
+            let advice = format!("`--groups {}`", tenant.id);
+
+            // Without that tenant, it is an ordinary selection.
+            selection(name).choose(neighbours).unwrap();
+            for chosen in [
+                selection(name).choose_among(&groups, &[]),
+                selection(name).choose_among(&neighbours, &[tenant]),
+            ] {
+                let error = chosen.unwrap_err().to_string();
+                assert!(error.contains(&advice), "{name}: {error}");
+            }
+
+            for value in [format!("name={name}"), format!("label={name}")] {
+                match selection(&value).choose_among(&groups, &[]) {
+                    Ok(chosen) => assert_eq!(Vec::from_iter(chosen), [tenant.id], "{value}"),
+                    Err(error) => assert!(name.ends_with('*'), "{value}: {error}"),
+                }
+            }
+
+            let by_id = selection(&tenant.id.to_string()).choose_among(&groups, &[]);
+            assert_eq!(Vec::from_iter(by_id.unwrap()), [tenant.id]);
+        }
+    }
+
+    #[test]
+    fn each_item_of_a_list_is_checked_and_a_single_meaning_is_accepted() {
+        let groups = [named("A*"), named("Acme"), named("B*"), named("Globex")];
+
+        assert!(selection("Globex,A*").choose(groups).is_err());
+        assert_eq!(selection("Globex,B*").choose(groups).unwrap().len(), 2);
+        assert_eq!(selection("name=Ac*").choose(groups).unwrap().len(), 1);
     }
 
     #[test]

@@ -135,3 +135,49 @@ async fn the_offline_commands_find_a_name_in_the_catalog() {
         "done: group globex begins",
     );
 }
+
+#[tokio::test]
+async fn a_name_that_is_also_a_pattern_selects_nothing_until_its_id_is_given() {
+    let mut site = Site::with_tenants(&[1], &["A*", "all", "Acme", "Globex"]).await;
+    site.run("backup saved", 0, "4 of 4").await;
+
+    let star = site.set("A*", "later").await;
+    let all = site.set("all", "later").await;
+    site.set("Acme", "later").await;
+
+    for (term, id) in [("name=A*", star), ("A*", star), ("all", all)] {
+        for command in [
+            "restore saved --yes",
+            "backups saved",
+            "backup other",
+            "settings reads_max=7",
+            "pin",
+            "place --replicas 1",
+            "verify",
+            "events",
+        ] {
+            let advice = format!("`--groups {id}`");
+            site.run(&format!("{command} --groups {term}"), 1, &advice)
+                .await;
+        }
+    }
+
+    // This tenant has no backup, so only the cluster knows its name.
+    let unsaved = site.set("G*", "later").await;
+    let advice = format!("`--groups {unsaved}`");
+    site.run("restore saved --groups name=G* --yes", 1, &advice)
+        .await;
+
+    for term in [star.to_string(), "name=all".to_owned()] {
+        site.run(&format!("restore saved --groups {term} --yes"), 0, "1 of 1")
+            .await;
+    }
+    for (name, state) in [("A*", "A*"), ("all", "all"), ("Acme", "later")] {
+        assert_eq!(site.state(name).await, state);
+    }
+
+    site.stop(&[1]).await;
+    let advice = format!("`--groups {star}`");
+    site.place
+        .run("recover 1 --lost 2 --groups name=A* --yes", 1, &advice);
+}

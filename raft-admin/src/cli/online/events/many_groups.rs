@@ -22,16 +22,14 @@ pub(super) struct HostEvents<'a> {
 impl<'a> HostEvents<'a> {
     /// The events of `group`, or else those of the selection. The session is one with whole hosts.
     pub(super) async fn new(session: &'a Session<'a>, group: Option<u64>) -> Result<Self, Failure> {
+        let selection = &session.overrides().selection;
         let groups = match group {
             Some(group) => Some(BTreeSet::from([group])),
-            None if session.overrides().selection.is_all() => None,
-            None => Some(
-                Inventory::selected(session)
-                    .await?
-                    .groups
-                    .into_keys()
-                    .collect(),
-            ),
+            None if !selection.is_given() => None,
+            None => {
+                let selected = Inventory::selected(session).await?.groups;
+                (!selection.is_all()).then(|| selected.into_keys().collect())
+            }
         };
         Ok(Self {
             session,

@@ -1,9 +1,12 @@
 //! Gives up the groups that restores have left.
 
+use std::collections::BTreeMap;
+
 use crate::cli::bulk::{Outcome, Tally};
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::Session;
+use crate::cli::online::hosts::inventory::{Group, Inventory};
 use crate::cli::online::restore::reservations::Reservations;
 use crate::cluster::{RESERVATIONS_PER_REQUEST_MAX, RestoreStep, Subject};
 
@@ -21,7 +24,15 @@ pub(crate) async fn cancel(session: &Session<'_>, is_confirmed: bool) -> Result<
         .iter()
         .flat_map(|(_, subjects)| subjects)
         .map(candidate);
-    let chosen = session.overrides().selection.choose(all)?;
+    let selection = &session.overrides().selection;
+
+    // The operator may mean a group that no restore has left.
+    let mut live = BTreeMap::new();
+    if selection.is_given() {
+        live = Inventory::whole(session).await?.groups;
+    }
+    let live = Vec::from_iter(live.values().map(Group::candidate));
+    let chosen = selection.choose_among(&Vec::from_iter(all), &live)?;
 
     let tally = Tally::new("groups given up", 0);
     for (restore, mut subjects) in restores {

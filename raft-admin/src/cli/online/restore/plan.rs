@@ -63,7 +63,9 @@ impl<'a> Plan<'a> {
             .groups
             .iter()
             .map(|(id, label)| Candidate::new(*id, label));
-        let selected = flags.selection.choose(all)?;
+        // The operator may mean a group that has no backup.
+        let live = Vec::from_iter(inventory.groups.values().map(Group::candidate));
+        let selected = flags.selection.choose_among(&Vec::from_iter(all), &live)?;
         let wanted = catalog
             .groups
             .iter()
