@@ -4,15 +4,17 @@
 //! the folder [`REPLACED`]. No release looks there unless it is told to, so a repeated restore cannot choose that state.
 
 use std::io;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::StateLoss;
 use raft_core::node::{Node, ReadMode};
 use tokio::sync::OnceCell;
+use tokio::time::timeout;
 
 use super::archive::{Archive, Author, Source};
-use super::config::BackupConfig;
+use super::config::{BackupConfig, S3Config};
 use super::destination::{Destination, Folders, open_folders};
 use super::name::REPLACED;
 use crate::api::now;
@@ -43,6 +45,16 @@ impl LastBackup {
         }
     }
 
+    /// The same for a folder on this node, in place of the destination.
+    pub(crate) fn in_folder(&self, folder: PathBuf) -> Self {
+        let config = BackupConfig {
+            directory: Some(folder),
+            s3: S3Config::default(),
+            ..self.config.clone()
+        };
+        Self::new(config, self.cluster_name.clone())
+    }
+
     /// Returns the location of a verified backup with every write that was acknowledged before the call.
     pub(crate) async fn take(
         &self,
@@ -55,6 +67,34 @@ impl LastBackup {
         let barrier = node.read_barrier(ReadMode::Linearizable).await;
         barrier.map_err(io::Error::other)?;
 
+        self.write(replicas, node, loss, begin).await
+    }
+
+    /// As [`Self::take`], but without a quorum it saves what this replica has, and adds that to the location.
+    pub(crate) async fn take_in_any_case(
+        &self,
+        replicas: &Replicas,
+        node: &Node,
+        loss: StateLoss,
+        begin: BeginStep<'_>,
+    ) -> io::Result<String> {
+        begin("finding a quorum", 2 * RESPONDS_WITHIN)?;
+        let barrier = timeout(RESPONDS_WITHIN, node.read_barrier(ReadMode::Linearizable)).await;
+
+        let location = self.write(replicas, node, loss, begin).await?;
+        Ok(match barrier {
+            Ok(Ok(_)) => location,
+            _ => format!("{location} (no quorum has confirmed that it has the last writes)"),
+        })
+    }
+
+    async fn write(
+        &self,
+        replicas: &Replicas,
+        node: &Node,
+        loss: StateLoss,
+        begin: BeginStep<'_>,
+    ) -> io::Result<String> {
         // The schedule may be writing the same file in the same second.
         match self.attempt(replicas, node, loss, begin, 0).await {
             Err(error) if error.kind() != io::ErrorKind::TimedOut => {

@@ -21,8 +21,9 @@
 //! # The last backup
 //!
 //! A group is also backed up just before it is destroyed or restored. The request waits up to 10 s for a quorum, 10 s for the
-//! destination's listing, 5 minutes for the snapshot, and 10 s plus 1 s for each MiB for the file, but never more than an hour in all.
-//! Then it goes on without that backup. A group whose replicas have stopped cannot be backed up, so its hosts set them aside.
+//! destination's listing, 5 minutes for the snapshot, and 10 s plus 1 s for each MiB for the file, but never more than half an hour in all.
+//! If that fails, the node writes the backup to the folder `last-backups` in its data directory, within the same limits. If that fails
+//! too, the request is rejected. A group whose replicas have stopped cannot be backed up, so its hosts set them aside.
 //!
 //! # Which backups are deleted
 //!

@@ -1,23 +1,29 @@
-//! Where a schedule exists, a group is backed up before it is destroyed or restored. If that fails or hangs, the caller goes on.
+//! Where a schedule exists, a group is backed up before it is destroyed or restored. If that fails or hangs, the node keeps the
+//! backup on its own disk. If that fails too, the state stays.
 //!
 //! Each backup is a task that outlasts its callers, so that a client which gives up early and repeats its request gets further.
 //! A task that hangs is never cancelled, because its thread would stay blocked. It keeps its permit, which bounds those threads.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use raft_core::host::GroupState;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::{HostLayer, LossHook, StateLoss, set_loss_hook};
+use raft_core::node::Node;
+use raft_core::units::HumanDuration;
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::events::title;
+use super::kept_states;
 use super::state::Admin;
 use crate::api::LAST_BACKUP_FAILED;
 use crate::backup::BackupConfig;
@@ -32,6 +38,8 @@ struct Hook {
     runtime: Handle,
     backup: LastBackup,
     tasks: Tasks,
+    /// Those that write to the node's disk, which a destination that hangs must not hold up.
+    local_tasks: Tasks,
 }
 
 /// The backups in progress.
@@ -57,7 +65,9 @@ pub(super) fn install(admin: &Arc<Admin>, config: BackupConfig) {
         runtime: Handle::current(),
         backup: LastBackup::new(config, admin.cluster_name.clone()),
         tasks: Tasks::new(),
+        local_tasks: Tasks::new(),
     });
+    admin.spawn("last backups", admin, kept_states::expire);
 
     match &admin.replicas {
         Replicas::Lone(node) => set_loss_hook(node, hook),
@@ -71,83 +81,169 @@ impl LossHook for Hook {
         group: GroupId,
         loss: StateLoss,
         within: Duration,
-    ) -> BoxFuture<'static, ()> {
+    ) -> BoxFuture<'static, Result<(), String>> {
         Box::pin(async move {
             // The caller's executor may have no timers.
             let runtime = self.runtime.clone();
+            let (reply, outcome) = oneshot::channel();
+            let save = async move {
+                // Fails if the caller has gone.
+                let _ = reply.send(self.save((group, loss), within).await);
+            };
             let mut waiting = JoinSet::new();
-            waiting.spawn_on(
-                boxed(self.back_up_and_report(group, loss, within)),
-                &runtime,
-            );
-            waiting.join_next().await;
+            waiting.spawn_on(boxed(save), &runtime);
+
+            // A program may outlive the runtime of its admin API, and then has no schedule any more.
+            match waiting.join_next().await {
+                Some(Err(error)) if error.is_panic() => Err("its task has panicked".to_owned()),
+                _ => outcome.await.unwrap_or(Ok(())),
+            }
         })
     }
 }
 
 impl Hook {
-    async fn back_up_and_report(
-        self: Arc<Self>,
-        group: GroupId,
-        loss: StateLoss,
-        within: Duration,
-    ) {
+    /// Reports what became of the state. Fails if it must not be lost.
+    async fn save(self: Arc<Self>, key: Key, within: Duration) -> Result<(), String> {
+        let (group, loss) = key;
         let Some(admin) = self.admin.upgrade() else {
-            return;
+            return Ok(());
         };
         let Some(title) = title_if_at_risk(&admin, group).await else {
-            return;
+            return Ok(());
         };
-
-        let work = {
-            let hook = Arc::clone(&self);
-            let admin = Arc::clone(&admin);
-            |progress| hook.work(admin, (group, loss), progress)
-        };
-        let outcome = timeout(within, self.tasks.run((group, loss), work)).await;
-        let outcome = outcome.unwrap_or_else(|_| Err(format!("it took more than {within:?}")));
-
         let occasion = match loss {
             StateLoss::Restore => "restore",
             _ => "destruction",
         };
-        match outcome {
+
+        let began = Instant::now();
+        let started = timeout(RESPONDS_WITHIN, await_start(&admin.replicas, group));
+        started.await.map_err(|_| "its replica is still starting")?;
+
+        let reason = match self.back_up(&admin, key, None, within / 2).await {
             Ok(location) => {
                 let text = format!("{title} is backed up before its {occasion}: {location}");
                 tracing::info!(node = %admin.id, "{text}");
                 admin.recent.add(admin.id.get(), "last_backup", text);
+                return Ok(());
             }
-            Err(reason) => {
-                let text = format!(
-                    "{title} is not backed up before its {occasion}, which goes on: {reason}"
-                );
-                tracing::warn!(node = %admin.id, "{text}");
-                admin.recent.add(admin.id.get(), LAST_BACKUP_FAILED, text);
-                admin.backups.send_modify(|meter| meter.failures += 1);
+            Err(reason) => reason,
+        };
+
+        let rest = within.saturating_sub(began.elapsed());
+        let outcome = match self.keep_on_disk(&admin, key, rest).await {
+            Ok(None) => Ok(reason),
+            Ok(Some(location)) => Ok(format!(
+                "{reason}. Node {} keeps the state for {} in {location}",
+                admin.id,
+                HumanDuration(kept_states::age_max(&admin.replicas))
+            )),
+            Err(second) => Err(format!(
+                "{reason}; and on the disk of node {}: {second}",
+                admin.id
+            )),
+        };
+
+        let text = match &outcome {
+            Ok(detail) => {
+                format!("{title} is not backed up before its {occasion}, which goes on: {detail}")
             }
+            Err(detail) => format!("{title} is not backed up before its {occasion}: {detail}"),
+        };
+        tracing::warn!(node = %admin.id, "{text}");
+        admin.recent.add(admin.id.get(), LAST_BACKUP_FAILED, text);
+        admin.backups.send_modify(|meter| meter.failures += 1);
+        outcome.map(drop)
+    }
+
+    /// Returns the location. `None` if the node has no disk, or if the replica does not run, so that its host sets it aside.
+    async fn keep_on_disk(
+        self: &Arc<Self>,
+        admin: &Arc<Admin>,
+        key: Key,
+        within: Duration,
+    ) -> Result<Option<String>, String> {
+        let Some(folder) = kept_states::folder(&admin.replicas) else {
+            return Ok(None);
+        };
+
+        let (group, _) = key;
+        match self.back_up(admin, key, Some(folder), within).await {
+            Err(_) if running(&admin.replicas, group).is_none() => Ok(None),
+            outcome => outcome.map(Some),
         }
+    }
+
+    /// Writes to the destination, unless it gets a `folder` on this node.
+    async fn back_up(
+        self: &Arc<Self>,
+        admin: &Arc<Admin>,
+        key: Key,
+        folder: Option<PathBuf>,
+        within: Duration,
+    ) -> Result<String, String> {
+        let tasks = match folder {
+            Some(_) => &self.local_tasks,
+            None => &self.tasks,
+        };
+        let work = |progress| Arc::clone(self).work(Arc::clone(admin), key, folder, progress);
+
+        let outcome = timeout(within, tasks.run(key, work)).await;
+        outcome.unwrap_or_else(|_| Err(format!("it took more than {within:?}")))
     }
 
     async fn work(
         self: Arc<Self>,
         admin: Arc<Admin>,
         (group, loss): Key,
+        folder: Option<PathBuf>,
         progress: watch::Sender<Progress>,
     ) {
         let begin: BeginStep<'_> = &|step, within| begin_step(&progress, step, within);
+        let replicas = &admin.replicas;
 
-        let taken = match admin.replicas.node(group) {
-            None => Err(io::Error::other("its replica does not run")),
-            Some(_) if admin.recoveries.seems_given_up(group) => {
-                Err(io::Error::other("a recovery has given this replica up"))
+        let take = Box::pin(async {
+            let Some(node) = running(replicas, group) else {
+                return Err(io::Error::other("its replica does not run"));
+            };
+            match folder {
+                Some(folder) => {
+                    let local = self.backup.in_folder(folder);
+                    local.take_in_any_case(replicas, &node, loss, begin).await
+                }
+                None if replicas.node(group).is_none() => {
+                    Err(io::Error::other("its replica does not serve"))
+                }
+                None if admin.recoveries.seems_given_up(group) => {
+                    Err(io::Error::other("a recovery has given this replica up"))
+                }
+                None => self.backup.take(replicas, &node, loss, begin).await,
             }
-            Some(node) => {
-                let take = Box::pin(self.backup.take(&admin.replicas, &node, loss, begin));
-                let taken = admin.while_running(take).await;
-                taken.unwrap_or_else(|| Err(io::Error::other("the node has stopped")))
-            }
-        };
-        progress.send_replace(Progress::Ended(taken.map_err(|it| it.to_string())));
+        });
+        let taken = admin.while_running(take).await;
+        let taken = taken.unwrap_or_else(|| Err(io::Error::other("the node has stopped")));
+        progress.send_replace(Progress::Ended(taken.map_err(|error| error.to_string())));
+    }
+}
+
+/// A replica that is starting cannot be backed up yet, but it would commit the destruction afterwards.
+async fn await_start(replicas: &Replicas, group: GroupId) {
+    const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+    while let Some(host) = replicas.host()
+        && let Ok(Some(summary)) = host.group(group).await
+        && summary.state == GroupState::Starting
+    {
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// The replica, also if its host hides it from clients. Such a state must not pass for the group's at the destination.
+fn running(replicas: &Replicas, group: GroupId) -> Option<Node> {
+    match replicas {
+        Replicas::Lone(_) => replicas.node(group),
+        Replicas::Hosted(host) => HostLayer::new(host.clone()).node(group),
     }
 }
 
@@ -266,7 +362,6 @@ mod tests {
     use std::future::pending;
 
     use futures_util::future::join_all;
-    use tokio::time::sleep;
 
     use super::*;
 

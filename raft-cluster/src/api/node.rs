@@ -139,7 +139,7 @@ pub struct NodeView {
 /// The beginning of the obstacle of a leader whose voters are behind.
 const STALLS: &str = "no write commits";
 
-/// The kind of the event which says that a group is destroyed or restored without a last backup.
+/// The kind of the event which says that the last backup before a destruction or a restore has failed.
 pub const LAST_BACKUP_FAILED: &str = "last_backup_failed";
 
 /// An event in a node.

@@ -20,7 +20,7 @@ use super::eligibility::{
     check_sole_cluster, expects_directory, must_not_serve, outsider_reason, recorded_bootstrap,
 };
 use super::host_changes::HostChanges;
-use super::last_backup::{back_up, back_up_here};
+use super::last_backup::{back_up, back_up_alone};
 use super::local::{
     ANSWER_WITHIN, Current, Local, SLICE, UPGRADE_NEEDED, invalid, no_group, rejected,
 };
@@ -278,11 +278,11 @@ impl Directory {
     /// **Deletes a group with all its data, permanently.** Returns when the group has committed that, and its name is free on
     /// every host that answers.
     ///
-    /// If the hosts have a backup schedule, one of them first tries to back the group up.
+    /// If the hosts have a backup schedule, one of them first backs the group up, or else keeps its state on its own disk.
     ///
     /// # Errors
-    /// Status 404 for an unknown id, and 409 if a different group with the same id would take over the name. Status 503 if the
-    /// group has no quorum: it is then either intact, or its destruction completes by itself.
+    /// Status 404 for an unknown id, and 409 if a different group with the same id would take over the name, or if no host could
+    /// save the state. Status 503 if the group has no quorum: it is then either intact, or its destruction completes by itself.
     pub async fn destroy(&self, id: GroupId) -> Result<(), Problem> {
         self.destroy_within(id, Duration::MAX).await
     }
@@ -298,10 +298,15 @@ impl Directory {
         let bootstrap = recorded_bootstrap(&self.local, id);
 
         let group = self.cached(id);
-        if let Some(group) = &group {
-            let backup: BoxFuture<'_, _> = Box::pin(back_up(&self.local, group));
-            backup.await;
+        let mut retries = Retries::within(within.min(2 * self.local.quorum_within()));
+        while let Some(current) = self.cached(id) {
+            let backup: BoxFuture<'_, _> = Box::pin(back_up(&self.local, &current));
+            match backup.await {
+                Ok(()) => break,
+                Err(problem) => retries.pause_after(&problem).await?,
+            }
         }
+
         self.in_time(within, Box::pin(self.destroy_unsaved(id, bootstrap)))
             .await?;
 
@@ -352,7 +357,7 @@ impl Directory {
         if self.ready_id().is_some() {
             self.destroy(id).await
         } else {
-            back_up_here(&self.local, id.get()).await;
+            back_up_alone(&self.local, id.get()).await?;
             commit_destruction(&self.local, id).await
         }
     }

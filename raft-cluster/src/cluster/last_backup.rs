@@ -5,39 +5,59 @@
 use std::pin::pin;
 
 use futures_util::future::{Either, select};
+use raft_core::host::GroupError;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::{LOSS_HOOK_WITHIN, StateLoss};
 use tokio::time::sleep;
 
-use super::local::{ANSWER_WITHIN, Local};
+use super::local::{ANSWER_WITHIN, Local, rejected};
 use super::messages::{Answer, Question};
 use super::placement::without;
+use crate::api::Problem;
 use crate::api::directory::{GroupRecord, RecordState};
-use crate::api::node::LAST_BACKUP_FAILED;
 use crate::erased::sort_by_key;
 
-/// Does nothing unless this host has a backup schedule. All hosts have the same one.
-pub(super) async fn back_up(local: &Local, group: &GroupRecord) {
+/// One attempt, which does nothing unless this host has a backup schedule. All hosts have the same one.
+///
+/// Fails with the status 409 if a voter has tried in vain, and with 503 if none could try.
+pub(super) async fn back_up(local: &Local, group: &GroupRecord) -> Result<(), Problem> {
     if local.layer.loss_hook().is_none() || group.state != RecordState::Live {
-        return;
+        return Ok(());
     }
 
     let mut voters = without(&group.voters, &group.missing);
-    sort_by_key(&mut voters, |it| *it != local.id);
+    sort_by_key(&mut voters, |voter| *voter != local.id);
 
-    let mut reason = "none of its voters has a replica".to_owned();
+    let mut outcome = Answer::Failed("none of its voters has a replica".to_owned());
     for voter in voters {
         match ask(local, voter, group.id).await {
-            Answer::Done => return,
-            answer => reason = answer.into_reason(),
+            Answer::Done => return Ok(()),
+            _ if matches!(outcome, Answer::Rejected(_)) => {} // That voter has tried, so it knows more.
+            answer => outcome = answer,
         }
     }
+    check_saved(group.id, outcome)
+}
 
-    let text = format!(
-        "group {} ({:?}) is not backed up before its destruction, which goes on: {reason}",
-        group.id, group.label
-    );
-    local.environment.tell(LAST_BACKUP_FAILED, text);
+/// As [`back_up`], without a record of the group. Only this host tries.
+pub(super) async fn back_up_alone(local: &Local, id: u64) -> Result<(), Problem> {
+    if local.layer.loss_hook().is_none() {
+        return Ok(());
+    }
+    check_saved(id, back_up_here(local, id).await)
+}
+
+/// A group that no voter can back up now may have a quorum a moment later, and would then commit its destruction.
+fn check_saved(id: u64, answer: Answer) -> Result<(), Problem> {
+    match answer {
+        Answer::Done => Ok(()),
+        Answer::Rejected(text) => Err(rejected(&text)),
+        answer => Err(Problem::unavailable(&format!(
+            "group {id} was not destroyed, because no voter can back it up: {}. Repeat it when the group has a quorum, or use \
+             `raftctl forget-group {id}` if the group is lost",
+            answer.into_reason()
+        ))),
+    }
 }
 
 async fn ask(local: &Local, host: u64, id: u64) -> Answer {
@@ -69,7 +89,9 @@ pub(super) async fn back_up_here(local: &Local, id: u64) -> Answer {
         return Answer::Failed(format!("host {} runs no replica of it", local.id));
     }
 
-    hook.before(group, StateLoss::Destruction, LOSS_HOOK_WITHIN)
-        .await;
-    Answer::Done
+    let saved = hook.before(group, StateLoss::Destruction, LOSS_HOOK_WITHIN);
+    match saved.await {
+        Ok(()) => Answer::Done,
+        Err(reason) => Answer::Rejected(GroupError::StateNotSaved { group, reason }.to_string()),
+    }
 }

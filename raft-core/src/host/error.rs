@@ -129,6 +129,18 @@ pub enum GroupError {
          disk hangs. The work goes on"
     )]
     TimedOut(GroupId),
+    /// The host has a backup schedule, and could save the group's state neither at its destination nor on its own disk. The group
+    /// is unchanged.
+    #[error(
+        "group {group} was not destroyed, because its state could not be saved: {reason}. Fix that and try again, or give its \
+         data up with the option --accept-loss of `raftctl destroy-group`"
+    )]
+    StateNotSaved {
+        /// The group.
+        group: GroupId,
+        /// The causes, for people.
+        reason: String,
+    },
 }
 
 /// A host's record that a group was [destroyed](super::Host::destroy). `Display` explains it to an operator.

@@ -164,7 +164,8 @@ impl Host {
     /// this host, and they set their data aside. So a host that was removed without knowing it deletes only its own replica.
     /// So does a host without a vote whose replica has not started.
     ///
-    /// If the host's admin API has a backup schedule, that first tries to back the group up. The `call_timeout` begins afterwards.
+    /// If the host's admin API has a backup schedule, that first backs the group up, or else keeps its state on this host's disk.
+    /// If both fail, [nothing is deleted](GroupError::StateNotSaved). The `call_timeout` begins afterwards.
     ///
     /// To delete only one replica, remove its host from the group.
     ///
@@ -173,7 +174,8 @@ impl Host {
     pub async fn destroy(&self, group: GroupId) -> Result<(), GroupError> {
         self.loss_hook()
             .before(group, StateLoss::Destruction, LOSS_HOOK_WITHIN)
-            .await;
+            .await
+            .map_err(|reason| GroupError::StateNotSaved { group, reason })?;
         self.destroy_unsaved(group).await
     }
 

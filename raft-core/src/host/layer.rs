@@ -1,6 +1,7 @@
 //! The calls that `raft-cluster` makes on a host to keep a cluster's directory.
 
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,6 +68,11 @@ impl HostLayer {
     /// The hook that a caller of [`Self::propose_destruction`] must run first.
     pub fn loss_hook(&self) -> Option<Arc<dyn LossHook>> {
         self.0.loss_hook().get()
+    }
+
+    /// The directory of the host's store. `None` if the data is not on a disk.
+    pub fn data_directory(&self) -> Option<PathBuf> {
+        self.0.common.directory.clone()
     }
 
     /// Sets the hook of all replicas of the host.

@@ -1,9 +1,11 @@
 //! Health, repair and the hooks of a host, for the crates that run and administer a cluster.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::id::LogId;
 use crate::node::{Node, Verification};
+use crate::store::SnapshotStore as _;
 
 pub use crate::build_id::BuildId;
 pub use crate::consensus::health::verdict::{
@@ -29,6 +31,13 @@ pub fn is_as_recent(last: LogId, other: LogId) -> bool {
 /// Sets the hook of a lone node, or of the host that has this replica.
 pub fn set_loss_hook(node: &Node, hook: Arc<dyn LossHook>) {
     node.shared.host.loss_hook.set(hook);
+}
+
+/// The data directory of a lone node. `None` if its data is not on a disk, or it has stopped.
+pub fn data_directory(node: &Node) -> Option<PathBuf> {
+    let loan = &node.shared.loan;
+    loan.with_snapshots(|snapshots| Ok(snapshots.data_directory()))
+        .ok()?
 }
 
 /// Runs the verification that [`BuildLedger::next_to_verify`] has named. `None` if it has failed or is needless. The replica

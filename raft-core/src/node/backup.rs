@@ -112,6 +112,16 @@ pub enum BackupRejection {
         /// The number of indexes from the end of the log to that of the backup.
         gap: u64,
     },
+    /// The node has a backup schedule, and could save the current state neither at its destination nor on its own disk.
+    #[error(
+        "the state that it would replace could not be saved: {reason}. Fix that, or restart the nodes without their \
+         backup schedule, and restore again"
+    )]
+    #[non_exhaustive]
+    StateNotSaved {
+        /// The causes, for people.
+        reason: String,
+    },
 }
 
 /// The part of a [`BackupDescription`] without kind, name and date. Keep it together with the backup's bytes,

@@ -107,7 +107,8 @@ impl ExtraFlags {
                 .conflicts_with_all(["id", "host", ACCEPT_LOSS])
                 .help("In place of GROUP: all groups that have lost their name to a different group"),
             flag(ACCEPT_LOSS).long("accept-loss").help(
-                "Let one host act alone also for a group with a name. The other members may serve the group until they hear of it",
+                "Let one host act alone also for a group with a name. The other members may serve the group until they hear of it. \
+                 Also go on if the backup schedule cannot save the group's state anywhere",
             ),
         ]
     }

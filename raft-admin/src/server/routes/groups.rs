@@ -9,6 +9,7 @@ use axum::response::Response;
 use raft_cluster::internal::group_name::is_name_of;
 use raft_core::host::{GroupError, GroupQuery, GroupState};
 use raft_core::id::{GroupId, NodeId};
+use raft_core::internal::cluster::HostLayer;
 use raft_core::membership::Membership;
 
 use super::loss::{check_discard, is_confirmed_rival};
@@ -105,8 +106,9 @@ pub(super) async fn destroy(
     Named(group): Named,
     uri: Uri,
 ) -> Result<Json<Deleted>, Problem> {
+    let accepts_loss = is_set(&uri, ACCEPT_LOSS)?;
     if let Some(directory) = &api.directory
-        && !is_set(&uri, ACCEPT_LOSS)?
+        && !accepts_loss
         && must_commit_destruction(&api, directory, group).await?
     {
         directory.destroy_as_member(group).await?;
@@ -119,7 +121,14 @@ pub(super) async fn destroy(
     }
 
     let earlier = newest_copy(&api, group, None).await?;
-    api.host.destroy(group).await?;
+    match api.host.destroy(group).await {
+        Err(GroupError::StateNotSaved { .. }) if accepts_loss => {
+            let layer = HostLayer::new(api.host.clone());
+            layer.destroy_unsaved(group).await?;
+        }
+        done => done?,
+    }
+
     let destroyed = api.host.destroyed(group).await?;
     Ok(Json(Deleted {
         node: api.id.get(),

@@ -1,8 +1,10 @@
 //! The deletion or the restore of a tenant is undone, although the schedule's own backup is old.
 
 use std::fs;
+use std::time::Duration;
 
 use raft_admin::cluster::NewPlacedGroup;
+use raft_core::host::GroupError;
 use raft_core::id::GroupId;
 use serde_json::json;
 
@@ -97,4 +99,96 @@ async fn a_host_without_a_replica_has_a_different_one_take_the_last_backup() {
     await_file(&site, &format!("saved/g{}", group.id), "its last write").await;
     site.run("events", 0, "is backed up before its destruction")
         .await;
+}
+
+#[tokio::test]
+async fn a_group_is_not_destroyed_while_no_voter_can_back_it_up() {
+    let mut site = with_rare_schedule(&[1]).await;
+    let mut new = NewPlacedGroup::named("acme");
+    new.replicas = Some(1);
+    let id = site.directory().create(new).await.unwrap().id;
+    write(site.host(1), id, "its last write".into()).await;
+    site.run("pin --groups acme", 0, "").await;
+
+    // As while a schedule is rolled out, or while a host has not started its admin API yet.
+    let schedule = std::mem::take(&mut site.backups);
+    site.stop(&[1]).await;
+    site.start(&[1]).await;
+    site.backups = schedule;
+    site.start(&[2]).await;
+
+    let directory = site.admin(2).directory().unwrap();
+    let destroy = async || {
+        let within = Duration::from_secs(1);
+        let problem = directory.destroy_within(GroupId::new(id), within).await;
+        problem.unwrap_err().to_string()
+    };
+    until(destroy, |text| text.contains("no voter can back it up")).await;
+    assert_eq!(site.state("acme").await, "its last write");
+}
+
+/// Puts a file in the place of a folder, so that no backup can be written there.
+async fn block(site: &Site, folder: &str) {
+    let path = site.place.path(folder);
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+
+    // The schedule may be writing there.
+    let replace = async || {
+        let _ = fs::remove_dir_all(&path);
+        fs::write(&path, "a file is in the way")
+    };
+    until(replace, Result::is_ok).await.unwrap();
+}
+
+/// Creates a tenant whose last backups the destination cannot take. Its backup `old.backup` lacks its last write.
+async fn tenant_without_destination(site: &Site) -> u64 {
+    let id = site.set("acme", "old").await;
+    site.run("backup old.backup --group acme", 0, "").await;
+    site.set("acme", "its last write").await;
+
+    block(site, &format!("saved/g{id}")).await;
+    block(site, "saved/replaced").await;
+    id
+}
+
+#[tokio::test]
+async fn a_host_keeps_a_replaced_or_deleted_state_if_its_last_backup_fails() {
+    let site = with_rare_schedule(&[1]).await;
+    tenant_without_destination(&site).await;
+
+    let restore = "restore old.backup --group acme --yes";
+    let output = site.run(restore, 0, "Node 1 keeps the state").await;
+    assert_eq!(site.state("acme").await, "old");
+
+    let mut words = output.split_whitespace();
+    let file = words.find(|word| word.contains("1/last-backups/replaced/"));
+    let undo = format!("restore {} --group acme --yes", file.unwrap());
+    site.run(&undo, 0, "").await;
+
+    site.run("destroy-group acme --yes", 0, "1/last-backups/g")
+        .await;
+    site.run("restore 1/last-backups --groups acme --yes", 0, "1 of 1")
+        .await;
+    assert_eq!(site.state("acme").await, "its last write");
+}
+
+#[tokio::test]
+async fn a_state_that_can_be_saved_nowhere_is_lost_only_on_request() {
+    let site = with_rare_schedule(&[1]).await;
+    let id = GroupId::new(tenant_without_destination(&site).await);
+    block(&site, "1/last-backups").await;
+
+    for command in [
+        "restore old.backup --group acme --yes",
+        "destroy-group acme --yes",
+    ] {
+        site.run(command, 1, "could not be saved").await;
+    }
+    let error = site.host(1).destroy(id).await.unwrap_err();
+    assert!(matches!(error, GroupError::StateNotSaved { .. }), "{error}");
+    assert_eq!(site.state("acme").await, "its last write");
+
+    site.run("destroy-group acme --accept-loss --yes", 0, "deleted")
+        .await;
+    assert!(site.host(1).node(id).is_none());
 }

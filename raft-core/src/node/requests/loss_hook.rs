@@ -16,15 +16,15 @@ pub enum StateLoss {
     Restore,
 }
 
-/// Saves the state of a group. It cannot prevent the loss, so it reports its own failures.
+/// Saves the state of a group.
 pub trait LossHook: Send + Sync {
-    /// The future must end within the given time, on any executor.
+    /// The future must end within the given time, on any executor. Its error says why the state has no copy, and prevents the loss.
     fn before(
         self: Arc<Self>,
         group: GroupId,
         loss: StateLoss,
         within: Duration,
-    ) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+    ) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 }
 
 /// The longest time for which a [`LossHook`] may delay its caller.
@@ -45,9 +45,15 @@ impl LossHookSlot {
     }
 
     /// Runs the hook, if there is one.
-    pub(crate) async fn before(&self, group: GroupId, loss: StateLoss, within: Duration) {
-        if let Some(hook) = self.get() {
-            hook.before(group, loss, within.min(LOSS_HOOK_WITHIN)).await;
+    pub(crate) async fn before(
+        &self,
+        group: GroupId,
+        loss: StateLoss,
+        within: Duration,
+    ) -> Result<(), String> {
+        match self.get() {
+            Some(hook) => hook.before(group, loss, within.min(LOSS_HOOK_WITHIN)).await,
+            None => Ok(()),
         }
     }
 }

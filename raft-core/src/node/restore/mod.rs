@@ -73,7 +73,8 @@ impl Node {
     /// stays. The leader does not wait for a member that gives no answer for two election timeouts, because it is down or of a
     /// release before 0.1.3. [`Status::restore`](super::Status::restore) shows the progress.
     ///
-    /// If the node's admin API has a backup schedule, that first tries to back up the old state.
+    /// If the node's admin API has a backup schedule, that first backs up the old state, or else keeps it on this node's disk.
+    /// If both fail, the backup is [rejected](BackupRejection::StateNotSaved).
     ///
     /// The backup is written to the log like a command. So it is ordered with all commands, and takes
     /// effect at one entry, on every member or on none. Commands before that entry change the old state,
@@ -187,17 +188,18 @@ impl Node {
     }
 
     /// Leaves half of the time until `deadline` to the restore.
-    async fn save_replaced_state(&self, deadline: Option<Timestamp>) {
+    async fn save_replaced_state(&self, deadline: Option<Timestamp>) -> Result<(), RestoreError> {
         let leads = self.watch().borrow().leader == Some(self.id());
         if !leads || self.shared.is_internal {
-            return;
+            return Ok(());
         }
 
         let now = self.shared.clock.now();
         let within = deadline.map_or(LOSS_HOOK_WITHIN, |it| it.since(now) / 2);
         let hook = &self.shared.host.loss_hook;
         hook.before(self.identity().group, StateLoss::Restore, within)
-            .await;
+            .await
+            .map_err(|reason| BackupRejection::StateNotSaved { reason }.into())
     }
 
     async fn restore_until(
@@ -207,7 +209,7 @@ impl Node {
         deadline: Option<Timestamp>,
     ) -> Result<Restored, RestoreError> {
         self.check_backup(&backup).await?;
-        self.save_replaced_state(deadline).await;
+        self.save_replaced_state(deadline).await?;
         self.order_restore(backup, Some(data), deadline).await
     }
 

@@ -1,4 +1,4 @@
-//! Tells the operator if a command has destroyed or replaced a state of which the schedule could take no last backup.
+//! Tells the operator where the old state is, if a command has destroyed or replaced one whose last backup has failed.
 
 use super::fleet::Fleet;
 use crate::api::{EventReport, LAST_BACKUP_FAILED};
