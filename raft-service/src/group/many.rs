@@ -150,11 +150,11 @@ impl<S> Groups<S> {
     /// **Deletes a group with all its data, on every host, permanently.** The name can then be used for a new group, which
     /// the handles of the former one do not reach.
     ///
-    /// If the hosts have a backup schedule, one of them first tries to back the group up. The handle's time limit applies to the
-    /// steps before and after that.
+    /// If the hosts have a backup schedule, one of them first backs the group up, or else keeps its state on its own disk. The
+    /// handle's time limit applies to the steps before and after that.
     ///
     /// # Errors
-    /// As [`Groups::get`]. After the status 503 the group may still be destroyed.
+    /// As [`Groups::get`], and the status 409 if no host could save the state. After the status 503 the group may still be destroyed.
     pub async fn destroy(&self, name: &str) -> Result<(), Problem> {
         self.names.destroy(name).await
     }
