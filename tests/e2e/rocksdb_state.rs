@@ -75,8 +75,9 @@ fn the_digest_depends_only_on_the_keys_and_values() {
 #[test]
 fn a_corrupt_file_reaches_no_snapshot() {
     let place = directory();
+    apply(&mut Tested.open(place.path()), 0);
+    // A new database would meet the corruption earlier, when it reads its records again.
     let mut machine = Tested.open(place.path());
-    apply(&mut machine, 0);
     for file in fs::read_dir(machine.state_directory().unwrap().current()).unwrap() {
         let path = file.unwrap().path();
         if path.extension().is_some_and(|extension| extension == "sst") {
