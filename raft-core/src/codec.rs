@@ -7,6 +7,9 @@
 //! old entries replay. A control value must therefore not contain itself. A typed command may, and is rejected
 //! before it is proposed if it could overflow a replica's stack.
 
+mod exact;
+pub(crate) mod outline;
+pub(crate) mod spellings;
 pub(crate) mod stack;
 pub(crate) mod variant_sum;
 
@@ -18,8 +21,9 @@ use bytes::{BufMut, BytesMut};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, DeserializeSeed};
 
+use self::spellings::watch_for_names;
 use self::stack::StackLimited;
-use self::variant_sum::{shallow_variant_sum, variant_sum};
+use self::variant_sum::{Sums, shallow_variant_sum, variant_sum};
 
 /// The size of the largest encoded control value: 1 MiB.
 pub const CONTROL_BYTES_MAX: usize = 1 << 20;
@@ -75,6 +79,15 @@ pub enum CodecError {
     /// A typed command would be decoded with a different variant, so it was not proposed.
     #[error("the command would be decoded as a different one: {SKIPPED}")]
     MisreadCommand,
+    /// A typed command would be decoded with a different value than the caller has built, so it was not proposed.
+    #[error(
+        "the command would be applied with a different value{}: {CHANGED}",
+        field.as_ref().map(|path| format!(" in `{}`", path.escape_debug())).unwrap_or_default()
+    )]
+    ChangedCommand {
+        /// The path to the value within its `ByName`, such as `orders.*.note`. `None` if it is not a field in one.
+        field: Option<String>,
+    },
 }
 
 impl CodecError {
@@ -92,6 +105,9 @@ impl CodecError {
 const TOO_LARGE: &str = "it takes";
 const SKIPPED: &str =
     "move each variant that has serde's `skip` or `skip_deserializing` to the end of its enum";
+const CHANGED: &str = "its `Deserialize` does not read back what its `Serialize` writes. The usual causes are `untagged` \
+    variants that overlap, `skip_deserializing`, a `default` that is not the value which `skip_serializing_if` leaves out, and \
+    `deserialize_with` outside `ByName`";
 const UNSUPPORTED: &str = "its type needs a self-describing format, which the codec is not. Wrap each part that has a \
     `serde_json::Value`, or serde's `skip_serializing_if`, `flatten`, `untagged` or `tag`, in `raft_service::ByName`";
 
@@ -126,16 +142,23 @@ fn describe_encoding(error: &bincode::error::EncodeError) -> String {
 }
 
 thread_local! {
-    static IS_DECODING_RESPONSE: Cell<bool> = const { Cell::new(false) };
+    static IS_IN_RESPONSE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Restores [`IS_DECODING_RESPONSE`] to this value, also after a panic.
+/// Restores [`IS_IN_RESPONSE`] to this value, also after a panic.
 struct ResponseScope(bool);
+
+impl ResponseScope {
+    #[inline]
+    fn enter() -> Self {
+        Self(IS_IN_RESPONSE.replace(true))
+    }
+}
 
 impl Drop for ResponseScope {
     #[inline]
     fn drop(&mut self) {
-        IS_DECODING_RESPONSE.set(self.0);
+        IS_IN_RESPONSE.set(self.0);
     }
 }
 
@@ -217,7 +240,8 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T
 /// [`CONTROL_BYTES_MAX`] needs `may_be_large`; its limit is then that of the node.
 ///
 /// # Errors
-/// [`CodecError::Unencodable`], [`CodecError::UnsupportedCommand`] or [`CodecError::MisreadCommand`].
+/// [`CodecError::Unencodable`], [`CodecError::UnsupportedCommand`], [`CodecError::MisreadCommand`] or
+/// [`CodecError::ChangedCommand`].
 #[doc(hidden)]
 pub fn encode_command<T: Serialize + DeserializeOwned>(
     command: &T,
@@ -231,22 +255,51 @@ pub fn encode_command<T: Serialize + DeserializeOwned>(
         }
     };
 
-    let bytes = encode_within("command", command, LARGE_BYTES_MAX)?;
-    if bytes.len() > CONTROL_BYTES_MAX && !may_be_large {
-        let text = format!(
-            "{TOO_LARGE} {} bytes, and the limit is 1 MiB: split it, or set LARGE_COMMANDS_SINCE in the \
-             state machine",
-            bytes.len()
-        );
-        let source = bincode::error::EncodeError::OtherString(text);
-        return Err(unencodable("command", source));
+    let (bytes, has_names) = watch_for_names(|| encode_within("command", command, LARGE_BYTES_MAX));
+    let bytes = admit_size(bytes?, may_be_large)?;
+
+    let decoded = decode_large::<T>("command", &bytes).map_err(Box::new);
+    let decoded = decoded.map_err(|source| CodecError::UnsupportedCommand { source })?;
+    let decoded_sum = variant_sum(&decoded);
+    if decoded_sum != sum && !is_normal_form(&decoded) {
+        let variants = |sum: Option<Sums>| sum.map(|sum| sum.variants);
+        return Err(match variants(decoded_sum) == variants(sum) {
+            true => CodecError::ChangedCommand { field: None },
+            false => CodecError::MisreadCommand,
+        });
     }
 
-    match decode_large::<T>("command", &bytes).map_err(Box::new) {
-        Ok(decoded) if variant_sum(&decoded) == sum => Ok(bytes),
-        Ok(decoded) if is_normal_form(&decoded) => Ok(bytes),
-        Ok(_) => Err(CodecError::MisreadCommand),
-        Err(source) => Err(CodecError::UnsupportedCommand { source }),
+    match has_names {
+        true => admit_size(exact::command(command, bytes, &decoded)?, may_be_large),
+        false => Ok(bytes),
+    }
+}
+
+#[inline]
+fn admit_size(command: Vec<u8>, may_be_large: bool) -> Result<Vec<u8>, CodecError> {
+    if may_be_large || command.len() <= CONTROL_BYTES_MAX {
+        return Ok(command);
+    }
+
+    let text = format!(
+        "{TOO_LARGE} {} bytes, and the limit is 1 MiB: split it, or set LARGE_COMMANDS_SINCE in the state machine",
+        command.len()
+    );
+    let source = bincode::error::EncodeError::OtherString(text);
+    Err(unencodable("command", source))
+}
+
+/// Encodes the response to a typed command, without a limit.
+#[inline]
+pub(crate) fn encode_response<T: Serialize + DeserializeOwned>(
+    response: &T,
+) -> Result<Vec<u8>, CodecError> {
+    let (bytes, has_names) = watch_for_names(|| encode_within("response", response, usize::MAX));
+    let bytes = bytes?;
+
+    match has_names {
+        true => Ok(exact::response(response, &bytes).unwrap_or(bytes)),
+        false => Ok(bytes),
     }
 }
 
@@ -291,8 +344,8 @@ impl<'a> BorrowReader<'a> for StackLimited<SliceReader<'a>> {
     }
 }
 
-/// A type may convert a variant on purpose when it is read, and then keeps the result. After a skipped variant, each decoding
-/// moves on to the next one.
+/// A type may convert a variant or an `Option` on purpose when it is read, and then keeps the result. After a skipped variant, each
+/// decoding moves on to the next one.
 #[cold]
 fn is_normal_form<T: Serialize + DeserializeOwned>(decoded: &T) -> bool {
     encode_within("command", decoded, LARGE_BYTES_MAX)
@@ -321,15 +374,15 @@ pub fn decode_large<T: DeserializeOwned>(
 /// [`CodecError::UnreadableResponse`].
 #[doc(hidden)]
 pub fn decode_response<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    let _scope = ResponseScope(IS_DECODING_RESPONSE.replace(true));
+    let _scope = ResponseScope::enter();
     decode_large("response", bytes).map_err(|source| CodecError::UnreadableResponse {
         source: Box::new(source),
     })
 }
 
-/// Whether this thread is within [`decode_response`]. Serde has no other way to tell a `Deserialize` what it is a part of.
-pub(crate) fn is_decoding_response() -> bool {
-    IS_DECODING_RESPONSE.get()
+/// Whether this thread decodes a response, or encodes one with spellings. Serde has no other way to tell a value what it is a part of.
+pub(crate) fn is_in_response() -> bool {
+    IS_IN_RESPONSE.get()
 }
 
 /// As [`decode`], for a value that a seed makes. `None` in place of any error.
@@ -505,6 +558,24 @@ mod tests {
         }
 
         encode_command(&Command::Former(7), false).unwrap();
+    }
+
+    #[test]
+    fn a_none_that_is_read_as_some_is_not_encoded() {
+        #[derive(Serialize, serde::Deserialize)]
+        struct Patch {
+            #[serde(deserialize_with = "present")]
+            phone: Option<Option<String>>,
+        }
+
+        fn present<'de, D: serde::Deserializer<'de>>(
+            from: D,
+        ) -> Result<Option<Option<String>>, D::Error> {
+            serde::Deserialize::deserialize(from).map(Some)
+        }
+
+        let error = encode_command(&Patch { phone: None }, false).unwrap_err();
+        assert!(matches!(error, CodecError::ChangedCommand { field: None }));
     }
 
     #[derive(Serialize, serde::Deserialize)]

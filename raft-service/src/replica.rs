@@ -411,6 +411,7 @@ pub(crate) fn encode<T: serde::Serialize + serde::de::DeserializeOwned>(
             CodecError::UnsupportedCommand { .. } | CodecError::MisreadCommand => {
                 StatusCode::INTERNAL_SERVER_ERROR
             }
+            CodecError::ChangedCommand { .. } => StatusCode::BAD_REQUEST,
             _ if error.is_invalid_value() => StatusCode::BAD_REQUEST,
             _ => StatusCode::PAYLOAD_TOO_LARGE,
         };

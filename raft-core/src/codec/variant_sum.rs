@@ -1,4 +1,5 @@
-//! Adds up the indexes of the variants in a value. Unlike the encoded bytes, the sum does not depend on the order of a `HashMap`.
+//! Adds up the indexes of the variants in a value, and counts its `Some`s. Unlike the encoded bytes, these sums do not depend on the
+//! order of a `HashMap`.
 
 use std::fmt::{Display, Error};
 
@@ -10,26 +11,32 @@ pub const BY_NAME: &str = "$raft::ByName";
 /// No stack is in danger at this depth.
 const SHALLOW_LEVELS_MAX: usize = 32;
 
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) struct Sums {
+    pub(super) variants: u64,
+    somes: u64,
+}
+
 struct Sum {
-    total: u64,
+    total: Sums,
     levels_left: usize,
 }
 
 type Added = Result<(), Error>;
 
-/// `None` if the value cannot be serialized. Variants that are stored by name do not count.
-pub(super) fn variant_sum(value: &impl Serialize) -> Option<u64> {
+/// `None` if the value cannot be serialized. Values that are stored by name do not count.
+pub(super) fn variant_sum(value: &impl Serialize) -> Option<Sums> {
     sum_within(value, usize::MAX)
 }
 
 /// As [`variant_sum`], and also `None` if the value is nested deeply.
-pub(super) fn shallow_variant_sum(value: &impl Serialize) -> Option<u64> {
+pub(super) fn shallow_variant_sum(value: &impl Serialize) -> Option<Sums> {
     sum_within(value, SHALLOW_LEVELS_MAX)
 }
 
-fn sum_within(value: &impl Serialize, levels_max: usize) -> Option<u64> {
+fn sum_within(value: &impl Serialize, levels_max: usize) -> Option<Sums> {
     let mut sum = Sum {
-        total: 0,
+        total: Sums::default(),
         levels_left: levels_max,
     };
     value.serialize(&mut sum).ok()?;
@@ -39,7 +46,7 @@ fn sum_within(value: &impl Serialize, levels_max: usize) -> Option<u64> {
 impl Sum {
     #[inline]
     fn add(&mut self, index: u32) -> &mut Self {
-        self.total = self.total.wrapping_add(index.into());
+        self.total.variants = self.total.variants.wrapping_add(index.into());
         self
     }
 
@@ -117,6 +124,7 @@ impl Serializer for &mut Sum {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Added {
+        self.total.somes += 1;
         self.descend(value)
     }
 

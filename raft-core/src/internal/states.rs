@@ -8,6 +8,8 @@ use crate::sessions::{DurableSessions, Sessions};
 use crate::state_machine::{RestoreCheck, StateMachineError};
 use crate::store::ReadOnlySnapshots;
 
+pub use crate::codec::outline::{Detail, Outline};
+pub use crate::codec::spellings::{Nil, Site, Spellings, is_field_name};
 pub use crate::state_machine::ownership::Standing;
 
 /// The same check, for a machine that rewrites backups. `convert` gets a whole backup with its sessions, before that is stored.
@@ -47,7 +49,7 @@ pub fn snapshots_in(directory: PathBuf) -> ReadOnlySnapshots {
     ReadOnlySnapshots::without_lock(directory)
 }
 
-/// Whether this thread is decoding the response to a typed command.
-pub fn is_decoding_response() -> bool {
-    crate::codec::is_decoding_response()
+/// Whether this thread decodes the response to a typed command, or encodes it with spellings.
+pub fn is_in_response() -> bool {
+    crate::codec::is_in_response()
 }

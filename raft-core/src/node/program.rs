@@ -24,6 +24,11 @@ pub trait ProgramHooks: Send + Sync {
         payload
     }
 
+    /// The reason why a command must wait, if the older program of a different process would not notice that.
+    fn objection(&self, _payload: &Bytes) -> Option<ProposeError> {
+        None
+    }
+
     /// Called for each command of `group` before it is proposed, on the caller's thread. `None` lets it pass at once.
     ///
     /// `version` decodes the command, and returns `None` if it is unknown. `within` is the caller's time limit.
@@ -80,6 +85,11 @@ impl HookSlot {
             Some(hooks) => hooks.adapt(payload),
             None => payload,
         }
+    }
+
+    /// See [`ProgramHooks::objection`]. Ask before a different process gets the command to propose.
+    pub fn objection(&self, payload: &Bytes) -> Option<ProposeError> {
+        self.get()?.objection(payload)
     }
 
     pub(crate) fn get(&self) -> Option<&dyn ProgramHooks> {

@@ -174,7 +174,8 @@ impl TypedError {
             Self::Codec(
                 CodecError::Unencodable { .. }
                 | CodecError::UnsupportedCommand { .. }
-                | CodecError::MisreadCommand,
+                | CodecError::MisreadCommand
+                | CodecError::ChangedCommand { .. },
             ) => Outcome::NeverApplied,
             // There was a response, so the command was applied. But the caller cannot read the response,
             // and so does not know it.

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::codec;
 use crate::id::LogId;
@@ -12,8 +13,11 @@ pub(super) const UNENCODABLE: &[u8] = b"\xf7\x5c\xb1\x0e\x93\xd4\x6a\xe8unencoda
 
 /// The command in `entry` is applied, so neither a limit nor an error may stop the replica: every member would stop.
 #[inline]
-pub(super) fn encode_response(entry: LogId, response: &impl Serialize) -> Bytes {
-    match codec::encode_within("response", response, usize::MAX) {
+pub(super) fn encode_response<T: Serialize + DeserializeOwned>(
+    entry: LogId,
+    response: &T,
+) -> Bytes {
+    match codec::encode_response(response) {
         Ok(encoded) => encoded.into(),
         Err(error) => substitute(entry, &error),
     }

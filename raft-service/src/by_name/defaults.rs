@@ -13,7 +13,7 @@ use rmp::encode::write_map_len;
 
 use super::format::{Splice, Stored, splice};
 use super::names::{Name, walk};
-use crate::message_pack::{marker, offset_in};
+use crate::message_pack::{Marks, marker, offset_in};
 
 /// An encoded command of the running program.
 #[derive(Clone, Copy)]
@@ -26,6 +26,7 @@ pub(crate) struct Encoded<'a> {
 /// A `ByName` value that has some of the wanted fields.
 struct Wrapped<'a> {
     bytes: &'a [u8],
+    marks: Marks,
     body: &'a [u8],
     /// None is within the value of a different one.
     fields: Vec<Name<'a>>,
@@ -99,7 +100,7 @@ impl<'a> Encoded<'a> {
         let mut done = 0;
 
         for wrapped in self.find(fields) {
-            let (mut value, patches) = splice(wrapped.body, wrapped.removals()?)?;
+            let (mut value, patches) = splice(wrapped.marks, wrapped.body, wrapped.removals()?)?;
             if appendix == Appendix::Written {
                 value.extend(patches);
             }
@@ -127,7 +128,12 @@ impl<'a> Encoded<'a> {
 impl<'a> Wrapped<'a> {
     /// Passes over a value that has an appendix already, so that a retry keeps its bytes.
     fn with_any(wanted: &Variants, part: NamedPart<'_>, bytes: &'a [u8]) -> Option<Self> {
-        let Ok(Stored { body, appendix: [] }) = Stored::parse(bytes) else {
+        let Ok(Stored {
+            marks,
+            body,
+            appendix: [],
+        }) = Stored::parse(bytes)
+        else {
             return None;
         };
 
@@ -142,6 +148,7 @@ impl<'a> Wrapped<'a> {
 
         (!fields.is_empty()).then_some(Self {
             bytes,
+            marks,
             body,
             fields,
         })

@@ -1,25 +1,30 @@
 //! The bytes of a `ByName` value.
 //!
 //! ```text
-//! | 1 | body | 0xc1 | 1 | patch ... |
+//! | format | body | 0xc1 | 1 | patch ... |
 //!
 //! patch: | bytes of the body to keep | bytes to skip | bytes to insert |
 //! ```
 //!
 //! The body is MessagePack, with structs as maps, and with the forms that types choose for people. A reader must understand all of it.
+//! The format is 2 if the body has a [mark](crate::message_pack::Marks), and otherwise 1.
 //!
 //! The appendix after it is optional, and release 0.1.5 ignores it. It has a version of its own, and each patch is three values of
 //! MessagePack. The patches put back the fields that the proposer has [left out](super::defaults). Without them, a program with a
 //! different default would apply a different command.
+//!
+//! A response cannot wait until every member reads marks. So it has format 1 and plain nils, and one patch with the marks. A program
+//! that cannot decode the patched body takes the plain one.
 
 use std::ops::Range;
 
 use rmp::decode::{read_bin_len, read_int};
 use rmp::encode::{write_bin, write_uint};
 
-use crate::message_pack::{is_within_depth, take_value};
+use crate::message_pack::{Marks, is_within_depth, take_value};
 
 pub(super) struct Stored<'a> {
+    pub(super) marks: Marks,
     pub(super) body: &'a [u8],
     pub(super) appendix: &'a [u8],
 }
@@ -30,7 +35,6 @@ pub(super) struct Splice {
     pub(super) replacement: Vec<u8>,
 }
 
-pub(super) const FORMAT: u8 = 1;
 const APPENDIX: &[u8] = &[0xc1, 1];
 /// That of `serde_json`. It keeps a decoder within its stack.
 pub(super) const DEPTH_MAX: usize = 128;
@@ -38,8 +42,10 @@ pub(super) const DEPTH_MAX: usize = 128;
 impl<'a> Stored<'a> {
     /// Checks the bytes as far as that needs no type.
     pub(super) fn parse(bytes: &'a [u8]) -> Result<Self, String> {
-        let Some(mut rest) = bytes.strip_prefix(&[FORMAT]) else {
-            return Err(format!("a `ByName` value does not have format {FORMAT}"));
+        let (marks, mut rest) = match bytes {
+            [1, rest @ ..] => (Marks::Absent, rest),
+            [2, rest @ ..] => (Marks::Present, rest),
+            _ => return Err("a `ByName` value does not have format 1 or 2".to_owned()),
         };
 
         let body = take_value(&mut rest).ok_or("a `ByName` value is not MessagePack")?;
@@ -47,6 +53,7 @@ impl<'a> Stored<'a> {
             return Err(format!("a `ByName` value has more than {DEPTH_MAX} levels"));
         }
         Ok(Self {
+            marks,
             body,
             appendix: rest,
         })
@@ -73,11 +80,24 @@ impl<'a> Stored<'a> {
     }
 }
 
-/// The value with a changed `body`, and the appendix that undoes the change. `None` if the splices overlap.
-pub(super) fn splice(body: &[u8], mut splices: Vec<Splice>) -> Option<(Vec<u8>, Vec<u8>)> {
+/// The first byte of a value.
+pub(super) fn format_of(marks: Marks) -> u8 {
+    match marks {
+        Marks::Absent => 1,
+        Marks::Present => 2,
+    }
+}
+
+/// The value with a changed `body`, and the appendix that undoes the change. `marks` are those of the changed body. `None` if the
+/// splices overlap.
+pub(super) fn splice(
+    marks: Marks,
+    body: &[u8],
+    mut splices: Vec<Splice>,
+) -> Option<(Vec<u8>, Vec<u8>)> {
     splices.sort_by_key(|it| it.range.start);
 
-    let mut value = vec![FORMAT];
+    let mut value = vec![format_of(marks)];
     let mut appendix = APPENDIX.to_vec();
     let mut done = 0;
 

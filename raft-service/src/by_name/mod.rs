@@ -16,7 +16,7 @@ mod tests;
 
 pub(crate) use defaults::Encoded;
 pub(crate) use lost_fields::LostFields;
-pub(crate) use names::scan;
+pub(crate) use names::{has_marks, scan};
 
 use std::fmt;
 use std::io::Read;
@@ -24,14 +24,14 @@ use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
 
 use raft_core::internal::program::{BY_NAME, StackLimited, try_made_up};
-use raft_core::internal::states::is_decoding_response;
+use raft_core::internal::states::{Spellings, is_in_response};
 use serde::de::{self, DeserializeOwned, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 
-use self::format::{FORMAT, Stored};
+use self::format::{Splice, Stored, format_of, splice};
 use self::lost_fields::is_lost;
-use crate::message_pack::{is_empty, is_null};
-use crate::replicated::{Decoder, Loss, Occurrence, dropped_fields};
+use crate::message_pack::{Audience, MarkFinder, Marks, is_empty, is_null, spell};
+use crate::replicated::{Decoder, Loss, Lost, Occurrence, dropped_fields};
 
 /// Stores a part of a command or a response with the names of its fields and variants.
 ///
@@ -66,12 +66,17 @@ use crate::replicated::{Decoder, Loss, Occurrence, dropped_fields};
 /// | a new field without a default, or a type of a different kind | The program does not start. |
 ///
 /// Serde does not tell the names in a `Value`, in a struct with `flatten`, or in an enum with `tag` or `untagged`. There, a member that
-/// lacks a field waits for an upgrade, unless that field is `None` or empty. In a response, unknown fields are ignored.
+/// lacks a variant or a field waits for an upgrade, unless that field is `None` or empty. `#[serde(other)]` makes no difference to that. In
+/// a response, unknown fields are ignored.
+///
+/// `apply` gets the value that the caller has built. That includes the `Option<Option<T>>` of a partial update, with or without
+/// `deserialize_with`. A command that would be decoded as a different value, such as an `untagged` variant that an earlier one also
+/// matches, is rejected before it is proposed. Only a type's own conversion of a text, of bytes or of a float still applies.
 ///
 /// A protobuf message works too, with the `Serialize` and `Deserialize` that `pbjson-build` generates. Its fields, the variants of its
 /// oneofs and the values of its enums are all checked by name. `docs/build/embedding.md` in the repository has the build script.
 ///
-/// In JSON and other formats for people, the wrapper is invisible. A value may have 128 levels, and `Some(None)` is read as `None`.
+/// In JSON and other formats for people, the wrapper is invisible. A value may have 128 levels.
 /// A [`Replicated`](crate::Replicated) state has names already, so keep the `T` there, without the wrapper.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ByName<T>(T);
@@ -125,8 +130,17 @@ impl<T: Serialize> Serialize for ByName<T> {
 
 impl<T: Serialize> Serialize for Writer<'_, T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let stored = encode(self.0, vec![FORMAT]).map_err(ser::Error::custom)?;
-        serializer.serialize_bytes(&stored)
+        // Only an outline changes its answer here, to see the value.
+        if serializer.is_human_readable() {
+            return self.0.serialize(serializer);
+        }
+
+        let spellings = Spellings::for_by_name();
+        let stored = match spellings.is_empty() {
+            true => encode(self.0, vec![format_of(Marks::Absent)]),
+            false => encode_spelled(self.0, &spellings),
+        };
+        serializer.serialize_bytes(&stored.map_err(ser::Error::custom)?)
     }
 }
 
@@ -176,21 +190,44 @@ fn encode<T: Serialize>(value: &T, mut out: Vec<u8>) -> Result<Vec<u8>, String> 
     Ok(out)
 }
 
-fn decode<T: DeserializeOwned>(from: &mut dyn Read) -> Result<T, String> {
-    let mut deserializer = rmp_serde::Deserializer::new(from).with_human_readable();
-    T::deserialize(&mut deserializer).map_err(text_of)
+/// The value has been encoded with plain nils before, so it fits into the stack.
+#[cold]
+fn encode_spelled<T: Serialize>(value: &T, spellings: &Spellings) -> Result<Vec<u8>, String> {
+    let mut body = Vec::new();
+    let marks = spell(value, spellings, Audience::People, &mut body).map_err(text_of)?;
+    if marks == Marks::Absent || !is_in_response() {
+        return Ok([&[format_of(marks)], body.as_slice()].concat());
+    }
+
+    let whole = Splice {
+        range: 0..body.len(),
+        replacement: encode(value, Vec::new())?,
+    };
+    let (plain, appendix) =
+        splice(Marks::Absent, &body, vec![whole]).expect("one splice cannot overlap");
+    Ok([plain, appendix].concat())
+}
+
+fn decode<T: DeserializeOwned>(marks: Marks, from: &mut dyn Read) -> Result<T, String> {
+    let finder = MarkFinder::new(marks);
+    let mut deserializer = rmp_serde::Deserializer::new(finder.watch(from)).with_human_readable();
+    T::deserialize(finder.with_marks(&mut deserializer)).map_err(text_of)
 }
 
 /// Fails if a command would lose a value.
 fn decode_whole<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let stored = Stored::parse(bytes)?;
-    let value = decode(&mut &*stored.body)?;
+    let mut marks = stored.marks;
+    let value = decode(marks, &mut &*stored.body)?;
 
-    if !is_decoding_response() {
+    if is_in_response() {
+        marks = Marks::Present;
+    } else {
         let rewritten = encode(&value, Vec::new())?;
         let decoder = Decoder {
-            loads: &|from| decode::<T>(from).is_ok(),
-            rewrites: None,
+            loads: &|from| decode::<T>(marks, from).is_ok(),
+            rewrites: &|from| encode(&decode::<T>(marks, from).ok()?, Vec::new()).ok(),
+            is_state: false,
         };
         require_all_fields(stored.body, &rewritten, decoder, omits_defaults::<T>)?;
     }
@@ -202,7 +239,7 @@ fn decode_whole<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, Stri
     let patched = stored
         .patched()
         .ok_or("a `ByName` value has an unknown appendix")?;
-    Ok(decode(&mut patched.as_slice()).unwrap_or(value))
+    Ok(decode(marks, &mut patched.as_slice()).unwrap_or(value))
 }
 
 /// Whether `T` is a struct that writes no field with its default, as a protobuf message does.
@@ -210,7 +247,12 @@ fn omits_defaults<T: Serialize + DeserializeOwned>() -> bool {
     const ONE_UNKNOWN_FIELD: &[u8] = b"\x81\xa1\x00\xc0";
     const NO_FIELD: &[u8] = b"\x80";
 
-    let rewrite = || encode(&decode::<T>(&mut &*ONE_UNKNOWN_FIELD)?, Vec::new());
+    let rewrite = || {
+        encode(
+            &decode::<T>(Marks::Absent, &mut &*ONE_UNKNOWN_FIELD)?,
+            Vec::new(),
+        )
+    };
     try_made_up(rewrite).is_some_and(|rewritten| rewritten.is_ok_and(|it| it == NO_FIELD))
 }
 
@@ -225,7 +267,12 @@ fn require_all_fields(
 
     match dropped.iter().find(|it| !it.is_allowed) {
         Some(field) => Err(format!(
-            "a `ByName` value has the field `{}`, which this program lacks",
+            "a `ByName` value has the {} `{}`, which this program lacks",
+            if field.lost == Lost::Variant {
+                "variant"
+            } else {
+                "field"
+            },
             field.name.escape_debug()
         )),
         None => Ok(()),

@@ -2,8 +2,8 @@
 
 use raft_core::internal::program::{NamedPart, TypeShape, VariantId};
 
-use super::format::Stored;
-use crate::message_pack::{elements, entries, text};
+use super::format::{Stored, format_of};
+use crate::message_pack::{Marks, elements, entries, text};
 
 /// One occurrence of a field or a variant. A variant without content has only its `key`.
 pub(super) struct Name<'a> {
@@ -24,6 +24,15 @@ pub(crate) fn scan(shape: &TypeShape, command: &[u8], found: &mut dyn FnMut(Vari
             });
         }
     });
+}
+
+/// Whether `command` has a value with a mark, as far as its `shape` is not opaque.
+pub(crate) fn has_marks(shape: &TypeShape, command: &[u8]) -> bool {
+    let mut has_marks = false;
+    shape.scan_wrappers(command, |_, bytes| {
+        has_marks |= bytes.first() == Some(&format_of(Marks::Present));
+    });
+    has_marks
 }
 
 /// `enters` gets each name, and decides whether its value is searched too. [`Stored::parse`] has limited the depth.

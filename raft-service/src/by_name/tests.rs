@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::format::DEPTH_MAX;
 use super::*;
+use crate::message_pack::present;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Old {
@@ -93,6 +94,40 @@ fn the_bytes_are_pinned_and_json_does_not_see_the_wrapper() {
 }
 
 #[test]
+fn the_bytes_of_a_mark_are_pinned_in_a_command_and_in_a_response() {
+    type Cleared = ByName<Option<Option<u8>>>;
+    let cleared: Cleared = ByName(Some(None));
+
+    let bytes = codec::encode_command(&cleared, false).unwrap();
+    assert_eq!(bytes, b"\x05\0\0\0\0\0\0\0\x02\xd5S\x00\x01");
+    assert_eq!(as_command(&bytes), Ok(*cleared));
+
+    let response = b"\x0c\0\0\0\0\0\0\0\x01\xc0\xc1\x01\x00\x01\xc4\x04\xd5S\x00\x01";
+    assert_eq!(crate::message_pack::echoed(&cleared), response);
+    assert_eq!(
+        codec::decode_response::<Cleared>(response).unwrap(),
+        cleared
+    );
+}
+
+#[test]
+fn a_variant_that_a_catch_all_takes_is_read_only_in_a_response() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Event {
+        #[serde(other)]
+        Unknown,
+    }
+
+    let refunded = encoded(json!({"type": "Refunded"}));
+    let error = as_command::<Event>(&refunded).unwrap_err();
+    assert!(error.contains("variant `Refunded`"), "{error}");
+
+    let response: ByName<Event> = codec::decode_response(&refunded).unwrap();
+    assert_eq!(*response, Event::Unknown);
+}
+
+#[test]
 fn the_depth_is_limited() {
     let nested = |depth| (0..depth).fold(json!(1), |inner, _| json!({"a": inner}));
 
@@ -143,7 +178,7 @@ fn proposed<Old: DeserializeOwned, New: Serialize + DeserializeOwned>(
         &found - &used
     };
 
-    let bytes = codec::encode("command", command).unwrap();
+    let bytes = codec::encode_command(command, false).unwrap();
     let encoded = Encoded {
         shape: &shape,
         reader: TypeReader::of_commands::<New>(),
@@ -251,6 +286,33 @@ fn a_new_field_is_left_out_only_at_its_default() {
 
     let (_, held) = proposed::<Command<Old>, Command<_>>(&(1, vec![with(1), with(0)], 2));
     assert_eq!(held, ["Grown.beds"]);
+}
+
+#[test]
+fn a_new_field_that_clears_a_value_is_not_left_out() {
+    types! {
+        struct Patch {
+            room: u8,
+            note: Option<Option<u8>>,
+            #[serde(default, deserialize_with = "present")]
+            phone: Option<Option<u8>>,
+        }
+    }
+
+    for (note, phone, expected) in [
+        (None, None, [].as_slice()),
+        (Some(None), None, &["Patch.note"]),
+        (None, Some(None), &["Patch.phone"]),
+    ] {
+        let patch = ByName(Patch {
+            room: 7,
+            note,
+            phone,
+        });
+        let (bytes, held) = proposed::<ByName<Old>, _>(&patch);
+        assert_eq!(held, expected);
+        assert_eq!(as_command(&bytes), Ok(patch.0));
+    }
 }
 
 #[test]

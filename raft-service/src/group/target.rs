@@ -116,7 +116,15 @@ impl Target {
                 submission.apply(replica, left).await
             }
             Place::Elsewhere(replicas) => {
-                submission.adapt(hooks_of_host(replicas.host()));
+                let hooks = hooks_of_host(replicas.host());
+                submission.adapt(hooks);
+                if let Some(objection) = hooks.objection(&submission.command) {
+                    return Err(Failed {
+                        problem: objection.into(),
+                        needs_fallback: submission.has_fallback,
+                        is_lasting: false,
+                    });
+                }
                 Box::pin(remote::submit(&replicas, self.group, submission, left)).await
             }
         }

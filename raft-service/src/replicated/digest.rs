@@ -4,7 +4,7 @@
 //! |---|---|
 //! | maps, and sequences that are not [known to be lists](super::order), in any order | a `HashSet` is serialized as a sequence |
 //! | a struct with and without a field that is zero, empty or `None` | a new program adds such fields |
-//! | `None`, `Some(None)` and `Some(())` | a snapshot does not tell them apart |
+//! | `None`, `Some(None)` and `Some(())` | a member that has loaded a snapshot of format 1 may have `None` for the others |
 //! | a number in any width, both zeros, and every NaN | platforms differ in them |
 //!
 //! Commands wait for a digest, so it must be as fast as an encoding. A number of up to 64 bits is its own digest, and the small

@@ -4,28 +4,41 @@
 //! the program may change a value that it has read, and the elements of a sequence are compared as a whole, in any order.
 //!
 //! A name that is not written again may still have been read, through an alias or a conversion. [Trials](super::trials) tell.
+//! The names of variants are values, and have [a search of their own](super::swallowed).
 
 use std::collections::BTreeSet;
 
 use super::keys::Nested;
 use super::level::{FIELDS_MAX, Level};
 use super::options::Options;
+use super::swallowed::swallowed_variants;
 use super::trials::{Decoder, Pair, QUESTIONS_MAX, Trials, UNKNOWN_NAME};
 use super::unwritten::unwritten_fields;
 use crate::message_pack::{Entry, add_maps, entries, is_null, is_reordering, is_zero, text};
 
-/// A stored field that the program drops, and whose loss is not harmless.
+/// A stored field or variant that the program drops, and whose loss is not harmless.
 #[derive(Debug)]
 pub(crate) struct DroppedField {
     /// The keys that lead to its first occurrence, such as `orders.*.note`. Unless it is allowed, each key of a real map is `*`.
     pub(super) path: String,
     pub(crate) name: String,
     pub(crate) is_allowed: bool,
-    /// Whether the program reads the field, and only does not write it.
-    pub(super) is_read: bool,
+    pub(crate) lost: Lost,
 }
 
-/// One occurrence of a field that is not written again.
+/// The kind of a [`DroppedField`].
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Lost {
+    SkippedField,
+    /// The program reads the field, and only does not write it.
+    UnwrittenField,
+    /// `#[serde(other)]` takes its place.
+    Variant,
+}
+
+pub(crate) type Judge<'a> = dyn Fn(&Occurrence<'_>) -> Loss + 'a;
+
+/// One occurrence of a field or a variant that is not written again.
 pub(crate) struct Occurrence<'a> {
     /// The keys that lead to its struct. One that is not a string is `*`.
     pub(super) parents: &'a [&'a str],
@@ -49,7 +62,7 @@ struct Search<'a> {
     stored: &'a [u8],
     rewritten: &'a [u8],
     is_state: bool,
-    judge: &'a dyn Fn(&Occurrence<'_>) -> Loss,
+    judge: &'a Judge<'a>,
     path: Vec<&'a str>,
     trials: Trials<'a>,
     /// For zeros and for fields that are read. They have their own limit, so that many harmless changes hide no skipped value.
@@ -68,7 +81,7 @@ struct Suspect<'a> {
 /// A smaller map is compared faster than it is hashed.
 const HASHED_BYTES_MIN: usize = 64 << 10;
 /// Each level reads its part of the bytes again.
-const DEPTH_MAX: usize = 128;
+pub(super) const DEPTH_MAX: usize = 128;
 
 /// Compares the `stored` bytes with those that the program has `rewritten` after decoding them. An allowed loss is listed once
 /// for each name, and a forbidden one for each path.
@@ -76,7 +89,7 @@ pub(crate) fn dropped_fields(
     stored: &[u8],
     rewritten: &[u8],
     decoder: Decoder<'_>,
-    judge: &dyn Fn(&Occurrence<'_>) -> Loss,
+    judge: &Judge<'_>,
 ) -> Vec<DroppedField> {
     if stored == rewritten {
         return Vec::new();
@@ -90,7 +103,7 @@ pub(crate) fn dropped_fields(
     let mut search = Search {
         stored,
         rewritten,
-        is_state: decoder.rewrites.is_some(),
+        is_state: decoder.is_state,
         judge,
         path: Vec::new(),
         trials: Trials::new(stored, rewritten, decoder),
@@ -100,15 +113,20 @@ pub(crate) fn dropped_fields(
     };
     search.compare(old, new);
 
-    let has_reached_limit =
-        search.trials.has_reached_limit || search.further_trials.has_reached_limit;
+    // The variants come first, because their own fields are dropped with them.
+    let mut trials = Trials::new(stored, rewritten, decoder);
+    let mut found = swallowed_variants(stored, rewritten, &search.found, judge, &mut trials);
+    found.append(&mut search.found);
+
+    let all_trials = [search.trials, search.further_trials, trials];
+    let has_reached_limit = all_trials.iter().any(|trials| trials.has_reached_limit);
     if search.is_too_deep || has_reached_limit {
         tracing::warn!(
             "the search for dropped fields is incomplete: the value has more than {DEPTH_MAX} levels, or its changed fields \
              need more than {QUESTIONS_MAX} trials"
         );
     }
-    search.found
+    found
 }
 
 /// Whether `pattern`, such as `orders.*.note`, is the end of the path to a field.
@@ -214,7 +232,7 @@ impl<'a> Search<'a> {
             if let Some(suspect) = suspect.filter(|it| !self.has_found(it)) {
                 let field = self.field_of(map, &suspect);
                 self.found.push(DroppedField {
-                    is_read: true,
+                    lost: Lost::UnwrittenField,
                     ..field
                 });
             }
@@ -259,7 +277,7 @@ impl<'a> Search<'a> {
             path: path.join("."),
             name: suspect.name.to_owned(),
             is_allowed: suspect.is_allowed,
-            is_read: false,
+            lost: Lost::SkippedField,
         }
     }
 
@@ -402,7 +420,7 @@ fn add_entries<'a>(nested: &Nested<'a>, key: &'a [u8], maps: &mut Vec<&'a [u8]>)
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::cmp::Reverse;
     use std::collections::BTreeMap;
     use std::io::Read;
@@ -439,7 +457,9 @@ mod tests {
         }
     }
 
-    fn dropped<S: Serialize + DeserializeOwned>(stored: &Value) -> Vec<String> {
+    pub(in crate::replicated) fn dropped<S: Serialize + DeserializeOwned>(
+        stored: &Value,
+    ) -> Vec<String> {
         let stored = rmp_serde::to_vec_named(stored).unwrap();
         let state: S = rmp_serde::from_slice(&stored).unwrap();
         let rewritten = rmp_serde::to_vec_named(&state).unwrap();
@@ -450,7 +470,8 @@ mod tests {
         };
         let decoder = Decoder {
             loads: &loads,
-            rewrites: Some(&rewrites),
+            rewrites: &rewrites,
+            is_state: true,
         };
 
         let judge = |field: &Occurrence<'_>| {
@@ -518,7 +539,8 @@ mod tests {
             let rewritten = rmp_serde::to_vec(&BTreeMap::from_iter(reversed)).unwrap();
             let decoder = Decoder {
                 loads: &|_| true,
-                rewrites: Some(&|_| None),
+                rewrites: &|_| None,
+                is_state: true,
             };
             let search = || dropped_fields(&stored, &rewritten, decoder, &|_| Loss::Forbidden);
             allocation_counter::measure(|| drop(search())).bytes_max

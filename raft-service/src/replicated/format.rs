@@ -4,16 +4,20 @@
 //! | 0xc1 | format | MessagePack, with structs as maps | 0xc1 | revision | origin |
 //! ```
 //!
+//! The format is 2 if the MessagePack has a [mark](Marks), and otherwise 1.
+//!
 //! Earlier releases ignore the bytes after the state, so they read every revision. A state in JSON has none of the other parts.
 
 use std::io::{BufRead as _, Read as _, Write};
 
 use raft_core::internal::cluster::BuildId;
+use raft_core::internal::states::Spellings;
 use raft_core::{StateMachineError, codec};
 use serde::{Deserialize, Serialize};
 
 use super::loading::{Loading, encoded};
-use super::state_type::{Decoded, Encoding, Input, Paths, State, StateType, output};
+use super::state_type::{Decoded, Encoding, Input, Paths, State, StateType, Stored, output};
+use crate::message_pack::Marks;
 
 /// The program that has written a state, as far as the state tells.
 pub(super) struct Writer {
@@ -32,10 +36,9 @@ pub(super) struct Origin {
 
 /// No UTF-8 text has this byte.
 const MARK: u8 = 0xc1;
-const FORMAT: u8 = 1;
 const REVISION: u8 = 3;
-/// Begins a state that is not JSON.
-pub(super) const HEADER: &[u8] = &[MARK, FORMAT];
+/// The size of the bytes before a state that is not JSON.
+pub(super) const HEADER_BYTES: usize = 2;
 
 impl Writer {
     /// Reads the bytes after a state.
@@ -82,15 +85,37 @@ impl Origin {
 pub(super) fn encode(
     state: &dyn State,
     encoding: Encoding,
+    spellings: &Spellings,
     out: &mut dyn Write,
 ) -> Result<(), StateMachineError> {
     let mut out = output(out);
     if let Encoding::MessagePack = encoding {
-        out.write_all(HEADER)?;
+        if !spellings.is_empty() {
+            let mut body = Vec::new();
+            let marks = state.spell(spellings, &mut body)?;
+            out.write_all(&header(marks))?;
+            out.write_all(&body)?;
+            return Ok(out.flush()?);
+        }
+        out.write_all(&header(Marks::Absent))?;
     }
 
     state.encode(encoding, &mut out)?;
     Ok(out.flush()?)
+}
+
+fn header(marks: Marks) -> [u8; HEADER_BYTES] {
+    match marks {
+        Marks::Absent => [MARK, 1],
+        Marks::Present => [MARK, 2],
+    }
+}
+
+/// Whether a state has marks, and the bytes after its header. `None` if it is not MessagePack of a known format.
+pub(super) fn split_header(stored: &[u8]) -> Option<(Marks, &[u8])> {
+    [Marks::Absent, Marks::Present]
+        .into_iter()
+        .find_map(|marks| Some((marks, stored.strip_prefix(&header(marks))?)))
 }
 
 /// The bytes after a state that this build writes.
@@ -119,7 +144,7 @@ pub(super) fn is_written_by(stored: &[u8], build: BuildId) -> bool {
 pub(super) fn decode(state_type: StateType, paths: Paths, from: &mut Input<'_>) -> Decoded {
     if from.fill_buf()?.first() != Some(&MARK) {
         let Some(read_former) = state_type.read_former else {
-            return (state_type.decode)(Encoding::Json, paths, from);
+            return (state_type.decode)(Stored::Json, paths, from);
         };
 
         let mut stored = Vec::new();
@@ -127,12 +152,13 @@ pub(super) fn decode(state_type: StateType, paths: Paths, from: &mut Input<'_>) 
         return read_former(&stored);
     }
 
-    let mut header = [0; 2];
+    let mut header = [0; HEADER_BYTES];
     from.read_exact(&mut header)?;
-    match header {
-        [_, FORMAT] => (state_type.decode)(Encoding::MessagePack, paths, from),
-        [_, later] => Err(StateMachineError::new(format!(
-            "the state has format {later}, and this program reads format {FORMAT}: upgrade it"
+    match split_header(&header) {
+        Some((marks, _)) => (state_type.decode)(Stored::MessagePack(marks), paths, from),
+        None => Err(StateMachineError::new(format!(
+            "the state has format {}, and this program reads formats 1 and 2: upgrade it",
+            header[1]
         ))),
     }
 }

@@ -6,16 +6,16 @@ use std::io::{self, Read};
 use raft_core::StateMachineError;
 use raft_core::id::GroupId;
 use raft_core::internal::program::{filter_panic_hook, not_understood};
-use raft_core::internal::states::skip_sessions;
+use raft_core::internal::states::{Spellings, skip_sessions};
 
 use super::draining::Draining;
 use super::dropped_fields::{DroppedField, Loss, Occurrence, dropped_fields};
-use super::format::{HEADER, Writer, decode, encode, is_written_by, trailer};
+use super::format::{HEADER_BYTES, Writer, decode, encode, is_written_by, split_header, trailer};
 use super::loading::Loading;
 use super::permission::Permission;
-use super::state_type::{Decoded, Encoding, Paths, State, StateType, input};
+use super::state_type::{Decoded, Encoding, Paths, State, StateType, Stored, input};
 use super::trials::Decoder;
-use crate::message_pack::{is_empty, take_value};
+use crate::message_pack::{Marks, is_empty, take_value};
 
 impl StateType {
     /// Fails if a stored value would be dropped without [permission](super::permission). A replica that has received such a
@@ -93,10 +93,10 @@ impl StateType {
         let mut rest = skip_sessions(snapshot)?;
         let mut header = Vec::new();
         rest.by_ref()
-            .take(HEADER.len() as u64)
+            .take(HEADER_BYTES as u64)
             .read_to_end(&mut header)?;
 
-        if must_be_state || header == HEADER {
+        if must_be_state || split_header(&header).is_some() {
             self.load(loading, None, &mut header.as_slice().chain(rest))?;
         }
         Ok(())
@@ -129,8 +129,9 @@ impl StateType {
         }
 
         let (state, _) = self.load_unchecked(stored).ok()?;
+        let (_, spellings) = self.prepare(&*state, loading);
         let mut converted = sessions.to_vec();
-        encode(&*state, self.encoding, &mut converted).ok()?;
+        encode(&*state, self.encoding, &spellings, &mut converted).ok()?;
         converted.extend(trailer(self, loading).ok()?);
 
         for field in dropped {
@@ -166,42 +167,53 @@ impl StateType {
         state: Box<dyn State>,
         judge: &dyn Fn(&Occurrence<'_>) -> Loss,
     ) -> (Vec<DroppedField>, Option<Box<dyn State>>) {
-        let Some(body) = body_of(stored) else {
+        let Some((marks, body)) = body_of(stored) else {
             return (Vec::new(), Some(state));
         };
 
         // A state that cannot be written is reported at its next snapshot.
-        let mut rewritten = Vec::with_capacity(stored.len());
-        if encode(&*state, Encoding::MessagePack, &mut rewritten).is_err() {
+        let rewrite = |state: &dyn State| {
+            let mut rewritten = Vec::with_capacity(stored.len());
+            encode(
+                state,
+                Encoding::MessagePack,
+                &Spellings::default(),
+                &mut rewritten,
+            )
+            .ok()?;
+            rewritten.drain(..HEADER_BYTES);
+            Some(rewritten)
+        };
+        let Some(rewritten) = rewrite(&*state) else {
             return (Vec::new(), Some(state));
-        }
+        };
 
         let state = Cell::new(Some(state));
         let load = |from: &mut dyn Read| {
             drop(state.take());
             filter_panic_hook();
-            (self.decode)(Encoding::MessagePack, Paths::Untracked, &mut input(from)).ok()
-        };
-        let rewrite = |from: &mut dyn Read| {
-            let mut rewritten = Vec::with_capacity(stored.len());
-            encode(&*load(from)?, Encoding::MessagePack, &mut rewritten).ok()?;
-            rewritten.drain(..HEADER.len());
-            Some(rewritten)
+            (self.decode)(
+                Stored::MessagePack(marks),
+                Paths::Untracked,
+                &mut input(from),
+            )
+            .ok()
         };
         let decoder = Decoder {
             loads: &|from| load(from).is_some(),
-            rewrites: Some(&rewrite),
+            rewrites: &|from| rewrite(&*load(from)?),
+            is_state: true,
         };
 
-        let rewritten = rewritten.strip_prefix(HEADER).unwrap_or_default();
-        let dropped = dropped_fields(body, rewritten, decoder, judge);
+        let dropped = dropped_fields(body, &rewritten, decoder, judge);
         (dropped, state.take())
     }
 }
 
 /// The MessagePack between the header and the trailer.
-fn body_of(stored: &[u8]) -> Option<&[u8]> {
-    take_value(&mut stored.strip_prefix(HEADER)?)
+fn body_of(stored: &[u8]) -> Option<(Marks, &[u8])> {
+    let (marks, mut rest) = split_header(stored)?;
+    Some((marks, take_value(&mut rest)?))
 }
 
 /// The table of sessions in a backup, and the state after it.
@@ -231,6 +243,7 @@ fn unreadable(error: &StateMachineError) -> StateMachineError {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
     use std::sync::Arc;
 
     use raft_core::internal::cluster::BuildId;
@@ -286,7 +299,13 @@ mod tests {
 
         fn write(&self, state: &dyn State) -> Vec<u8> {
             let mut stored = Vec::new();
-            encode(state, Encoding::MessagePack, &mut stored).unwrap();
+            encode(
+                state,
+                Encoding::MessagePack,
+                &Spellings::default(),
+                &mut stored,
+            )
+            .unwrap();
             stored.extend(trailer(self.0, &self.1).unwrap());
             stored
         }
@@ -308,6 +327,34 @@ mod tests {
         assert!(error.contains("RETIRED_FIELDS"), "{error}");
 
         Program::new::<Mobile>("new", &["phone"])
+            .load(&stored)
+            .unwrap();
+    }
+
+    #[test]
+    fn a_variant_that_a_catch_all_takes_is_dropped_like_a_field() {
+        #[derive(Serialize, Deserialize)]
+        enum Status {
+            #[serde(other)]
+            Unknown,
+        }
+
+        type Statuses = BTreeMap<u8, Status>;
+        let stored =
+            Program::new::<BTreeMap<u8, String>>("old", &[]).write(&BTreeMap::from([(1, "Paid")]));
+
+        let new = Program::new::<Statuses>("new", &[]);
+        let error = new.load(&stored).unwrap_err();
+        assert!(error.contains(r#"rename = "Paid""#), "{error}");
+        assert_eq!(new.0.dropped_by_restore(&stored).unwrap(), ["Paid"]);
+
+        let (_, advice) = error.split_once("accept_loss = ").unwrap();
+        new.1
+            .begin(BuildId::of(b"new"), serde_json::from_str(advice).unwrap());
+        new.load(&stored).unwrap();
+
+        assert!(error.contains(r#"add "*.Paid""#), "{error}");
+        Program::new::<Statuses>("new", &["*.Paid"])
             .load(&stored)
             .unwrap();
     }

@@ -7,6 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use raft_core::codec;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::BuildId;
+use raft_core::internal::states::{Nil, Outline, Spellings};
 
 use super::state_type::Paths;
 use crate::executable;
@@ -26,7 +27,13 @@ struct Known {
     outdated: BTreeSet<GroupId>,
     has_rejected: bool,
     paths: Paths,
+    spellings: Spellings,
+    /// The nils whose spellings are known.
+    tried: BTreeSet<Nil>,
 }
+
+/// A recursive type has no end of sites. Forgetting them costs only a further trial.
+const TRIED_MAX: usize = 1 << 16;
 
 impl Loading {
     pub(crate) fn new(state_type: &'static str) -> Self {
@@ -68,6 +75,34 @@ impl Loading {
 
     pub(super) fn note_unloadable(&self) {
         self.known().paths = Paths::Tracked;
+    }
+
+    /// The spellings for a state with this outline. `None` if it needs a trial first.
+    pub(super) fn spellings_for(&self, outline: &Outline) -> Option<Spellings> {
+        let known = self.known();
+        outline
+            .doubts()
+            .is_subset(&known.tried)
+            .then(|| known.spellings.clone())
+    }
+
+    /// Learns from the outlines of a state before and after a trial, and returns all spellings.
+    pub(super) fn learn(&self, written: &Outline, read: Option<&Outline>) -> Spellings {
+        let mut known = self.known();
+        if known.tried.len() > TRIED_MAX {
+            known.tried.clear();
+        }
+
+        known.tried.extend(written.doubts());
+        if let Some(read) = read {
+            known.spellings.learn(written, read);
+        }
+        known.spellings.clone()
+    }
+
+    /// A state has not been loaded as it was saved, so its next snapshot begins with a trial.
+    pub(super) fn note_misreading(&self) {
+        self.known().tried.clear();
     }
 
     pub(super) fn note_snapshot(&self, group: GroupId) {

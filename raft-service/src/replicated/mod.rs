@@ -9,6 +9,7 @@
 //! | `load` | reads them, and converts backups |
 //! | `dropped_fields` | finds the values that a program drops, with `keys`, `level` and `trials` |
 //! | `options`, `unwritten` | find the two losses that look harmless |
+//! | `swallowed` | finds the variants that `#[serde(other)]` takes |
 //! | `permission` | decides whether it may |
 //! | `loading` | the build and the settings of the running program |
 //! | `digest` | hashes a state, with `order` |
@@ -27,10 +28,11 @@ mod permission;
 mod snapshot;
 mod state_codec;
 mod state_type;
+mod swallowed;
 mod trials;
 mod unwritten;
 
-pub(crate) use dropped_fields::{Loss, Occurrence, dropped_fields};
+pub(crate) use dropped_fields::{Loss, Lost, Occurrence, dropped_fields};
 pub(crate) use loading::Loading;
 #[cfg(test)]
 pub(crate) use snapshot::encoded_view;
@@ -55,10 +57,10 @@ use self::state_type::Encoding;
 ///
 /// Snapshots and backups hold the state as MessagePack with the names of fields, so a field that you add later needs
 /// `#[serde(default)]`, and one that you rename needs `#[serde(rename)]`. One that you remove belongs in
-/// [`RETIRED_FIELDS`](Replicated::RETIRED_FIELDS). The format does not tell `Some(None)` or `Some(())` from `None`, so avoid those types.
+/// [`RETIRED_FIELDS`](Replicated::RETIRED_FIELDS).
 ///
-/// Each snapshot is loaded once before it is stored, which needs the memory for a second state. If it does not load, the node
-/// keeps its log, and the health verdict names the field. Commands wait while a snapshot is encoded, and while the state is
+/// Each snapshot is loaded once before it is stored, which needs the memory for a second state. If it does not load as
+/// the same state, the node keeps its log, and the health verdict names the field. Commands wait while a snapshot is encoded, and while the state is
 /// hashed for a [verification](raft_core::Node::verify), unless the state offers a [frozen copy](Replicated::frozen_copy).
 ///
 /// For a machine of your own with the same snapshots, use a [`StateCodec`]. To write them yourself, use
@@ -74,7 +76,12 @@ use self::state_type::Encoding;
 /// |---|---|
 /// | `skip_serializing_if` without `default` | Add `#[serde(default)]`. |
 /// | an `IpAddr` or a 128-bit integer within `tag`, `untagged` or `flatten` | Store it as a `String`. |
-/// | `apply` makes a value that `try_from` or `deserialize_with` rejects | Accept the value there. |
+/// | `apply` makes a value that `try_from` or `deserialize_with` rejects or changes | Accept the value there. |
+/// | `skip_deserializing` on a field that `apply` changes | Remove it. |
+/// | a `default` that is not the value which `skip_serializing_if` leaves out | Make them agree. |
+/// | an `untagged` variant that an earlier one also matches | Give the enum a tag. |
+///
+/// A type's own conversion of a text, of bytes or of a float is not compared.
 pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The commands. Use an enum, even for one command. They are stored in the log: add variants at the end, and never change or remove one.
     /// [`ByName`](crate::ByName) allows the serde features that need names, and optional fields that you add later.
@@ -145,7 +152,7 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     const SESSIONS_SINCE: u16 = 0;
 
     /// The stored names of the fields that you have removed from the state, and whose values may be dropped. A program that lacks
-    /// any other field with a value does not load the state.
+    /// any other field with a value does not load the state. The same holds for a variant that `#[serde(other)]` would take.
     ///
     /// An entry is the path that the rejection prints, such as `"orders.*.note"`, with `*` for any key. Its beginning may be left out, so
     /// `"note"` stands for that field in every struct. An entry covers only the states of programs that did not have it, so it hides no
@@ -158,7 +165,7 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     ///
     /// Serde skips a stored field that the program lacks. So a replica encodes each state that a different build has written again, and
     /// compares. A field that the program reads and never writes, as with `#[serde(skip_serializing)]`, counts as one that it lacks, even
-    /// if its values are null. Order, aliases, wider numbers, added fields, and values that `from`, `try_from` or `#[serde(other)]` converts make
+    /// if its values are null. Order, aliases, wider numbers, added fields, and values that `from` or `try_from` converts make
     /// no difference. The rule is the same in an upgrade and a rollback, and for a local snapshot and a received one:
     ///
     /// | a stored field that the program lacks | result |
@@ -177,7 +184,7 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// - A field that is in no snapshot yet may get `skip_serializing`, like `skip`. It is then not a part of the state.
     ///
     /// The comparison needs the memory for up to three encoded states beside the loaded one, and 48 bytes for each record whose type has
-    /// changed. It loads the state again for each removed or renamed field. It covers 64 such trials and 128 levels, and logs a warning beyond that. It
+    /// changed. It loads the state again for each removed or renamed field or variant. It covers 64 such trials and 128 levels, and logs a warning beyond that. It
     /// tries a name once for all structs that have the same set of fields. The build that wrote a snapshot skips it, and frees the
     /// encoded state while it decodes it.
     const RETIRED_FIELDS: &'static [&'static str] = &[];
@@ -377,7 +384,10 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
         }
 
         let machine = self.share();
-        let encode_again = Box::new(move || state_type_of::<S>().encoded(&*machine.read()).ok());
+        let encode_again = Box::new(move || {
+            let encoded = state_type_of::<S>().encoded(&*machine.read(), &machine.loading);
+            encoded.ok()
+        });
         self.codec().snapshot_with(&state, encode_again)
     }
 
@@ -582,6 +592,16 @@ mod tests {
     }
 
     #[test]
+    fn the_format_with_marks_is_pinned() {
+        let pinned = b"\xc1\x02\x81\xa5value\xd5S\x00\x01\xc1\x03";
+        assert!(snapshot::<Option<Option<u8>>, false>(Some(None)).starts_with(pinned));
+        assert_eq!(
+            load::<Option<Option<u8>>>(pinned).unwrap().value,
+            Some(None)
+        );
+    }
+
+    #[test]
     fn both_formats_are_pinned_and_read_without_a_field_that_was_added() {
         let (packed, json) = (snapshot::<u8, false>(7), snapshot::<u8, true>(7));
         assert!(packed.starts_with(b"\xc1\x01\x81\xa5value\x07\xc1\x03"));
@@ -592,8 +612,8 @@ mod tests {
             let state: State<u8> = load(&bytes).unwrap();
             assert_eq!((state.value, state.added), (7, None));
         }
-        let later = load::<u8>(b"\xc1\x02\x07").unwrap_err();
-        assert!(later.to_string().contains("format 2"), "{later}");
+        let later = load::<u8>(b"\xc1\x03\x07").unwrap_err();
+        assert!(later.to_string().contains("format 3"), "{later}");
         assert_eq!(State::<u8>::backup_kind(), "raft_service::State");
     }
 }

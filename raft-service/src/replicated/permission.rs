@@ -5,7 +5,7 @@
 
 use rmp::Marker;
 
-use super::dropped_fields::{DroppedField, Loss, Occurrence, ends_path, is_path};
+use super::dropped_fields::{DroppedField, Loss, Lost, Occurrence, ends_path, is_path};
 use super::format::Writer;
 use super::state_type::StateType;
 use crate::message_pack::{is_empty, marker};
@@ -75,13 +75,17 @@ impl<'a> Permission<'a> {
         let field = forbidden.clone().next()?;
         let DroppedField { path, name, .. } = field;
 
-        let remedy = if field.is_read {
-            "This one never writes the field: remove its #[serde(skip_serializing)], and hide it from clients with a different type"
-                .to_owned()
-        } else {
-            format!(
+        let remedy = match field.lost {
+            Lost::SkippedField => format!(
                 "To rename the field, give it #[serde(rename = {name:?})], or in protobuf a one-word name as its json_name"
-            )
+            ),
+            Lost::UnwrittenField => {
+                "This one never writes the field: remove its #[serde(skip_serializing)], and hide it from clients with a different type"
+                    .to_owned()
+            }
+            Lost::Variant => format!(
+                "This one reads that variant as its #[serde(other)]. To rename the variant, give it #[serde(rename = {name:?})]"
+            ),
         };
         let mut message = format!(
             "this program would lose the data in `{}` of the stored state. Start the program that wrote it. {remedy}. ",

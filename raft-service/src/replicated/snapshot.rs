@@ -1,7 +1,8 @@
-//! Writes a snapshot, and checks that it loads (rule 261).
+//! Writes a snapshot, and checks that it loads as the same state (rule 261).
 //!
 //! Serde does not promise that a type reads what it has written, and whether it does can depend on the values. So every
-//! snapshot is loaded once before it may replace the log. The node discards the written bytes if a view ends with an error.
+//! snapshot is loaded once before it may replace the log, and the [outlines](Outline) of both states are compared. The node
+//! discards the written bytes if a view ends with an error.
 //!
 //! Only an error needs the path of a value. So the first check that fails is repeated with paths, and later ones track them at once.
 
@@ -10,42 +11,101 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::thread;
 
+use raft_core::internal::states::{Detail, Outline, Spellings};
 use raft_core::{SnapshotView, StateMachineError};
 
 use super::draining::Draining;
 use super::format::{decode, encode, trailer};
 use super::loading::Loading;
-use super::state_type::{Paths, State, StateType, input};
+use super::state_type::{Decoded, Encoding, Paths, State, StateType, input};
+
+/// A state without its trailer.
+pub(crate) struct Encoded {
+    bytes: Vec<u8>,
+    outline: Outline,
+}
 
 /// Encodes a state, as it is at the time of the call. `None` if that is not possible.
-pub(crate) type Encoder = Box<dyn FnOnce() -> Option<Vec<u8>> + Send>;
+pub(crate) type Encoder = Box<dyn FnOnce() -> Option<Encoded> + Send>;
+
+/// Loads the bytes of one state.
+#[derive(Clone, Copy)]
+struct Check<'a> {
+    state_type: StateType,
+    loading: &'a Loading,
+    /// It is by site if the check tracks paths.
+    saved: &'a Outline,
+}
 
 impl StateType {
-    pub(crate) fn encoded(self, state: &dyn State) -> Result<Vec<u8>, StateMachineError> {
+    pub(crate) fn encoded(
+        self,
+        state: &dyn State,
+        loading: &Loading,
+    ) -> Result<Encoded, StateMachineError> {
+        let (outline, spellings) = self.prepare(state, loading);
+
         let mut bytes = Vec::new();
-        encode(state, self.encoding, &mut bytes)?;
-        Ok(bytes)
+        encode(state, self.encoding, &spellings, &mut bytes)?;
+        Ok(Encoded { bytes, outline })
+    }
+
+    /// The outline of a state, and the spellings that it needs. The first state with a doubtful nil at some site is loaded once
+    /// with plain nils, to learn them.
+    pub(super) fn prepare(self, state: &dyn State, loading: &Loading) -> (Outline, Spellings) {
+        let outline = state.outline(match loading.paths() {
+            Paths::Untracked => Detail::Brief,
+            Paths::Tracked => Detail::BySite,
+        });
+
+        let known = match self.encoding {
+            Encoding::MessagePack => loading.spellings_for(&outline),
+            Encoding::Json => Some(Spellings::default()),
+        };
+        let spellings = known.unwrap_or_else(|| {
+            let read = self
+                .reloaded_plainly(state)
+                .map(|state| state.outline(Detail::BySite));
+            loading.learn(&state.outline(Detail::BySite), read.ok().as_ref())
+        });
+        (outline, spellings)
+    }
+
+    fn reloaded_plainly(self, state: &dyn State) -> Decoded {
+        let mut bytes = Vec::new();
+        encode(state, self.encoding, &Spellings::default(), &mut bytes)?;
+        self.load_without_panic(Paths::Untracked, &mut Draining::new(bytes))
+    }
+
+    /// All members take snapshots of the same state, so a panic must not stop them.
+    fn load_without_panic(self, paths: Paths, from: &mut dyn Read) -> Decoded {
+        catch_unwind(AssertUnwindSafe(|| decode(self, paths, &mut input(from))))
+            .unwrap_or_else(|_| Err(StateMachineError::new("its `Deserialize` panicked")))
     }
 }
 
-/// The thread that writes the view loads the `bytes`, and frees them meanwhile. So it must encode the state again to find the
+/// The thread that writes the view loads the bytes, and frees them meanwhile. So it must encode the state again to find the
 /// path of an error.
 pub(crate) fn encoded_view(
-    bytes: Vec<u8>,
+    encoded: Encoded,
     encode_again: Encoder,
     state_type: StateType,
     loading: Arc<Loading>,
 ) -> SnapshotView {
     SnapshotView::new(move |out| {
-        out.write_all(&bytes)?;
+        out.write_all(&encoded.bytes)?;
 
-        let check = |paths, bytes| check_loads(state_type, paths, &mut Draining::new(bytes));
-        let paths = loading.paths();
-        check(paths, bytes).map_err(|error| {
-            with_path(error, paths, &loading, || {
-                check(Paths::Tracked, encode_again()?).err()
-            })
-        })?;
+        let check = |Encoded { bytes, outline }| {
+            let check = Check {
+                state_type,
+                loading: &loading,
+                saved: &outline,
+            };
+            check.run(&mut Draining::new(bytes))
+        };
+        let paths = paths_of(&encoded.outline);
+        check(encoded)
+            .map_err(|error| with_path(error, paths, &loading, || check(encode_again()?).err()))?;
 
         Ok(out.write_all(&trailer(state_type, &loading)?)?)
     })
@@ -59,9 +119,9 @@ pub(super) fn streamed_view(
 ) -> SnapshotView {
     SnapshotView::new(move |out| {
         let paths = loading.paths();
-        stream(&*frozen, state_type, paths, out)?.map_err(|error| {
+        stream(&*frozen, state_type, &loading, out)?.map_err(|error| {
             with_path(error, paths, &loading, || {
-                let repeated = stream(&*frozen, state_type, Paths::Tracked, &mut io::sink());
+                let repeated = stream(&*frozen, state_type, &loading, &mut io::sink());
                 repeated.ok()?.err()
             })
         })?;
@@ -70,26 +130,34 @@ pub(super) fn streamed_view(
     })
 }
 
-/// A second thread loads the bytes as they pass, so they are never in memory as a whole. The inner result is that thread's.
+/// A second thread loads the bytes as they pass, so they are in memory as a whole only if they need spellings. The inner result is
+/// that thread's.
 fn stream(
     state: &dyn State,
     state_type: StateType,
-    paths: Paths,
+    loading: &Loading,
     out: &mut dyn Write,
 ) -> Result<Result<(), StateMachineError>, StateMachineError> {
+    let (outline, spellings) = state_type.prepare(state, loading);
+    let check = Check {
+        state_type,
+        loading,
+        saved: &outline,
+    };
+
     thread::scope(|scope| {
         let (mut from_writer, to_loader) = io::pipe()?;
         let loader = thread::Builder::new()
             .name("raft-load-check".into())
             .spawn_scoped(scope, move || {
-                let loaded = check_loads(state_type, paths, &mut from_writer);
+                let loaded = check.run(&mut from_writer);
                 // Otherwise the writer would report a broken pipe in place of the cause.
                 io::copy(&mut from_writer, &mut io::sink())?;
                 Ok(loaded)
             })?;
 
         let mut both = Tee { out, to_loader };
-        encode(state, state_type.encoding, &mut both)?;
+        encode(state, state_type.encoding, &spellings, &mut both)?;
 
         // This ends the loader's input.
         drop(both);
@@ -112,16 +180,33 @@ fn with_path(
     }
 }
 
-fn check_loads(
-    state_type: StateType,
-    paths: Paths,
-    from: &mut dyn Read,
-) -> Result<(), StateMachineError> {
-    // All members take snapshots of the same state, so a panic must not stop them.
-    let load = || decode(state_type, paths, &mut input(from)).map(drop);
-    catch_unwind(AssertUnwindSafe(load))
-        .unwrap_or_else(|_| Err(StateMachineError::new("its `Deserialize` panicked")))
-        .map_err(StateMachineError::unloadable)
+fn paths_of(outline: &Outline) -> Paths {
+    match outline.detail() {
+        Detail::BySite => Paths::Tracked,
+        _ => Paths::Untracked,
+    }
+}
+
+impl Check<'_> {
+    fn run(self, from: &mut dyn Read) -> Result<(), StateMachineError> {
+        let loaded = self
+            .state_type
+            .load_without_panic(paths_of(self.saved), from);
+        let loaded = loaded
+            .map_err(StateMachineError::unloadable)?
+            .outline(self.saved.detail());
+        if loaded.matches(self.saved) {
+            return Ok(());
+        }
+
+        self.loading.note_misreading();
+        let path = self.saved.path_of_difference(&loaded);
+        let separator = if path.is_empty() { "" } else { ": " };
+        Err(StateMachineError::unloadable(format!(
+            "{}{separator}a value is loaded as a different one than was saved",
+            path.escape_debug()
+        )))
+    }
 }
 
 /// Writes the same bytes to the snapshot and to the thread that loads it.
@@ -150,7 +235,7 @@ mod tests {
     use serde::de::DeserializeOwned;
     use serde::{Deserialize, Deserializer, Serialize};
 
-    use super::super::state_type::{BUFFER_BYTES, Encoding};
+    use super::super::state_type::BUFFER_BYTES;
     use super::*;
 
     #[derive(Clone, Serialize, Deserialize)]
@@ -168,12 +253,14 @@ mod tests {
     /// The results of writing both kinds of view.
     fn write_both<S>(state: S, encoding: Encoding) -> [Result<Vec<u8>, String>; 2]
     where
-        S: Serialize + DeserializeOwned + Send + 'static,
+        S: Clone + Serialize + DeserializeOwned + Send + 'static,
     {
         let state_type = StateType::of::<S>(encoding, &[]);
-        let bytes = state_type.encoded(&state).unwrap();
-        let again = bytes.clone();
-        let encoded = encoded_view(bytes, Box::new(|| Some(again)), state_type, loading());
+        let shared = loading();
+        let first = state_type.encoded(&state, &shared).unwrap();
+        let (copy, for_copy) = (state.clone(), Arc::clone(&shared));
+        let again = Box::new(move || state_type.encoded(&copy, &for_copy).ok());
+        let encoded = encoded_view(first, again, state_type, shared);
         let streamed = streamed_view(Box::new(state), state_type, loading());
 
         [encoded, streamed].map(|view| {
@@ -213,8 +300,48 @@ mod tests {
     }
 
     #[test]
+    fn a_snapshot_that_loads_as_a_different_state_fails_with_the_path_of_the_field() {
+        #[derive(Clone, Serialize, Deserialize)]
+        struct Counted {
+            #[serde(skip_deserializing)]
+            visits: u32,
+        }
+
+        for encoding in [Encoding::MessagePack, Encoding::Json] {
+            let pages = BTreeMap::from([("home".to_owned(), Counted { visits: 3 })]);
+
+            for written in write_both(pages, encoding) {
+                let error = written.unwrap_err();
+                assert!(error.contains("*.visits: a value is loaded as"), "{error}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_misread_none_of_any_type_fails_only_one_snapshot() {
+        #[derive(Serialize, Deserialize)]
+        struct Limits {
+            #[serde(default, deserialize_with = "null_is_unlimited")]
+            quota: Option<u64>,
+        }
+
+        fn null_is_unlimited<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
+            Ok(Option::deserialize(from)?.or(Some(u64::MAX)))
+        }
+
+        let loading = loading();
+        let write = || {
+            let state_type = StateType::of::<Limits>(Encoding::MessagePack, &[]);
+            let state = Box::new(Limits { quota: None });
+            streamed_view(state, state_type, Arc::clone(&loading)).write(&mut Vec::new())
+        };
+        assert!(write().is_err());
+        write().unwrap();
+    }
+
+    #[test]
     fn a_panic_while_loading_only_fails_the_snapshot() {
-        #[derive(Serialize)]
+        #[derive(Clone, Serialize)]
         struct Unfinished;
 
         impl<'de> Deserialize<'de> for Unfinished {
@@ -231,7 +358,7 @@ mod tests {
     #[test]
     fn a_failed_write_is_not_blamed_on_the_state() {
         let mut small_disk = [0; 100];
-        let expected = small_disk.as_mut_slice().write_all(&[0; 101]).unwrap_err();
+        let expected = io::Error::from(io::ErrorKind::WriteZero);
 
         let state_type = StateType::of::<String>(Encoding::MessagePack, &[]);
         let view = streamed_view(Box::new(long_text()), state_type, loading());

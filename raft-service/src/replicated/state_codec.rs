@@ -208,9 +208,14 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> StateCodec<T> {
     ) -> Result<SnapshotView, StateMachineError> {
         self.loading.note_snapshot(self.group);
 
-        let bytes = self.state_type.encoded(state)?;
+        let encoded = self.state_type.encoded(state, &self.loading)?;
         let loading = Arc::clone(&self.loading);
-        Ok(encoded_view(bytes, encode_again, self.state_type, loading))
+        Ok(encoded_view(
+            encoded,
+            encode_again,
+            self.state_type,
+            loading,
+        ))
     }
 
     fn versioned(&self, view: DigestView) -> DigestView {

@@ -4,13 +4,23 @@ use std::any::{Any, type_name};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write};
 
 use raft_core::StateMachineError;
+use raft_core::internal::states::{Detail, Outline, Spellings};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+use crate::message_pack::{Audience, MarkFinder, Marks, spell};
 
 /// The encoding in which a state is written. Both are always read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Encoding {
     MessagePack,
+    Json,
+}
+
+/// The encoding in which a state was written.
+#[derive(Clone, Copy)]
+pub(super) enum Stored {
+    MessagePack(Marks),
     Json,
 }
 
@@ -34,12 +44,19 @@ pub(crate) struct StateType {
     /// Reads a state without a header, in place of JSON.
     pub(super) read_former: Option<&'static ReadFormer>,
     /// The bytes after a MessagePack value stay in the input.
-    pub(super) decode: fn(Encoding, Paths, &mut Input<'_>) -> Decoded,
+    pub(super) decode: fn(Stored, Paths, &mut Input<'_>) -> Decoded,
 }
 
 /// A state of any type.
 pub(crate) trait State: Any + Send {
+    /// Writes every nil plainly.
     fn encode(&self, encoding: Encoding, out: &mut Output<'_>) -> Result<(), StateMachineError>;
+
+    /// Appends it as MessagePack.
+    fn spell(&self, spellings: &Spellings, out: &mut Vec<u8>) -> Result<Marks, StateMachineError>;
+
+    /// It is empty if the state cannot be encoded.
+    fn outline(&self, detail: Detail) -> Outline;
 }
 
 pub(crate) type Decoded = Result<Box<dyn State>, StateMachineError>;
@@ -78,6 +95,15 @@ impl<S: Serialize + Send + 'static> State for S {
             Encoding::Json => serde_json::to_writer(out, self).map_err(StateMachineError::new),
             Encoding::MessagePack => rmp_serde::encode::write_named(out, self).map_err(with_cause),
         }
+    }
+
+    fn spell(&self, spellings: &Spellings, out: &mut Vec<u8>) -> Result<Marks, StateMachineError> {
+        let spelled = spellings.used_in(|| spell(self, spellings, Audience::Programs, out));
+        spelled.map_err(with_cause)
+    }
+
+    fn outline(&self, detail: Detail) -> Outline {
+        Outline::of_state(self, detail).unwrap_or_default()
     }
 }
 
@@ -123,21 +149,23 @@ pub(super) fn output(to: &mut dyn Write) -> Output<'_> {
 }
 
 fn decode<S: Serialize + DeserializeOwned + Send + 'static>(
-    encoding: Encoding,
+    stored: Stored,
     paths: Paths,
     from: &mut Input<'_>,
 ) -> Decoded {
-    let state: S = match encoding {
-        Encoding::MessagePack => {
+    let state: S = match stored {
+        Stored::MessagePack(Marks::Absent) if paths == Paths::Untracked => {
             let mut packed = rmp_serde::Deserializer::new(Inlined(from));
-            match paths {
-                Paths::Untracked => S::deserialize(&mut packed).map_err(StateMachineError::new)?,
-                Paths::Tracked => {
-                    serde_path_to_error::deserialize(&mut packed).map_err(StateMachineError::new)?
-                }
-            }
+            S::deserialize(&mut packed).map_err(StateMachineError::new)?
         }
-        Encoding::Json => {
+        // Marks are rare, and each further deserializer would be compiled for each state.
+        Stored::MessagePack(marks) => {
+            let finder = MarkFinder::new(marks);
+            let mut packed = rmp_serde::Deserializer::new(finder.watch(Inlined(from)));
+            serde_path_to_error::deserialize(finder.with_marks(&mut packed))
+                .map_err(StateMachineError::new)?
+        }
+        Stored::Json => {
             let mut json = serde_json::Deserializer::from_reader(from);
             let state = serde_path_to_error::deserialize(&mut json);
             let state = state.map_err(StateMachineError::new)?;

@@ -17,11 +17,12 @@ use crate::message_pack::{Entry, is_reordering, offset_in};
 pub(crate) struct Decoder<'a> {
     /// Whether it decodes these bytes.
     pub(crate) loads: &'a dyn Fn(&mut dyn Read) -> bool,
-    /// `None` for a command, which is only read.
-    pub(crate) rewrites: Option<&'a Rewriter<'a>>,
+    pub(crate) rewrites: &'a Rewriter<'a>,
+    /// A command is only read, so it loses nothing that the program does not write.
+    pub(crate) is_state: bool,
 }
 
-/// Decodes a state, and encodes it again. `None` if either fails.
+/// Decodes a value, and encodes it again. `None` if either fails.
 type Rewriter<'a> = dyn Fn(&mut dyn Read) -> Option<Vec<u8>> + 'a;
 
 /// A stored map, and the rewritten one at the same position. That is a different element if the order has changed, so only a trial
@@ -44,11 +45,17 @@ pub(super) struct Trials<'a> {
 /// Hashes of the keys that a map has before and after. They stand for its type, which the bytes do not name.
 type Kind = [u64; 2];
 
+/// A hash of the way to some values, which is the same for all entries of a real map. It stands for their type too.
+pub(super) type Place = u64;
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Question<'a> {
     Accepts(Entry<'a>),
     IsTag(&'a [u8]),
     Ignores(&'a [u8]),
+    IsStruct,
+    HasCatchAll,
+    Swallows(&'a [u8]),
 }
 
 /// The stored bytes with their changes, without a copy.
@@ -60,6 +67,11 @@ const UNACCEPTABLE: &[u8] = b"\xd4\x00\x00";
 const EMPTY_COLLECTIONS: [&[u8]; 2] = [b"\x90", b"\x80"];
 /// A text that names no field and no variant.
 pub(super) const UNKNOWN_NAME: &[u8] = b"\xa1\x00";
+/// The variant with the largest index, as a tag and as a whole enum. Only `#[serde(other)]` makes a variant of it.
+const UNKNOWN_VARIANTS: [&[u8]; 2] = [
+    b"\xcf\xff\xff\xff\xff\xff\xff\xff\xff",
+    b"\x81\xcf\xff\xff\xff\xff\xff\xff\xff\xff\xc0",
+];
 /// Each question decodes the bytes again.
 pub(super) const QUESTIONS_MAX: usize = 64;
 
@@ -70,6 +82,10 @@ impl<'a> Pair<'a> {
             map,
             counterpart: map,
         }
+    }
+
+    fn kind(self) -> Kind {
+        [self.map, self.counterpart].map(|map| hash_of_keys(&[map]))
     }
 }
 
@@ -91,22 +107,14 @@ impl<'a> Trials<'a> {
 
     /// Whether the stored bytes still decode if the map begins with a further entry.
     pub(super) fn accepts(&mut self, pair: Pair<'_>, entry: Entry<'a>) -> bool {
-        self.ask(pair, Question::Accepts(entry), |trials| {
-            let mut entries = pair.map;
-            let length = read_map_len(&mut entries).expect("it was read as a map");
-            let (head, _) = pair.map.split_at(pair.map.len() - entries.len());
-
-            let mut longer = vec![Marker::Map32.to_u8()];
-            longer.extend(length.saturating_add(1).to_be_bytes());
-            longer.extend(entry.0);
-            longer.extend(entry.1);
-            trials.loads(head, &longer)
+        self.ask(pair.kind(), Question::Accepts(entry), |trials| {
+            trials.loads_with(pair.map, entry)
         })
     }
 
     /// Whether this entry of the map takes only certain texts, as the tag of an enum does.
     pub(super) fn is_tag(&mut self, pair: Pair<'_>, (key, value): Entry<'a>) -> bool {
-        self.ask(pair, Question::IsTag(key), |trials| {
+        self.ask(pair.kind(), Question::IsTag(key), |trials| {
             !trials.loads(value, UNKNOWN_NAME)
         })
     }
@@ -120,7 +128,7 @@ impl<'a> Trials<'a> {
         values: &[&[u8]],
         replacements: &[Vec<u8>],
     ) -> bool {
-        self.ask(pair, Question::Ignores(key), |trials| {
+        self.ask(pair.kind(), Question::Ignores(key), |trials| {
             let is_same_with = |replacement: &[u8]| {
                 let changed = trials.rewrites(values, replacement)?;
                 Some(is_reordering(&changed, trials.rewritten))
@@ -135,13 +143,35 @@ impl<'a> Trials<'a> {
         })
     }
 
+    /// Whether the maps at a place pass over an unknown key. `map` is one of them.
+    pub(super) fn is_struct(&mut self, place: Place, map: &[u8]) -> bool {
+        self.ask([place; 2], Question::IsStruct, |trials| {
+            trials.loads_with(map, (UNKNOWN_NAME, UNACCEPTABLE))
+        })
+    }
+
+    /// Whether the texts at a place are variants of an enum with `#[serde(other)]`. `text` is one of them.
+    pub(super) fn has_catch_all(&mut self, place: Place, text: &[u8]) -> bool {
+        self.ask([place; 2], Question::HasCatchAll, |trials| {
+            let takes = |replacement| trials.loads(text, replacement);
+            UNKNOWN_VARIANTS.into_iter().any(takes) && !takes(UNACCEPTABLE)
+        })
+    }
+
+    /// Whether the program makes the same of this `text` as of an unknown name.
+    pub(super) fn swallows(&mut self, place: Place, text: &'a [u8]) -> bool {
+        self.ask([place; 2], Question::Swallows(text), |trials| {
+            let changed = trials.rewrites(&[text], UNKNOWN_NAME);
+            changed.is_some_and(|changed| is_reordering(&changed, trials.rewritten))
+        })
+    }
+
     fn ask(
         &mut self,
-        pair: Pair<'_>,
+        kind: Kind,
         question: Question<'a>,
         trial: impl FnOnce(&Self) -> bool,
     ) -> bool {
-        let kind = [pair.map, pair.counterpart].map(|map| hash_of_keys(&[map]));
         if let Some(answer) = self.answers.get(&(kind, question)) {
             return *answer;
         }
@@ -155,15 +185,26 @@ impl<'a> Trials<'a> {
         answer
     }
 
+    fn loads_with(&self, map: &[u8], (key, value): Entry<'_>) -> bool {
+        let mut entries = map;
+        let length = read_map_len(&mut entries).expect("it was read as a map");
+        let (head, _) = map.split_at(map.len() - entries.len());
+
+        let mut longer = vec![Marker::Map32.to_u8()];
+        longer.extend(length.saturating_add(1).to_be_bytes());
+        longer.extend(key);
+        longer.extend(value);
+        self.loads(head, &longer)
+    }
+
     fn loads(&self, part: &[u8], replacement: &[u8]) -> bool {
         let mut changed = Pieces::new(self.stored, &[part], replacement);
         try_made_up(|| (self.decoder.loads)(&mut changed)).unwrap_or(false)
     }
 
     fn rewrites(&self, parts: &[&[u8]], replacement: &[u8]) -> Option<Vec<u8>> {
-        let rewrite = self.decoder.rewrites?;
         let mut changed = Pieces::new(self.stored, parts, replacement);
-        try_made_up(|| rewrite(&mut changed))?
+        try_made_up(|| (self.decoder.rewrites)(&mut changed))?
     }
 }
 

@@ -83,6 +83,10 @@ mod tests {
         type Command = Result<(bool, u8, i16, f32, char, String), Option<Vec<Range<u64>>>>;
         let program = Program::new(Shape::of::<Command, std::ffi::CString>(), Some(2));
         let untyped = Program::new(Shape::of::<serde_json::Value, ()>().without_names(), None);
+        let [program, untyped] = [program, untyped].map(|mut program| {
+            program.reads_marks = false;
+            program
+        });
         let mut record = Record::assume(program);
         record.peers = [2, 3].map(|id| (NodeId::new(id), untyped.clone())).into();
 

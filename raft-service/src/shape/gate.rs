@@ -1,6 +1,7 @@
 //! Holds back a command with a variant that a member of its group may not know. Every replica of the process calls this.
 
 use std::collections::BTreeMap;
+use std::future::ready;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
@@ -16,7 +17,7 @@ use tokio::time::timeout;
 
 use super::program::Shape;
 use super::record::Record;
-use crate::by_name::{Encoded, scan};
+use crate::by_name::{Encoded, has_marks, scan};
 
 pub(super) struct Gate {
     /// Whether the process is a host. The groups of a host have different members, so a use in one says nothing about the others.
@@ -25,6 +26,8 @@ pub(super) struct Gate {
     holds_any: AtomicBool,
     /// The same for adapting a command, which only a held field with a default can need.
     holds_optional_field: AtomicBool,
+    /// The same for a command with a mark.
+    holds_marks: AtomicBool,
     known: RwLock<Known>,
     announcements: mpsc::Sender<(NodeId, Vec<u8>)>,
     first_uses: mpsc::Sender<FirstUse>,
@@ -64,6 +67,8 @@ struct Known {
     versions: Arc<LastVersions>,
     /// The peers that have announced a program, each with the used variants that it lacks.
     lacked: BTreeMap<NodeId, Variants>,
+    /// A peer whose last program cannot read a mark.
+    without_marks: Option<NodeId>,
 }
 
 const QUEUED_MAX: usize = 256;
@@ -77,6 +82,7 @@ impl Gate {
             is_host,
             holds_any: AtomicBool::new(!known.held.is_empty()),
             holds_optional_field: AtomicBool::new(known.holds_optional_field()),
+            holds_marks: AtomicBool::new(known.without_marks.is_some()),
             known: RwLock::new(known),
             announcements: announcement_sender,
             first_uses: first_use_sender,
@@ -101,6 +107,8 @@ impl Gate {
             .store(!next.held.is_empty(), Ordering::Relaxed);
         self.holds_optional_field
             .store(next.holds_optional_field(), Ordering::Relaxed);
+        self.holds_marks
+            .store(next.without_marks.is_some(), Ordering::Relaxed);
         *known = next;
     }
 
@@ -147,11 +155,15 @@ impl Known {
             .filter_map(|(id, program)| Some((*id, program.version?)))
             .collect();
 
+        let mut peers = record.peers.iter();
+        let without_marks = peers.find_map(|(id, program)| (!program.reads_marks).then_some(*id));
+
         Self {
             shape,
             held,
             versions: Arc::new(versions),
             lacked,
+            without_marks,
         }
     }
 
@@ -203,6 +215,20 @@ impl ProgramHooks for Gate {
             .unwrap_or(payload)
     }
 
+    fn objection(&self, payload: &Bytes) -> Option<ProposeError> {
+        if !self.holds_marks.load(Ordering::Relaxed) {
+            return None;
+        }
+        let command = machine_command(payload).ok()??;
+
+        let known = self.known();
+        let member = known.without_marks?;
+        has_marks(&known.shape.0.command, &command).then(|| ProposeError::NewVariant {
+            variant: "a `Some` around `None` or null in `ByName`".into(),
+            member,
+        })
+    }
+
     fn admit_to(
         &self,
         group: GroupId,
@@ -210,6 +236,10 @@ impl ProgramHooks for Gate {
         version: &dyn Fn() -> Option<u16>,
         within: Option<Duration>,
     ) -> Option<Admission> {
+        if let Some(objection) = self.objection(payload) {
+            return Some(Box::pin(ready(Err(objection))));
+        }
+
         let held = self.held_in(payload)?;
         let version = version()?;
 
@@ -255,5 +285,42 @@ impl ProgramHooks for Gate {
 
     fn last_versions(&self) -> Arc<LastVersions> {
         Arc::clone(&self.known().versions)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::codec::encode_command;
+
+    use super::super::program::Program;
+    use super::*;
+    use crate::ByName;
+
+    #[tokio::test]
+    async fn a_command_with_a_mark_waits_until_every_peer_reads_marks() {
+        type Command = ByName<Option<Option<u8>>>;
+
+        let current = Program::new(Shape::of::<Command, ()>(), Some(0));
+        let mut former = current.clone();
+        former.reads_marks = false;
+        let mut record = Record::assume(current.clone());
+        let peer = NodeId::new(2);
+
+        for is_host in [false, true] {
+            record.peers.insert(peer, former.clone());
+            let (gate, _inbox) = Gate::new(&record, is_host);
+            let admission = |limit| {
+                let payload = encode_command::<Command>(&ByName::new(limit), false).unwrap();
+                gate.admit_to(GroupId::default(), &payload.into(), &|| Some(0), None)
+            };
+
+            assert!(admission(None).is_none());
+            let held = admission(Some(None)).unwrap().await;
+            assert!(matches!(held, Err(ProposeError::NewVariant { member, .. }) if member == peer));
+
+            record.peers.insert(peer, current.clone());
+            gate.follow(&record);
+            assert!(admission(Some(None)).is_none());
+        }
     }
 }

@@ -173,6 +173,9 @@ pub(crate) struct Program {
     /// Those variants, if it is known to have some.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     shifted: Option<Shifted>,
+    /// Whether it reads format 2 of `ByName`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) reads_marks: bool,
 }
 
 /// The largest shape as JSON. With its used variants, it must fit into a message.
@@ -400,6 +403,7 @@ impl Program {
             retired_fields,
             is_unshifted,
             shifted,
+            reads_marks: true,
         }
     }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rollouts::{Command, Fleet, Tally};
 use super::until;
+use crate::message_pack::present;
 use crate::{ByName, EntryMeta, Replicated};
 
 #[derive(Serialize, Deserialize)]
@@ -198,5 +199,58 @@ async fn the_former_program_loads_every_group_after_a_host_has_rejected_one() {
     for name in ["acme", "young"] {
         let group = former.groups().get(name).await.unwrap();
         until(async || group.read(|it| it.count).await == Ok(1)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_partial_update_is_applied_as_it_was_built_and_survives_a_snapshot() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Patch {
+        limit: Option<Option<u8>>,
+        #[serde(default, deserialize_with = "present")]
+        phone: Option<Option<u8>>,
+    }
+
+    let patches = [None, Some(None), Some(Some(7))].map(|value| Patch {
+        limit: value,
+        phone: value,
+    });
+
+    for is_hosted in [false, true] {
+        let (mut fleet, groups) = Fleet::of::<Queue<Patch>>(is_hosted).await;
+        for patch in &patches {
+            groups[1].execute(patch.clone().into()).await.unwrap();
+        }
+        for group in &groups {
+            assert_eq!(group.read(|queue| queue.0.clone()).await.unwrap(), patches);
+        }
+
+        groups[0].node().await.unwrap().snapshot().await.unwrap();
+        let restarted = fleet.start::<Queue<Patch>>(1).await.group().await;
+        assert_eq!(
+            restarted.read(|queue| queue.0.clone()).await.unwrap(),
+            patches
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_command_that_would_change_is_rejected_with_its_field() {
+    #[derive(Serialize, Deserialize)]
+    struct Visit {
+        #[serde(skip_deserializing)]
+        guests: u8,
+    }
+
+    for is_hosted in [false, true] {
+        let (_fleet, groups) = Fleet::of::<Tally<ByName<Visit>>>(is_hosted).await;
+
+        let problem = groups[0]
+            .execute(Visit { guests: 2 }.into())
+            .await
+            .unwrap_err();
+        assert_eq!(problem.status(), 400);
+        assert!(problem.message.contains("in `guests`"), "{problem}");
+        assert_eq!(groups[0].execute(Visit { guests: 0 }.into()).await, Ok(1));
     }
 }

@@ -314,7 +314,9 @@ impl Node {
         let loading = Arc::clone(&process.loading);
         let replica = self.replicas.get_mut(&group).unwrap();
 
-        let encoded = state_type.encoded(replica.state.as_ref().unwrap()).unwrap();
+        let encoded = state_type
+            .encoded(replica.state.as_ref().unwrap(), &loading)
+            .unwrap();
         let view = encoded_view(encoded, Box::new(|| None), state_type, loading);
         let mut bytes = Vec::new();
         view.write(&mut bytes).unwrap();

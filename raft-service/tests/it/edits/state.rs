@@ -35,6 +35,7 @@ pub(super) fn edits() -> Vec<Edit> {
         rename_skipped_option(),
         rename_field_of_variant(),
         rename_variant(),
+        rename_variant_beside_catch_all(),
         add_field(),
         retype_field(),
         skip_empty_field(),
@@ -339,6 +340,24 @@ fn rename_variant() -> Edit {
     Edit::new::<With<Details<Payment>>>(
         "rename a variant in the state",
         Outcome::Rejected(["unknown variant `Card`", KEEP_THE_NAME]),
+    )
+}
+
+fn rename_variant_beside_catch_all() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Payment {
+        Cash,
+        CreditCard {
+            holder: Option<String>,
+        },
+        #[serde(other)]
+        Unknown,
+    }
+
+    Edit::new::<With<Details<Payment>>>(
+        "rename a variant in the state, beside `#[serde(other)]`",
+        Outcome::Rejected(["orders.*.details.payment.type.Card", KEEP_THE_NAME]),
     )
 }
 

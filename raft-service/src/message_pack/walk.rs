@@ -53,6 +53,22 @@ pub(crate) fn has_map(mut value: &[u8]) -> bool {
     std::iter::from_fn(|| take_token(&mut value)).any(|it| matches!(it, Token::Map(_)))
 }
 
+/// The encoded texts in a value, keys included.
+pub(crate) fn texts(mut value: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let tokens = std::iter::from_fn(move || {
+        let start = value;
+        take_token(&mut value)?;
+        start.get(..start.len() - value.len())
+    });
+
+    tokens.filter(|token| {
+        matches!(
+            marker(token),
+            Marker::FixStr(_) | Marker::Str8 | Marker::Str16 | Marker::Str32
+        )
+    })
+}
+
 /// Whether two values differ at most in the order within their maps and sequences. Needs no memory.
 pub(crate) fn is_reordering(mut one: &[u8], mut other: &[u8]) -> bool {
     const DEPTH_MAX: usize = 128;
