@@ -10,6 +10,7 @@ pub mod stamps;
 pub mod states;
 pub mod stores;
 pub mod tasks;
+pub mod text;
 
 use crate::entry::Entry;
 

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use raft_backends::{TomlDocument, TomlError};
+use raft_core::internal::text;
 
 use super::failure::{Failure, OrFail as _};
 
@@ -23,16 +24,7 @@ pub fn document<'a>(
 
 /// The text of a file, which must be UTF-8.
 pub fn read_text(path: &Path) -> Result<String, Failure> {
-    let name = path.display();
-    let bytes = std::fs::read(path).or_fail(|| format!("cannot read {name}"))?;
-    let text = String::from_utf8(bytes)
-        .ok()
-        .filter(|text| !text.contains('\0'));
-    text.ok_or_else(|| {
-        Failure::new(format!(
-            "{name} is in UTF-16 or a different encoding, or is not text: save it as UTF-8"
-        ))
-    })
+    text::read_text(path).or_fail(|| format!("cannot read {}", path.display()))
 }
 
 /// The prefix of a service's variables. It has two underscores, because Kubernetes sets `NAME_PORT` and others.

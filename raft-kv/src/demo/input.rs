@@ -36,7 +36,7 @@ impl Input {
     pub(super) fn read(file: Option<&Path>, entries: u64) -> Result<Self, Failure> {
         let (origin, records) = match file {
             Some(path) => {
-                let text = std::fs::read_to_string(path)
+                let text = raft_core::internal::text::read_text(path)
                     .or_fail(|| format!("cannot read --input {}", path.display()))?;
                 (path.display().to_string(), lines(&text))
             }

@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use raft_core::internal::text::read_text;
+
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::private_file;
 
@@ -36,8 +38,8 @@ impl New {
 
 /// The text of a file. `None` if it does not exist.
 pub(super) fn read_if_exists(path: &Path) -> Result<Option<String>, Failure> {
-    match fs::read(path) {
-        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+    match read_text(path) {
+        Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).or_fail(|| format!("cannot read {}", path.display())),
     }
