@@ -9,7 +9,7 @@ use rustls::pki_types::pem;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// A file cannot be read, or is not PEM.
+    /// A file cannot be read, or is not text.
     #[error("cannot read {what} from {path:?}: {source}")]
     Unreadable {
         /// The expected content.
@@ -18,6 +18,17 @@ pub enum TlsError {
         path: PathBuf,
         /// The error of reading it.
         source: pem::Error,
+    },
+    /// A PEM block is malformed, or does not belong in its file. The text never quotes the file.
+    #[error("{path:?} cannot be used: line {line} {reason}")]
+    #[non_exhaustive]
+    Pem {
+        /// The file.
+        path: PathBuf,
+        /// The number of the line, from 1.
+        line: usize,
+        /// The fault, and the remedy.
+        reason: &'static str,
     },
     /// A file lacks its expected content.
     #[error("{path:?} contains no {what}")]
@@ -74,6 +85,19 @@ pub enum TlsError {
 pub(super) fn unusable(path: &Path) -> impl FnOnce(rustls::Error) -> TlsError {
     let path = path.to_owned();
     move |source| TlsError::Unusable { path, source }
+}
+
+/// The path of a file that cannot be read, for an error. A key or a secret of at least `characters_min` may have been given in
+/// its place. Only a part that exists, or is too short, cannot be one.
+pub(super) fn shown_path(path: &Path, characters_min: usize) -> PathBuf {
+    let existing = path.ancestors().find(|part| part.exists());
+    let existing = existing.unwrap_or(Path::new(""));
+
+    if path.as_os_str().len() - existing.as_os_str().len() < characters_min {
+        path.to_owned()
+    } else {
+        existing.join("(not shown, because it may be a secret instead of a path)")
+    }
 }
 
 impl From<TlsError> for io::Error {

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use raft_core::id::{ClusterId, NodeId};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem};
+use raft_core::internal::text::read_text;
+use rustls::pki_types::pem::{self, PemObject, SectionKind};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::config::TlsConfig;
-use super::error::{TlsError, unusable};
+use super::error::{TlsError, shown_path, unusable};
 use super::issuer::{HOLDER, Issuer};
 use super::names::NamePattern;
+use super::pem::{PemBlock, pem_blocks};
 use super::revocations::Revocations;
 use super::secret::SecretText;
 
@@ -32,10 +34,10 @@ pub(super) struct Owner {
     pub(super) cluster: ClusterId,
 }
 
-/// The text of a PEM file, and its path for errors.
+/// The blocks of a PEM file, and its path for errors.
 pub(super) struct Pem<'a> {
     path: &'a Path,
-    text: String,
+    blocks: Vec<PemBlock>,
 }
 
 /// The time of the last change and the size of each file, by which a change is noticed. `None` for a file
@@ -46,6 +48,9 @@ pub(super) struct Stamps(Vec<Option<(SystemTime, u64)>>);
 const CERTIFICATE: &str = "certificate";
 const AUTHORITY: &str = "CA certificate";
 const LIST: &str = "certificate revocation list";
+const KEY: &str = "private key";
+/// The shortest private key has so many characters in Base64.
+const KEY_CHARACTERS_MIN: usize = 64;
 
 impl Files {
     /// Without an `owner`, a secret gives the certificate of a holder that is not a node.
@@ -53,7 +58,7 @@ impl Files {
         let issuers = issuers(config)?;
         let (chain, key) = match issue(config, &issuers, owner) {
             Some(issued) => issued,
-            None => (chain(&config.certificate)?, private_key(&config.key)?),
+            None => chain_and_key(&config.certificate, &config.key, &config.authorities)?,
         };
 
         let (mut authorities, revocations) = if config.trusts_only_secret() {
@@ -126,16 +131,18 @@ fn issue(
 }
 
 impl<'a> Pem<'a> {
-    pub(super) fn new(path: &'a Path, text: &str) -> Self {
-        // A byte-order mark hides the section that follows it, also in files that were concatenated.
-        let text = text.replace('\u{feff}', "");
-        Self { path, text }
+    pub(super) fn new(path: &'a Path, text: &str) -> Result<Self, TlsError> {
+        let blocks = pem_blocks(path, text)?;
+        Ok(Self { path, blocks })
     }
 
     fn read(what: &'static str, path: &'a Path) -> Result<Self, TlsError> {
-        let bytes = std::fs::read(path).map_err(pem::Error::Io);
-        let bytes = bytes.map_err(unreadable(what, path))?;
-        Ok(Self::new(path, &String::from_utf8_lossy(&bytes)))
+        let text = read_text(path).map_err(|error| TlsError::Unreadable {
+            what,
+            path: shown_path(path, KEY_CHARACTERS_MIN),
+            source: pem::Error::Io(error),
+        })?;
+        Self::new(path, &text)
     }
 
     pub(super) fn chain(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
@@ -148,18 +155,54 @@ impl<'a> Pem<'a> {
     ) -> Result<(Vec<CertificateDer<'static>>, Revocations), TlsError> {
         let authorities = self.at_least_one(AUTHORITY)?;
         let mut revocations = Revocations::default();
-        let added = revocations.add(self.all(LIST)?);
+        let added = revocations.add(self.all());
         added.map_err(unusable(self.path))?;
         Ok((authorities, revocations))
     }
 
-    fn all<T: PemObject>(&self, what: &'static str) -> Result<Vec<T>, TlsError> {
-        let sections: Result<_, _> = T::pem_slice_iter(self.text.as_bytes()).collect();
-        sections.map_err(unreadable(what, self.path))
+    fn private_key(&self) -> Result<PrivateKeyDer<'static>, TlsError> {
+        let mut keys = self.blocks.iter().filter_map(|block| {
+            let key = PrivateKeyDer::from_pem(block.kind, block.der.clone())?;
+            Some((block, key))
+        });
+        match (keys.next(), keys.next()) {
+            (Some((_, key)), None) => Ok(key),
+            (_, Some((second, _))) => Err(self.unused(
+                second,
+                "begins a second private key: keep only the certificate's key",
+            )),
+            (None, None) => Err(TlsError::Missing {
+                what: KEY,
+                path: self.path.to_owned(),
+            }),
+        }
+    }
+
+    /// Fails if the file has a block of this kind.
+    fn reject(&self, kind: SectionKind, reason: &'static str) -> Result<(), TlsError> {
+        match self.blocks.iter().find(|block| block.kind == kind) {
+            Some(block) => Err(self.unused(block, reason)),
+            None => Ok(()),
+        }
+    }
+
+    fn unused(&self, block: &PemBlock, reason: &'static str) -> TlsError {
+        TlsError::Pem {
+            path: self.path.to_owned(),
+            line: block.line,
+            reason,
+        }
+    }
+
+    fn all<T: PemObject>(&self) -> Vec<T> {
+        self.blocks
+            .iter()
+            .filter_map(|block| T::from_pem(block.kind, block.der.clone()))
+            .collect()
     }
 
     fn at_least_one<T: PemObject>(&self, what: &'static str) -> Result<Vec<T>, TlsError> {
-        let sections = self.all(what)?;
+        let sections = self.all();
         if sections.is_empty() {
             let path = self.path.to_owned();
             return Err(TlsError::Missing { what, path });
@@ -187,14 +230,23 @@ fn stamp(path: &PathBuf) -> Option<(SystemTime, u64)> {
     Some((metadata.modified().ok()?, metadata.len()))
 }
 
-pub(super) fn chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    Pem::read(CERTIFICATE, path)?.chain()
-}
+/// One file may have both, and may be the file `authorities` too.
+pub(super) fn chain_and_key(
+    certificate: &Path,
+    key: &Path,
+    authorities: &Path,
+) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
+    let read = |what, path| {
+        let file = Pem::read(what, path)?;
+        if path != authorities {
+            let reason = "begins a revocation list, which has no effect here: move it to the file of the CAs";
+            file.reject(SectionKind::Crl, reason)?;
+        }
+        Ok::<_, TlsError>(file)
+    };
 
-pub(super) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
-    let what = "a private key";
-    let file = Pem::read(what, path)?;
-    PrivateKeyDer::from_pem_slice(file.text.as_bytes()).map_err(unreadable(what, path))
+    let chain = read(CERTIFICATE, certificate)?.chain()?;
+    Ok((chain, read(KEY, key)?.private_key()?))
 }
 
 /// The CAs in the file `path`, and the revocation lists in that file and in the file `lists`.
@@ -203,14 +255,67 @@ pub(super) fn authorities(
     lists: Option<&Path>,
 ) -> Result<(Vec<CertificateDer<'static>>, Arc<Revocations>), TlsError> {
     let (authorities, mut revocations) = Pem::read(AUTHORITY, path)?.authorities()?;
-    if let Some(path) = lists {
-        let added = revocations.add(Pem::read(LIST, path)?.at_least_one(LIST)?);
-        added.map_err(unusable(path))?;
+    if let Some(lists) = lists {
+        let file = Pem::read(LIST, lists)?;
+        if lists != path {
+            let reason = "begins a certificate, which revokes nothing: keep only revocation lists in this file";
+            file.reject(SectionKind::Certificate, reason)?;
+        }
+        let added = revocations.add(file.at_least_one(LIST)?);
+        added.map_err(unusable(lists))?;
     }
     Ok((authorities, Arc::new(revocations)))
 }
 
-fn unreadable(what: &'static str, path: &Path) -> impl FnOnce(pem::Error) -> TlsError {
-    let path = path.to_owned();
-    move |source| TlsError::Unreadable { what, path, source }
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CA: &str = "-----BEGIN CERTIFICATE-----\nAQID\n-----END CERTIFICATE-----\n";
+
+    #[test]
+    fn a_block_is_rejected_in_a_file_where_it_would_have_no_effect() {
+        let place = tempfile::tempdir().unwrap();
+        let file = |name: &str, labels: &[&str]| {
+            let blocks = labels.iter().map(|label| CA.replace("CERTIFICATE", label));
+            std::fs::write(place.path().join(name), String::from_iter(blocks)).unwrap();
+            place.path().join(name)
+        };
+        let ca = file("ca", &["CERTIFICATE"]);
+        let both = file("both", &["CERTIFICATE", "PRIVATE KEY"]);
+        let all = file("all", &["CERTIFICATE", "PRIVATE KEY", "X509 CRL"]);
+        let keys = file("keys", &["PRIVATE KEY", "RSA PRIVATE KEY"]);
+
+        chain_and_key(&both, &both, &ca).unwrap();
+        chain_and_key(&all, &all, &all).unwrap();
+        for (error, expected) in [
+            (
+                chain_and_key(&all, &both, &ca).err(),
+                "line 7 begins a revocation list",
+            ),
+            (
+                chain_and_key(&both, &all, &ca).err(),
+                "line 7 begins a revocation list",
+            ),
+            (
+                chain_and_key(&both, &keys, &ca).err(),
+                "line 4 begins a second private key",
+            ),
+            (
+                authorities(&ca, Some(&all)).err(),
+                "line 1 begins a certificate",
+            ),
+        ] {
+            let error = error.unwrap().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_key_in_place_of_its_path_is_not_quoted() {
+        let key = rcgen::KeyPair::generate().unwrap().serialize_pem();
+        let error = Pem::read(KEY, Path::new(&key)).err().unwrap().to_string();
+        assert!(error.contains("instead of a path"), "{error}");
+        assert!(key.lines().all(|line| !error.contains(line)), "{error}");
+    }
 }

@@ -99,7 +99,7 @@ pub fn https_client(
         cluster: None,
     };
     let own = own.map(|(certificate, key)| {
-        let (chain, key) = (files::chain(certificate)?, files::private_key(key)?);
+        let (chain, key) = files::chain_and_key(certificate, key, authorities)?;
         CertifiedKey::from_der(chain, key, &provider).map_err(unusable(certificate))
     });
     let own = own.transpose()?.map(Arc::new);

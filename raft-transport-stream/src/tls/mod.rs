@@ -67,11 +67,13 @@ mod issuer;
 mod material;
 mod names;
 mod peer;
-mod public_text;
+mod pem;
 mod readers;
 mod revocations;
 mod secret;
 mod secret_failures;
+#[doc(hidden)]
+pub mod secret_lines;
 mod trust;
 mod verify;
 mod x509;
@@ -83,6 +85,8 @@ pub use explain::{explain, of_alert};
 pub use https::{ClientCertificate, https_client};
 pub use material::Material;
 pub use names::{NamePattern, NodeName};
+#[doc(hidden)]
+pub use pem::{PemBlock, pem_blocks};
 pub use verify::verify_chain;
 
 /// The protocol on top of TLS, named in its handshake (ALPN). The handshake fails with a different program, or

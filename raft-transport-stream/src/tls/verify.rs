@@ -25,8 +25,8 @@ pub fn verify_chain(
     is_server: bool,
     unix_time: Duration,
 ) -> Result<(), TlsError> {
-    let certificates = Pem::new(chain.0, chain.1).chain()?;
-    let (trusted, revocations) = Pem::new(authorities.0, authorities.1).authorities()?;
+    let certificates = Pem::new(chain.0, chain.1)?.chain()?;
+    let (trusted, revocations) = Pem::new(authorities.0, authorities.1)?.authorities()?;
     let trust = Trust::new(&trusted, &Arc::new(revocations), &provider());
     let trust = trust.map_err(unusable(authorities.0))?;
     let time = UnixTime::since_unix_epoch(unix_time);

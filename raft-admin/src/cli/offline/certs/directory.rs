@@ -40,8 +40,8 @@ impl<'a> Directory<'a> {
             ))
         };
 
-        let (trusted, secret) = match (read_if_exists(&pem)?, read_if_exists(&key)?) {
-            (Some(trusted), Some(secret)) => (pem::split(&trusted), secret),
+        let (trusted, secret) = match (pem::read(&pem)?, pem::read(&key)?) {
+            (Some(trusted), Some(secret)) => (trusted, secret),
             (None, None) => return Ok(None),
             (Some(_), None) => return Err(incomplete(&pem, &key)),
             (None, Some(_)) => return Err(incomplete(&key, &pem)),
@@ -242,7 +242,7 @@ impl<'a> Directory<'a> {
     /// The CA that a rotation is replacing.
     fn old_authority(&self) -> Result<Option<Authority>, Failure> {
         let path = self.path.join(OLD_KEY);
-        let Some(key) = read_if_exists(&path)? else {
+        let Some(key) = pem::read(&path)? else {
             return Ok(None);
         };
         let old = Authority::find(&self.trusted, &key);
@@ -269,8 +269,7 @@ impl<'a> Directory<'a> {
     }
 
     fn sections(&self, file: &str) -> Result<Vec<Section>, Failure> {
-        let text = read_if_exists(&self.path.join(file))?;
-        Ok(pem::split(&text.unwrap_or_default()))
+        Ok(pem::read(&self.path.join(file))?.unwrap_or_default())
     }
 
     fn file_of(&self, holder: &Holder, ending: &str) -> PathBuf {

@@ -58,14 +58,17 @@ impl Authority {
         ];
         set_validity(&mut params, now, 3650);
         Ok(Self {
-            certificate: Section::new(params.self_signed(&key)?.pem()),
+            certificate: Section::new("CERTIFICATE", params.self_signed(&key)?.der().to_vec()),
             issuer: Issuer::new(params, key),
         })
     }
 
-    /// The CA among `sections` that has this key (PEM). `None` if there is none.
-    pub(super) fn find(sections: &[Section], key: &str) -> Result<Option<Self>, Error> {
-        let key = KeyPair::from_pem(key)?;
+    /// The CA among `sections` that has the key in `key_file`. `None` if there is none.
+    pub(super) fn find(sections: &[Section], key_file: &[Section]) -> Result<Option<Self>, Error> {
+        let key = key_file
+            .iter()
+            .find(|section| section.certificate().is_none());
+        let key = KeyPair::try_from(key.ok_or(Error::CouldNotParseKeyPair)?.der.as_slice())?;
         let with_key = sections.iter().filter_map(|section| {
             let parsed = section.certificate()?;
             let has_key = parsed.public_key().subject_public_key.as_ref() == key.public_key_raw();
@@ -75,7 +78,7 @@ impl Authority {
             return Ok(None);
         };
         Ok(Some(Self {
-            issuer: Issuer::from_ca_cert_pem(&certificate.text, key)?,
+            issuer: Issuer::from_ca_cert_der(&certificate.der.as_slice().into(), key)?,
             certificate: certificate.clone(),
         }))
     }
@@ -117,7 +120,7 @@ impl Authority {
         let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
         let certificate = self.in_own_name("CERTIFICATE", certificate.der(), 3)?;
-        Ok((certificate, key.serialize_pem()))
+        Ok((certificate.text, key.serialize_pem()))
     }
 
     /// Replaces this CA's revocation lists among `sections` by one list that also has `certificates`.
@@ -171,13 +174,13 @@ impl Authority {
         };
 
         let list = list.signed_by(&self.issuer)?;
-        sections.push(Section::new(self.in_own_name("X509 CRL", list.der(), 2)?));
+        sections.push(self.in_own_name("X509 CRL", list.der(), 2)?);
         Ok(())
     }
 
     /// Puts this CA's exact name into the field `issuer_at` of a signed structure (RFC 5280), and signs it again. Returns
-    /// PEM with this label. rcgen keeps one value for each attribute, so it shortens a name such as `DC=com, DC=example`.
-    fn in_own_name(&self, label: &str, signed: &[u8], issuer_at: usize) -> Result<String, Error> {
+    /// a section with this label. rcgen keeps one value for each attribute, so it shortens a name such as `DC=com, DC=example`.
+    fn in_own_name(&self, label: &str, signed: &[u8], issuer_at: usize) -> Result<Section, Error> {
         #[expect(
             clippy::redundant_closure_for_method_calls,
             reason = "the method is not general enough in its lifetimes"
@@ -197,9 +200,10 @@ impl Authority {
         let signature = self.issuer.key().sign(&content)?;
         let signature =
             yasna::construct_der(|der| der.write_bitvec_bytes(&signature, signature.len() * 8));
-        let signed = pem::Pem::new(label, sequence(&[content, algorithm, signature]));
-        let lines = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
-        Ok(pem::encode_config(&signed, lines))
+        Ok(Section::new(
+            label,
+            sequence(&[content, algorithm, signature]),
+        ))
     }
 
     /// Whether `section` is a certificate with this CA's key, or a revocation list of this CA.

@@ -303,6 +303,23 @@ mod tests {
     }
 
     #[test]
+    fn a_revocation_keeps_a_list_that_was_appended_without_a_line_break() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = directory.path();
+        certs(at, "--operator ann,bob").unwrap();
+        certs(at, "--operator ann --revoke").unwrap();
+        let joined = read(at, AUTHORITY_PEM).replace("\n-----BEGIN X509", "-----BEGIN X509");
+        std::fs::write(at.join(AUTHORITY_PEM), joined).unwrap();
+        assert!(rejection(at, &read(at, "ann.pem")).contains("it is revoked"));
+
+        certs(at, "--operator bob --revoke").unwrap();
+
+        for file in ["ann.pem", "bob.pem"] {
+            assert!(rejection(at, &read(at, file)).contains("it is revoked"));
+        }
+    }
+
+    #[test]
     fn the_old_ca_is_retired_only_when_no_certificate_needs_it() {
         let directory = tempfile::tempdir().unwrap();
         let at = directory.path();
@@ -416,7 +433,7 @@ mod tests {
         let hosts = ["db2.example.com", "10.0.0.2", "fd00::2"].map(str::to_owned);
         certs(at, &format!("--node 2 --renew --host {}", hosts.join(","))).unwrap();
         assert_eq!(certs(at, "--node 2 --renew"), Ok(3));
-        let names = pem::Section::new(read(at, "node-2.pem")).names();
+        let names = pem::read(&at.join("node-2.pem")).unwrap().unwrap()[0].names();
         assert_eq!(names, Some(Holder::node("orders", 2, &hosts).names));
         assert_ne!(read(at, "node-2.key"), before);
         assert_eq!(mode(&at.join("node-2.key")), 0o600);

@@ -1,28 +1,37 @@
 //! The sections of a PEM file.
 
 use std::net::IpAddr;
+use std::path::Path;
 
+use pem::{EncodeConfig, LineEnding, Pem};
+use raft_transport_stream::tls::pem_blocks;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
-use x509_parser::pem::parse_x509_pem;
 use x509_parser::revocation_list::CertificateRevocationList;
 use x509_parser::{parse_x509_certificate, parse_x509_crl};
 
-/// One section with the comments before it.
+use super::files::read_if_exists;
+use crate::cli::failure::Failure;
+
+/// One section with its comments.
 #[derive(Clone, Debug)]
 pub(super) struct Section {
     pub(super) text: String,
-    der: Vec<u8>,
+    pub(super) der: Vec<u8>,
 }
 
-/// Splits a file. Joining the sections restores it, including anything that cannot be parsed.
-pub(super) fn split(text: &str) -> Vec<Section> {
-    let text = text.replace('\u{feff}', "");
-    let lines: Vec<&str> = text.lines().collect();
-    let sections = lines.split_inclusive(|line| line.starts_with("-----END "));
-    sections
-        .map(|lines| Section::new(lines.join("\n") + "\n"))
-        .collect()
+/// Reads a file as a node does. `None` if it does not exist.
+pub(super) fn read(path: &Path) -> Result<Option<Vec<Section>>, Failure> {
+    let Some(text) = read_if_exists(path)? else {
+        return Ok(None);
+    };
+
+    let blocks = pem_blocks(path, &text).map_err(|error| Failure::of(&error))?;
+    let sections = blocks.into_iter().map(|block| Section {
+        text: block.text,
+        der: block.der,
+    });
+    Ok(Some(sections.collect()))
 }
 
 pub(super) fn join(sections: &[Section]) -> String {
@@ -30,9 +39,9 @@ pub(super) fn join(sections: &[Section]) -> String {
 }
 
 impl Section {
-    pub(super) fn new(text: String) -> Self {
-        let der = parse_x509_pem(text.as_bytes()).map(|(_, pem)| pem.contents);
-        let der = der.unwrap_or_default();
+    pub(super) fn new(label: &str, der: Vec<u8>) -> Self {
+        let lines = EncodeConfig::new().set_line_ending(LineEnding::LF);
+        let text = pem::encode_config(&Pem::new(label, der.clone()), lines);
         Self { text, der }
     }
 

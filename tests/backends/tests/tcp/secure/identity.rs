@@ -288,7 +288,7 @@ fn a_file_that_cannot_be_used_is_named_when_it_is_bound() {
     let authority = Authority::new("ours");
     let spoil: [(&str, &str, &str); 5] = [
         ("node.pem", "", "contains no certificate"),
-        ("node.key", "nothing", "cannot read a private key"),
+        ("node.key", "nothing", "contains no private key"),
         ("authorities.pem", "", "contains no CA certificate"),
         (
             "node.pem",
