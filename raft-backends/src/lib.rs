@@ -78,6 +78,8 @@ mod settings;
 mod store;
 #[cfg(feature = "toml")]
 mod toml_file;
+#[cfg(feature = "toml")]
+mod toml_secrets;
 mod transport;
 
 pub use address::{Address, InvalidAddress};

@@ -1,15 +1,17 @@
-//! Reads TOML. Errors name the line and the word that was probably meant.
+//! Reads TOML. Errors name the line and the word that was probably meant, and quote nothing from a section with secrets.
 
 use std::fmt;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use raft_core::internal::text::{read_text, without_byte_order_mark};
 use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue, ValueDeserializer};
 
 use crate::settings::without_found;
+use crate::toml_secrets::Secrets;
 
 /// The reason why a configuration was not read.
 #[derive(Debug)]
@@ -21,7 +23,7 @@ pub struct TomlError {
 #[derive(Debug)]
 enum Problem {
     Io(io::Error),
-    /// The line's number and text, if the problem is in one line.
+    /// The line's number and key, if the problem is in one line.
     Text {
         line: Option<(usize, String)>,
         message: String,
@@ -50,7 +52,7 @@ pub struct TomlDocument<'a> {
 /// [`TomlError`] names the file, the line, and the key or value that was probably meant.
 pub fn read_toml<T: DeserializeOwned>(path: impl AsRef<Path>) -> Result<T, TomlError> {
     let path = path.as_ref();
-    let read = match std::fs::read_to_string(path) {
+    let read = match read_text(path) {
         Ok(text) => from_toml(&text),
         Err(error) => Err(Problem::Io(error).into()),
     };
@@ -154,7 +156,7 @@ impl<'a> TomlDocument<'a> {
     /// As [`from_toml`].
     pub fn take<T: DeserializeOwned>(&mut self, key: &str) -> Result<Option<T>, TomlError> {
         let value = self.root.remove(key);
-        value.map(|value| self.read(value)).transpose()
+        value.map(|value| self.read(key, value)).transpose()
     }
 
     /// Removes a section and reads it. A missing section counts as an empty one. Errors of [`TomlDocument::finish`] list
@@ -182,10 +184,15 @@ impl<'a> TomlDocument<'a> {
     /// # Errors
     /// As [`from_toml`].
     pub fn finish<T: DeserializeOwned>(self) -> Result<T, TomlError> {
-        self.read(Spanned::new(0..0, DeValue::Table(self.root.clone())))
+        self.read("", Spanned::new(0..0, DeValue::Table(self.root.clone())))
     }
 
-    fn read<T: DeserializeOwned>(&self, mut value: Spanned<DeValue<'a>>) -> Result<T, TomlError> {
+    /// Reads the `value` of a top-level `key`, or with an empty key the whole document.
+    fn read<T: DeserializeOwned>(
+        &self,
+        key: &str,
+        mut value: Spanned<DeValue<'a>>,
+    ) -> Result<T, TomlError> {
         loop {
             let error = match T::deserialize(ValueDeserializer::from(value.clone())) {
                 Ok(read) => return Ok(read),
@@ -199,7 +206,7 @@ impl<'a> TomlDocument<'a> {
             match typed.zip(string_at(&mut value, &span)) {
                 // The span is empty now, so each override is tried only once.
                 Some((typed, slot)) => *slot = moved(typed, span.start),
-                None => return Err(self.explain(&error).into()),
+                None => return Err(self.explain(&error, &Secrets::of(key, &value)).into()),
             }
         }
     }
@@ -209,9 +216,8 @@ impl<'a> TomlDocument<'a> {
         self.overrides.get(number).copied()
     }
 
-    fn explain(&self, error: &toml::de::Error) -> Problem {
+    fn explain(&self, error: &toml::de::Error, secrets: &Secrets) -> Problem {
         let mut message = error.message().to_owned();
-        let is_unknown = message.starts_with("unknown field");
         let is_it = |key: &Spanned<DeString<'_>>| {
             Some(key.span()) == error.span()
                 && message.starts_with(&format!("unknown field `{}`", key.get_ref()))
@@ -222,6 +228,12 @@ impl<'a> TomlDocument<'a> {
         if let Some(name) = meant(&message) {
             message = format!("{message}; did you mean `{name}`?");
         }
+        if message.starts_with("invalid type: string")
+            && UNQUOTED.iter().any(|end| message.ends_with(end))
+        {
+            message += "; leave out the quotes";
+        }
+        let message = secrets.remove_from(without_found(&message));
 
         // The document as a whole has an empty span at its start.
         let Some(span) = error.span().filter(|span| span.end > 0) else {
@@ -231,28 +243,18 @@ impl<'a> TomlDocument<'a> {
             };
         };
         if let Some((source, _)) = self.override_at(span.start) {
-            let (source, message) = (source.to_owned(), without_found(&message));
+            let source = source.to_owned();
             return Problem::Override { source, message };
         }
 
         let (number, line) = line_at(self.text, span.start);
-        let lowercase = line.to_lowercase();
-        // A line that goes on with a list does not have the key that would tell.
-        let is_secret =
-            line.starts_with(['"', '\'']) || SECRETS.iter().any(|word| lowercase.contains(word));
-        if is_secret {
-            message = without_found(&message);
-        }
-        if message.starts_with("invalid type: string")
-            && UNQUOTED.iter().any(|it| message.ends_with(it))
-        {
-            message += "; leave out the quotes";
-        }
-
-        // The value of a misspelt key may be a secret.
-        let shown = match is_secret || is_unknown {
-            true => without_value(line),
-            false => line.to_owned(),
+        let is_secret = secrets
+            .positions()
+            .any(|position| position < self.text.len() && line_at(self.text, position).0 == number);
+        let shown = if is_secret {
+            "...".to_owned()
+        } else {
+            without_value(line)
         };
         let line = Some((number, shown));
         Problem::Text { line, message }
@@ -302,7 +304,7 @@ fn moved(value: Spanned<DeValue<'_>>, at: usize) -> Spanned<DeValue<'_>> {
 fn line_at(text: &str, position: usize) -> (usize, &str) {
     let number = text.get(..position).unwrap_or(text).matches('\n').count() + 1;
     let line = text.lines().nth(number - 1).unwrap_or_default();
-    (number, line.trim_start_matches('\u{feff}').trim())
+    (number, without_byte_order_mark(line).trim())
 }
 
 /// The key of a line with valid syntax, or its section header.
@@ -333,8 +335,6 @@ fn syntax_hint(line: &str) -> &'static str {
 
 /// The ends of serde's messages that ask for a number or a boolean.
 const UNQUOTED: [&str; 4] = ["u32", "u64", "usize", "boolean"];
-/// Errors do not quote the values in a line with one of these words.
-const SECRETS: [&str; 5] = ["token", "secret", "password", "access", "tls"];
 
 /// The known name that is most similar to an unknown one, if any is similar.
 ///

@@ -259,10 +259,40 @@ fn no_error_in_a_file_quotes_a_token() {
         "app.password = { s = 's3cr3t' }",
         "s3cr3t",
         "s3cr3t==",
+        "access.s3cr3t = 'operate'",
+        "access.'s3cr3t+' = 'operate'",
+        "access = { s3cr3t = true }",
+        "access.read_token.s3cr3t = 'operate'",
+        "access.writers = 's3cr3t'",
+        "access.writers = [\n['s3cr3t'],\n]",
+        "app.pages = 's3cr3t'",
+        "app.pages = true # s3cr3t",
     ] {
         let error = with_variables(&format!("{line}\n{GOOD}"), &[]).unwrap_err();
         assert!(
             error.starts_with("line ") && !error.contains("s3cr3t"),
+            "{error}"
+        );
+    }
+}
+
+#[cfg(feature = "tls")]
+#[test]
+fn no_error_quotes_a_line_of_a_section_with_secrets() {
+    for section in [
+        "[access]\nhunter2 = 'operate'",
+        "[access]\nwriters = 'hunter2'",
+        "[access.hunter2]",
+        "[access.read_token.hunter2]",
+        "[raft.tls]\nhunter2 = ''",
+        "[raft.tls]\npoll = 'hunter2'",
+        "[raft.tls]\nnames = 'hunter2'",
+        "[backup.s3]\nhunter2 = ''",
+        "[backup.s3]\nrole = 'hunter2'",
+    ] {
+        let error = with_variables(&format!("{GOOD}\n{section}"), &[]).unwrap_err();
+        assert!(
+            error.starts_with("line ") && !error.contains("hunter2"),
             "{error}"
         );
     }
@@ -311,17 +341,23 @@ fn a_file_as_people_save_it_is_read_or_its_error_names_the_cause() {
 #[test]
 fn founders_and_others_take_the_place_of_peers_and_join() {
     let (own, _) = GOOD.split_once("[peers.1]").unwrap();
+    let public = format!("others = []\n{}", own.replace("127.0.0.1", "0.0.0.0"));
+    let error = with_variables(&public, &[]).unwrap_err();
+    assert!(error.contains("write open = true"), "{error}");
     let own = own.replace("127.0.0.1", "0.0.0.0");
-    let read = |keys: &str| with_variables(&format!("{keys}\n{own}"), &[]).unwrap().0;
+    let read = |keys: &str| {
+        with_variables(&format!("open = true\n{keys}\n{own}"), &[])
+            .unwrap()
+            .0
+    };
     let three = read("founders = ['a:1', 'b:1', 'c:1']\nothers = ['b:2']");
     let expected = Membership::of_voters([(1, "a:1"), (2, "b:1"), (3, "c:1")]);
     assert_eq!(three.membership().unwrap(), expected.ok());
     assert_eq!(three.other_urls().collect::<Vec<_>>(), ["http://b:2"]);
     assert_eq!(three.backends().network.advertise, "");
-    assert!(three.open && three.repairs_itself());
+    assert!(three.repairs_itself());
     assert!(!read("founders = ['a:1']\nothers = ['b:2']").repairs_itself());
     assert_eq!(read("others = []").membership().unwrap(), None);
-    assert!(!read("others = []\naccess.operate_token = 'x'").open);
     let both = with_variables(&format!("others = []\n{GOOD}"), &[]).unwrap_err();
     assert!(both.contains("only one of the two forms"), "{both}");
 }

@@ -82,7 +82,9 @@ fn with(file: &str, path: &str, value: Option<Value>) -> String {
 
 /// The keys that serde lists in its error about the key `unknown`. Empty for a different error.
 fn expected_keys(error: &str) -> BTreeSet<String> {
-    let list = error.split_once("unknown field `unknown`, expected");
+    // In a section with secrets, the error does not name the key.
+    let error = error.replace("unknown field `unknown`", "unknown field");
+    let list = error.split_once("unknown field, expected");
     let list = list.and_then(|(_, rest)| rest.split([';', '\n']).next());
     let keys = quoted(list.unwrap_or_default());
     keys.map(str::to_owned).collect()

@@ -71,7 +71,7 @@ fn bad_options_and_files_are_named() {
     mentions(&said, &["--groups", "4..=20000"]);
     let path = place.path().join("host.toml");
     let serve = ["serve", "--config", path.to_str().unwrap()];
-    fails(&run(&serve), &["cannot read --config", "host.toml"]);
+    fails(&run(&serve), &["--config: cannot read", "host.toml"]);
     std::fs::write(&path, "id = 1\nport = 7000").unwrap();
     fails(&run(&serve), &["host.toml", "unknown field `port`"]);
 }

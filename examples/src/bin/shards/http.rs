@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
-use axum::extract::State;
+use axum::extract::{DefaultBodyLimit, State};
 use axum::http::StatusCode;
 use axum::{Json, Router, routing::post};
 use raft_admin::cluster::{Directory, DirectoryReport, NewPlacedGroup};
@@ -60,6 +60,8 @@ pub(crate) async fn serve(path: &Path, stop_with_parent: bool) -> Result<(), Fai
             let state = (Server { host, replicas }, started.directory().clone());
             Router::new()
                 .route("/request", post(answer))
+                // The default fits the largest command, and parsing JSON can take many times its size.
+                .layer(DefaultBodyLimit::max(2 << 20))
                 .with_state(state)
         }))
     });
@@ -77,9 +79,7 @@ pub(crate) async fn serve(path: &Path, stop_with_parent: bool) -> Result<(), Fai
 }
 
 fn read_config(path: &Path) -> Result<HostConfig, Failure> {
-    let cannot_read = || format!("cannot read --config {}", path.display());
-    let text = std::fs::read_to_string(path).or_fail(cannot_read)?;
-    toml::from_str(&text).or_fail(cannot_read)
+    raft_backends::read_toml(path).or_fail(|| "cannot use --config".into())
 }
 
 /// Translates a [`HostConfig`] into the configuration of a service.

@@ -145,9 +145,8 @@ pub(crate) fn has_scheduled_backups(folder: &Path) -> bool {
 }
 
 fn schedule_in(file: &Path) -> io::Result<BackupConfig> {
-    // The whole error would quote a line, which may have a secret.
-    let HostConfig { mut backup } = toml::from_str(&fs::read_to_string(file)?)
-        .map_err(|error| io::Error::new(ErrorKind::InvalidData, error.message().to_owned()))?;
+    let HostConfig { mut backup } = raft_backends::read_toml(file)
+        .map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
 
     let base = file.parent().unwrap_or(file);
     backup.directory = backup.directory.map(|it| base.join(it));

@@ -1,0 +1,68 @@
+//! Finds the parts of a TOML document that no error may quote.
+
+use toml::Spanned;
+use toml::de::DeValue;
+
+/// Everything below a key that has one of these words is secret. That includes keys, because a token may be written as one.
+const WORDS: [&str; 6] = ["access", "password", "s3", "secret", "tls", "token"];
+
+/// The keys and values in the secret sections of a document.
+#[derive(Default)]
+pub(crate) struct Secrets {
+    keys: Vec<String>,
+    strings: Vec<String>,
+    positions: Vec<usize>,
+}
+
+impl Secrets {
+    pub(crate) fn of(key: &str, value: &Spanned<DeValue<'_>>) -> Self {
+        let mut secrets = Self::default();
+        secrets.add(value, has_secrets(key));
+        secrets
+    }
+
+    /// The byte offset of each.
+    pub(crate) fn positions(&self) -> impl Iterator<Item = usize> {
+        self.positions.iter().copied()
+    }
+
+    /// This goes by content, because serde reports an error in a flattened section at the position of its parent.
+    pub(crate) fn remove_from(&self, mut message: String) -> String {
+        for key in &self.keys {
+            message = message.replace(&format!("unknown field `{key}`"), "unknown field");
+        }
+        for string in &self.strings {
+            for quoted in [format!("{string:?}"), format!("`{string}`")] {
+                message = message.replace(&quoted, "\"...\"");
+            }
+        }
+        message
+    }
+
+    fn add(&mut self, value: &Spanned<DeValue<'_>>, is_secret: bool) {
+        if is_secret {
+            self.positions.push(value.span().start);
+            self.strings
+                .extend(value.get_ref().as_str().map(str::to_owned));
+        }
+
+        if let DeValue::Array(items) = value.get_ref() {
+            for item in items.iter() {
+                self.add(item, is_secret);
+            }
+        }
+        if let DeValue::Table(table) = value.get_ref() {
+            for (key, inner) in table {
+                if is_secret {
+                    self.keys.push(key.get_ref().to_string());
+                }
+                self.add(inner, is_secret || has_secrets(key.get_ref()));
+            }
+        }
+    }
+}
+
+fn has_secrets(key: &str) -> bool {
+    let key = key.to_lowercase();
+    WORDS.iter().any(|word| key.contains(word))
+}
