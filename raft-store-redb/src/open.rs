@@ -203,6 +203,9 @@ impl Format for Redb<'_> {
     fn create(&self, path: &Path, stable: &StableRecords) -> Result<(), StoreError> {
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(true);
+        // Others may be able to enter a data directory that existed before.
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
         let backend = file_backend(path, &options)?;
         database::create(&path.display().to_string(), backend, self.0, stable)
     }

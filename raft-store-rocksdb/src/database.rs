@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogIndex};
+use raft_core::internal::stores::private_directory;
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
     DirectoryLock, LogBounds, StoreError, SyncCounter, Watermark, WatermarkRecord,
@@ -51,6 +52,9 @@ pub(crate) fn create(
     stable: &StableRecords,
 ) -> Result<(), StoreError> {
     let place = path.display().to_string();
+    let created = private_directory().recursive(true).create(path);
+    created.map_err(StoreError::io(&place, "create"))?;
+
     guarded(&place, "create", || {
         let mut options = config.options();
         options.create_if_missing(true);

@@ -48,6 +48,57 @@ async fn a_directory_is_shown_moved_and_not_recovered_without_need() {
     }
 }
 
+#[cfg(unix)]
+#[tokio::test]
+async fn a_new_data_directory_is_private_and_a_migration_keeps_its_mode() {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let place = tempfile::tempdir().unwrap();
+    let path = |name: &str| place.path().join(name);
+    let mode = |name: &str| path(name).metadata().unwrap().permissions().mode() & 0o777;
+    let set_mode = |name, mode| fs::set_permissions(path(name), Permissions::from_mode(mode));
+    let migrate = |from: &str, to: &str, store: &str| {
+        let mut command = raftctl(&format!(
+            "migrate --from {from} --to {to} --to-store {store}"
+        ));
+        says(
+            &command.current_dir(&place).output().unwrap(),
+            0,
+            "compared",
+        );
+    };
+
+    leave_a_node(&path("first")).await;
+    assert_eq!(mode("first"), 0o700);
+    migrate("first", "second", "redb");
+    assert_eq!(mode("second"), 0o700);
+
+    set_mode("second", 0o750).unwrap();
+    migrate("second", "third", "redb");
+    assert_eq!(["third", "third/raft.redb"].map(mode), [0o750, 0o600]);
+
+    // A directory that exists stays as it is, and the log and the snapshots in it are private themselves.
+    fs::create_dir(path("mounted")).unwrap();
+    set_mode("mounted", 0o755).unwrap();
+    migrate("third", "mounted", "wal");
+    assert_eq!(mode("mounted"), 0o755);
+    assert_eq!(
+        ["mounted/raft.wal", "mounted/snapshots"].map(mode),
+        [0o700; 2]
+    );
+}
+
+#[test]
+fn a_key_in_place_of_its_path_is_not_printed() {
+    let key = "-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----";
+    let mut command = raftctl("status --nodes https://127.0.0.1:1/raft --key");
+
+    let said = says(&command.arg(key).output().unwrap(), 1, "instead of a path");
+
+    assert!(!said.contains("c2VjcmV0"), "{said}");
+}
+
 #[test]
 fn a_shell_can_complete_the_commands() {
     says(

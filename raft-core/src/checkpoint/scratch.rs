@@ -1,11 +1,12 @@
 //! Temporary files that outlive neither a failure nor a crash.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
 use super::files::{BUFFER_BYTES, Temporary, at, names, remove_needless};
 use crate::store::rng::entropy;
+use crate::store::support::directory::private_directory;
 
 const PREFIX: &str = "scratch-";
 
@@ -39,7 +40,10 @@ impl ScratchDirectory {
     /// Those of the disk.
     pub fn open(path: impl Into<PathBuf>) -> io::Result<Self> {
         let path = path.into();
-        fs::create_dir_all(&path).map_err(at(&path))?;
+        private_directory()
+            .recursive(true)
+            .create(&path)
+            .map_err(at(&path))?;
         for name in names(&path)?.iter().filter(|name| is_scratch(name)) {
             remove_needless(&path.join(name));
         }

@@ -16,7 +16,9 @@ pub use crate::store::rebuild::{
     former_incarnations, move_unsound_snapshots, name_for_damaged, names_for_damaged,
 };
 pub use crate::store::salvage::{Salvage, note_unnamed_loss, unless_corrupt, unnamed_loss};
-pub use crate::store::support::directory::{lock_host_directory, share_host_directory};
+pub use crate::store::support::directory::{
+    lock_host_directory, private_directory, share_host_directory,
+};
 pub use crate::store::support::directory_format::{
     MIGRATED_FILE, UNFINISHED_FILE, host_format_files, record_format,
 };

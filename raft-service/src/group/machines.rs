@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use raft_core::host::{GroupInfo, StateMachines};
 use raft_core::id::GroupId;
 use raft_core::internal::states::{Standing, place_database};
+use raft_core::internal::stores::private_directory;
 use raft_core::sessions::Sessions;
 use raft_core::store::{file_bytes, sync_directory};
 use raft_core::typed::{Durable, DurableError, block_on};
@@ -107,9 +108,12 @@ impl Opening<'_> {
             return Ok(directory);
         }
 
-        fs::create_dir_all(&directory).map_err(|error| {
-            StateMachineError::new(format!("cannot create {}: {error}", directory.display()))
-        })?;
+        private_directory()
+            .recursive(true)
+            .create(&directory)
+            .map_err(|error| {
+                StateMachineError::new(format!("cannot create {}: {error}", directory.display()))
+            })?;
         // Once also if it existed: a killed process may have left that undone on the disk.
         fsync_states(self.data_directory)?;
         sync_directory(self.data_directory).map_err(StateMachineError::new)?;

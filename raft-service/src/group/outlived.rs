@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use raft_admin::failure::{Failure, OrFail};
+use raft_core::internal::stores::private_directory;
 use raft_core::store::sync_directory;
 
 use super::machines::STATES;
@@ -58,7 +59,10 @@ impl Marker {
         let path = states.join(MARKER);
         let cannot = || format!("cannot lock {}", path.display());
 
-        fs::create_dir_all(&states).or_fail(cannot)?;
+        private_directory()
+            .recursive(true)
+            .create(&states)
+            .or_fail(cannot)?;
         let file = File::create(&path).or_fail(cannot)?;
         sync_directory(&states).or_fail(cannot)?;
 

@@ -4,7 +4,9 @@
 //! or replaced while no descriptor held it. Only the position in the database can tell that: a different process that
 //! merely reads it may checkpoint it, which changes all of its files.
 
-use std::fs::{self, File};
+use std::fs::File;
+
+use raft_core::internal::stores::private_directory;
 
 use super::cache::Entry;
 use super::files::Files;
@@ -52,7 +54,9 @@ impl Closed {
     pub(super) fn reopen(&self, files: &Files, options: &Options) -> Result<Writer, Error> {
         if !files.main.try_exists()? {
             // A repair needs a file to move aside.
-            fs::create_dir_all(&files.directory)?;
+            private_directory()
+                .recursive(true)
+                .create(&files.directory)?;
             File::create_new(&files.main)?;
             return Err(changed());
         }

@@ -9,6 +9,7 @@ use std::{io, mem};
 
 use raft_core::checkpoint::{ScratchDirectory, ScratchFile};
 use raft_core::id::GroupId;
+use raft_core::internal::stores::private_directory;
 use raft_core::store::sync_directory;
 
 use super::closed::Closed;
@@ -136,7 +137,7 @@ impl Slot {
         link: HostLink,
     ) -> Result<Arc<Self>, Error> {
         // `Files::of` reports a failure.
-        let is_new = fs::create_dir(directory).is_ok();
+        let is_new = private_directory().create(directory).is_ok();
         let files = Files::of(&directory.join(FILE_NAME)).map_err(|error| error.at(directory))?;
 
         let slot = Slot::new(files, options, Some(link));

@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use raft_core::id::GroupId;
-use raft_core::internal::stores::{WriteSize, with_reserve};
+use raft_core::internal::stores::{WriteSize, private_directory, with_reserve};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{StoreError, file_bytes, free_bytes, sync_directory};
 
@@ -455,7 +455,9 @@ pub(crate) fn create_with(
     if directory.exists() {
         fs::remove_dir_all(directory).map_err(StoreError::io(&place, "remove"))?;
     }
-    fs::create_dir(directory).map_err(StoreError::io(&place, "create"))?;
+    private_directory()
+        .create(directory)
+        .map_err(StoreError::io(&place, "create"))?;
 
     let head = Head {
         store,

@@ -1,6 +1,6 @@
 //! Directories of stores on files: durable names, and one owner at a time.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io;
 use std::path::Path;
 
@@ -109,7 +109,17 @@ fn sync_whole(path: &Path) -> Result<(), StoreError> {
         .map_err(StoreError::io(place, "sync"))
 }
 
-/// Creates `directory` and its missing parents, and makes each new name durable.
+/// Creates directories that only their owner can enter: on Unix, with mode 0700.
+pub fn private_directory() -> DirBuilder {
+    #[cfg_attr(not(unix), expect(unused_mut, reason = "only Unix has modes"))]
+    let mut builder = DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder
+}
+
+/// Creates `directory` and its missing parents, and makes each new name durable. On Unix they get mode 0700, so that other
+/// users cannot read the data. A directory that exists keeps its mode.
 ///
 /// # Errors
 /// [`StoreError::Io`].
@@ -124,7 +134,7 @@ pub fn create_directory(directory: &Path) -> Result<(), StoreError> {
     };
     create_directory(parent)?;
     let place = directory.display().to_string();
-    match fs::create_dir(directory) {
+    match private_directory().create(directory) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && directory.is_dir() => {}
         done => done.map_err(StoreError::io(place, "create the directory"))?,
     }
@@ -235,6 +245,28 @@ impl Drop for DirectoryLock {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn new_directories_are_private_and_an_existing_one_keeps_its_mode() {
+        use std::os::unix::fs::PermissionsExt as _;
+        let place = tempfile::tempdir().unwrap();
+        let mode = |name| {
+            place
+                .path()
+                .join(name)
+                .metadata()
+                .unwrap()
+                .permissions()
+                .mode()
+                & 0o777
+        };
+        fs::set_permissions(&place, fs::Permissions::from_mode(0o755)).unwrap();
+
+        create_directory(place.path()).unwrap();
+        create_directory(&place.path().join("data/1")).unwrap();
+
+        assert_eq!([".", "data", "data/1"].map(mode), [0o755, 0o700, 0o700]);
+    }
 
     #[test]
     fn a_file_system_without_a_size_is_not_full() {

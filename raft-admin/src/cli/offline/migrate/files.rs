@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use raft_backends::StoreConfig;
-use raft_core::store::{publish, sync_directory};
+use raft_core::store::{create_directory, publish, sync_directory};
 
 /// A mark before it is renamed.
 const MARK_ASIDE: &str = "migration-mark.tmp";
@@ -21,6 +21,16 @@ pub(super) fn resolve(path: &Path) -> io::Result<PathBuf> {
         }
         (resolved, ..) => resolved,
     }
+}
+
+/// Durably creates `directory` with the permissions of `original`. One that exists, such as a mount point, keeps its own.
+pub(super) fn create_like(original: &Path, directory: &Path) -> io::Result<()> {
+    if directory.is_dir() {
+        return Ok(());
+    }
+
+    create_directory(directory).map_err(io::Error::other)?;
+    fs::set_permissions(directory, original.metadata()?.permissions())
 }
 
 /// Durably creates the file `name`, which refers to the `other` directory.

@@ -17,7 +17,6 @@ use std::{fs, io};
 
 use raft_backends::{StoreConfig, StoreName, StoreSettings};
 use raft_core::internal::stores::UNFINISHED_FILE;
-use raft_core::store::create_directory;
 
 use super::files;
 use crate::cli::failure::{Failure, OrFail as _};
@@ -84,7 +83,7 @@ impl Migration {
     /// Step 1. Returns the store for step 2. The caller keeps the source open until it is retired, so that no node starts there.
     pub(super) fn begin(&self) -> Result<StoreConfig, Failure> {
         let from = &self.source.directory;
-        self.attempt(create_directory(&self.to))?;
+        self.attempt(files::create_like(from, &self.to))?;
         self.attempt(files::mark(&self.to, UNFINISHED_FILE, from))?;
 
         let staging = self.new_store_in(&self.to.join(STAGING));
