@@ -3,9 +3,13 @@
 //! A part of a body counts while the handler holds it. So a handler that streams an upload of any size needs little,
 //! and one that collects the body is stopped when the budget is exhausted. Most bodies are small and arrive with
 //! their head. They can exceed neither limit, so they are passed on as plain bytes.
+//!
+//! Each part costs over 100 bytes besides its content. So a handler that collects the body gets small parts joined, and one
+//! that streams it gets each at once.
 
 use std::error::Error;
 use std::io;
+use std::mem::take;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker, ready};
@@ -23,7 +27,7 @@ use futures_util::{Stream, StreamExt as _};
 use raft_cluster::api::Problem;
 use raft_cluster::internal::erased::boxed;
 use tokio::runtime::Handle;
-use tokio::time::timeout;
+use tokio::time::{Sleep, sleep, timeout};
 use tower_service::Service as _;
 
 use super::buffers::{ALLOWANCE_BYTES, Buffers};
@@ -32,6 +36,10 @@ use super::buffers::{ALLOWANCE_BYTES, Buffers};
 pub(crate) const DISCARD_WITHIN: Duration = Duration::from_secs(5);
 /// The largest body that is passed on uncounted if it has arrived already.
 const SMALL_BYTES_MAX: u64 = ALLOWANCE_BYTES as u64 / 4;
+/// The size to which small parts are joined.
+const JOINED_BYTES: usize = 16 << 10;
+/// The longest wait for that size. A handler that keeps its parts may still have to act on each.
+const JOIN_WITHIN: Duration = Duration::from_millis(250);
 
 /// Answers a request. Its body counts against `buffers`, and fails if it pauses for longer than `idle_timeout`.
 pub(crate) async fn respond<B>(
@@ -100,6 +108,8 @@ async fn meter(mut router: Router, request: Request, buffers: Buffers) -> Respon
     let request = request.map(|body| {
         Body::from_stream(Metered {
             parts: Some(body.into_data_stream()),
+            joined: Vec::new(),
+            join_deadline: None,
             buffers: buffers.clone(),
             exceeded: Arc::clone(&exceeded),
             is_sending,
@@ -123,6 +133,10 @@ async fn meter(mut router: Router, request: Request, buffers: Buffers) -> Respon
 struct Metered {
     /// `None` after the end.
     parts: Option<BodyDataStream>,
+    /// The bytes that have arrived and are not passed on yet.
+    joined: Vec<u8>,
+    /// Set while `joined` waits for more.
+    join_deadline: Option<Pin<Box<Sleep>>>,
     buffers: Buffers,
     /// The limit that has ended the body.
     exceeded: Arc<OnceLock<Problem>>,
@@ -136,6 +150,12 @@ impl Metered {
     fn exceed(&self, problem: Problem) -> axum::Error {
         axum::Error::new(self.exceeded.get_or_init(|| problem).clone())
     }
+
+    fn pass_on(&mut self) -> Result<Bytes, axum::Error> {
+        self.join_deadline = None;
+        let held = self.buffers.hold(take(&mut self.joined));
+        held.map_err(|problem| self.exceed(problem))
+    }
 }
 
 impl Stream for Metered {
@@ -143,28 +163,38 @@ impl Stream for Metered {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.is_sending = true;
-        let Some(parts) = &mut self.parts else {
-            return Poll::Ready(None);
-        };
-        Poll::Ready(match ready!(parts.poll_next_unpin(context)) {
-            // The part is copied, because even one byte would keep a whole read buffer in memory.
-            Some(Ok(part)) => {
-                let held = self.buffers.hold(part.to_vec());
-                Some(held.map_err(|problem| self.exceed(problem)))
+        while let Some(parts) = &mut self.parts {
+            match parts.poll_next_unpin(context) {
+                Poll::Ready(Some(Ok(part))) => {
+                    // The part is copied, because even one byte would keep a whole read buffer in memory.
+                    self.joined.extend_from_slice(&part);
+                    if self.joined.len() >= JOINED_BYTES || !self.buffers.is_beyond_allowance() {
+                        return Poll::Ready(Some(self.pass_on()));
+                    }
+                }
+                Poll::Ready(Some(Err(error))) => {
+                    self.parts = None;
+                    return Poll::Ready(Some(Err(match is_timeout(&error) {
+                        true => self.exceed(paused()),
+                        false => error,
+                    })));
+                }
+                Poll::Ready(None) => {
+                    self.parts = None;
+                    let last = (!self.joined.is_empty()).then(|| self.pass_on());
+                    self.buffers.retain_body();
+                    return Poll::Ready(last);
+                }
+                Poll::Pending if self.joined.is_empty() => return Poll::Pending,
+                Poll::Pending => {
+                    let start = || Box::pin(sleep(JOIN_WITHIN));
+                    let deadline = self.join_deadline.get_or_insert_with(start);
+                    ready!(deadline.as_mut().poll(context));
+                    return Poll::Ready(Some(self.pass_on()));
+                }
             }
-            Some(Err(error)) => {
-                self.parts = None;
-                Some(Err(match is_timeout(&error) {
-                    true => self.exceed(paused()),
-                    false => error,
-                }))
-            }
-            None => {
-                self.parts = None;
-                self.buffers.retain_body();
-                None
-            }
-        })
+        }
+        Poll::Ready(None)
     }
 }
 
@@ -361,6 +391,47 @@ mod tests {
         assert_exhausted(&server).await;
         drop(unread);
         assert!(is_free().await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_body_in_tiny_parts_costs_about_its_size() {
+        let server = server();
+        // Otherwise a request may exceed the budget.
+        let other = server.budget.buffers().hold(vec![0; 65 * KIB]).unwrap();
+        let text = "0123456789".repeat(20 * KIB);
+
+        for pause in [Duration::ZERO, Duration::from_millis(20)] {
+            let digits = iter(text.clone().into_bytes().into_iter().enumerate());
+            let digits = digits.then(move |(number, digit)| async move {
+                if number % 100 == 0 {
+                    sleep(pause).await;
+                }
+                Ok(vec![digit])
+            });
+
+            let response = send(&server, "/echo", digits).await;
+            assert_eq!(response.status(), 200);
+            let echo = to_bytes(response.into_body(), usize::MAX).await.unwrap();
+            assert!(echo == format!("{text} None"));
+        }
+        drop(other);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_small_part_waits_only_briefly_and_only_for_a_handler_that_collects() {
+        for (is_collecting, delay) in [(false, Duration::ZERO), (true, JOIN_WITHIN)] {
+            let handler = move |body: Body| async move {
+                let (mut parts, began) = (body.into_data_stream(), tokio::time::Instant::now());
+                let _kept = parts.next().await.filter(|_| is_collecting);
+                assert_eq!(parts.next().await.unwrap().unwrap().len(), 1);
+                assert_eq!(began.elapsed(), delay);
+            };
+            let mut server = server();
+            server.router = Router::new().route("/", post(handler));
+
+            let body = iter([Ok(vec![0; 100 * KIB]), Ok(vec![0])]).chain(pending());
+            assert_eq!(send(&server, "/", body).await.status(), 200);
+        }
     }
 
     #[tokio::test(start_paused = true)]

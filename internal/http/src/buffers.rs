@@ -81,6 +81,12 @@ impl Buffers {
         Ok(Bytes::from_owner(Held { bytes, account }))
     }
 
+    /// Whether the request holds more than its allowance, as a handler that collects its body soon does.
+    pub(crate) fn is_beyond_allowance(&self) -> bool {
+        let account = self.0.as_ref();
+        account.is_some_and(|account| lock(&account.usage).counted() > 0)
+    }
+
     /// Assumes that the handler copies the buffers that it holds now, and counts them until [`Self::release_body`].
     pub(crate) fn retain_body(&self) {
         if let Some(account) = &self.0 {
