@@ -200,6 +200,18 @@ async fn a_node_that_does_not_answer_has_a_reason() {
     assert_eq!(problem.code, "not_leader");
 }
 
+#[cluster_test(worker_threads = 2)]
+async fn a_rejection_that_quotes_a_long_body_is_shortened() {
+    let group = three().await;
+    let long = format!("\"{}\"", "a".repeat(1_500_000));
+
+    for at in 0..3 {
+        let (status, problem) = ask::<Problem>(&group, at, post_json("/transfer", &long)).await;
+        assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY);
+        assert!(problem.message.len() <= 4096);
+    }
+}
+
 /// The group has no leader until it is bootstrapped. The clock of this runtime stands still until then, so no request
 /// times out.
 #[cluster_test(

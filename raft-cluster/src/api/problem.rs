@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use axum::Json;
-use axum::body::to_bytes;
+use axum::body::{HttpBody as _, to_bytes};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -17,7 +17,7 @@ use raft_core::node::{
 use raft_core::sessions::SessionError;
 use serde::{Deserialize, Serialize};
 
-/// The longest text of an error.
+/// The longest text of an error, which may quote any amount of input.
 const TEXT_BYTES_MAX: usize = 4096;
 /// Replaces axum's text, which does not name the limit.
 const BODY_TOO_LARGE: &str =
@@ -42,11 +42,11 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// A problem of a service's own API. `message` should name the remedy.
+    /// A problem of a service's own API. `message` should name the remedy. Beyond 4 KiB, its middle is left out.
     pub fn new(status: StatusCode, code: &str, message: &dyn Display) -> Self {
         Self {
             code: code.to_owned(),
-            message: message.to_string(),
+            message: shortened(message.to_string()),
             leader: None,
             status: status.as_u16(),
         }
@@ -61,7 +61,14 @@ impl Problem {
             return answer;
         }
         let (mut head, text) = answer.into_parts();
-        let text = to_bytes(text, TEXT_BYTES_MAX).await.unwrap_or_default();
+        // A text of a known size is in memory already.
+        let size = text
+            .size_hint()
+            .exact()
+            .and_then(|size| size.try_into().ok());
+        let text = to_bytes(text, size.unwrap_or(TEXT_BYTES_MAX))
+            .await
+            .unwrap_or_default();
         let text = match text.as_ref() {
             [] => status.to_string().into(),
             text if text.ends_with(b"length limit exceeded") => BODY_TOO_LARGE.into(),
@@ -126,6 +133,19 @@ impl Problem {
     pub(crate) fn unknown(error: &dyn Display) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "unknown", error)
     }
+}
+
+/// Keeps the beginning, which names the fault, and the end, which names the remedy.
+fn shortened(text: String) -> String {
+    const GAP: &str = " ... ";
+    const KEPT_BYTES: usize = (TEXT_BYTES_MAX - GAP.len()) / 2;
+
+    if text.len() <= TEXT_BYTES_MAX {
+        return text;
+    }
+    let beginning = (0..=KEPT_BYTES).rev().find_map(|end| text.get(..end));
+    let end = (text.len() - KEPT_BYTES..).find_map(|start| text.get(start..));
+    [beginning.unwrap_or_default(), end.unwrap_or_default()].join(GAP)
 }
 
 impl IntoResponse for Problem {
@@ -306,6 +326,22 @@ mod tests {
         assert_eq!(answer.status(), StatusCode::PAYLOAD_TOO_LARGE);
         let text = to_bytes(answer.into_body(), TEXT_BYTES_MAX).await.unwrap();
         assert!(str::from_utf8(&text).unwrap().contains("2 MiB"), "{text:?}");
+    }
+
+    #[tokio::test]
+    async fn a_long_message_keeps_its_beginning_and_its_end() {
+        for padding in ["", "a", "aa"] {
+            let text = format!(
+                "unknown field {padding}{}, expected `id`",
+                "€".repeat(100_000)
+            );
+            let own = Problem::new(StatusCode::BAD_REQUEST, "refused", &text);
+            assert!(own.message.len() <= TEXT_BYTES_MAX);
+            assert!(own.message.starts_with("unknown field") && own.message.ends_with("`id`"));
+
+            let plain = Problem::complete((StatusCode::BAD_REQUEST, text).into_response()).await;
+            assert_eq!(plain.extensions().get(), Some(&own));
+        }
     }
 
     #[test]

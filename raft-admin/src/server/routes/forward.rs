@@ -43,7 +43,8 @@ pub(super) async fn retry(api: Api, request: Request, next: Next) -> Response {
         if answer.status().is_success() {
             return answer;
         }
-        let (answer, text) = answer.into_parts();
+        // An extractor's rejection may quote the whole request.
+        let (answer, text) = Problem::complete(answer).await.into_parts();
         let Ok(text) = to_bytes(text, PROBLEM_BYTES_MAX).await else {
             let text = "the leader's response was interrupted: see `status`";
             return Problem::new(StatusCode::BAD_GATEWAY, "unknown", &text).into_response();

@@ -1,7 +1,7 @@
 //! The parameters of the routes that change something. Each rejects a body that it would ignore, and a destructive one also such a
 //! query parameter, because the caller may have meant a different node, or a condition.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use axum::body::Bytes;
@@ -10,7 +10,7 @@ use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use percent_encoding::percent_decode_str;
-use serde_json::{Map, Value};
+use serde::de::IgnoredAny;
 
 use crate::api::Problem;
 
@@ -77,7 +77,7 @@ pub(super) async fn reject_unused(request: Request, next: Next) -> Result<Respon
         Err(rejection) => return Ok(rejection.into_response()),
     };
     // Clients send `null` or `{}` for no body.
-    let fields = serde_json::from_slice::<Option<Map<String, Value>>>(&body);
+    let fields = serde_json::from_slice::<Option<BTreeMap<String, IgnoredAny>>>(&body);
     if !body.trim_ascii().is_empty() && !fields.is_ok_and(|it| it.unwrap_or_default().is_empty()) {
         return Err(invalid(
             "nothing was done: this route takes no body. Give its parameters in the query, such as ?node=3",
