@@ -3,22 +3,19 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{DefaultBodyLimit, FromRequest as _, Path, Request, State};
+use axum::extract::{FromRequest as _, Path, Request, State};
 use axum::http::header::{CONTENT_RANGE, ETAG, HeaderName};
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use raft_admin::server::Problem;
 use raft_core::node::ProposeError;
-use serde::{Deserialize, Deserializer};
 
-use super::keyed;
 use super::preconditions::{Preconditions, condition_failed, etag};
-use super::service::{Service, bad_request, failed, too_large};
+use super::service::{Service, bad_request, failed};
+use super::{batch, keyed};
 use crate::api::Changed;
-use crate::kv::{
-    Change, Command, Condition, Done, Effect, Guard, KEY_BYTES_MAX, Test, Transaction,
-};
+use crate::kv::{Change, Done, Effect, Transaction};
 
 /// Takes the whole request, because the extractor of the headers would copy them all.
 pub(super) async fn put(
@@ -60,65 +57,10 @@ pub(super) async fn change_all(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Response, Problem> {
-    let transaction = batch(&headers, body).await?;
+    let transaction = batch::parse(&headers, body).await?;
     service
         .change(&transaction, headers.get(IDEMPOTENCY_KEY))
         .await
-}
-
-/// A [`ChangeRequest`](crate::api::ChangeRequest) whose value may be missing.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct BatchEntry {
-    key: String,
-    /// `None` for a guard, and `Some(None)` for a delete.
-    #[serde(default, deserialize_with = "present")]
-    value: Option<Option<String>>,
-    #[serde(default, rename = "if")]
-    condition: Condition,
-}
-
-fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<String>>, D::Error> {
-    Option::deserialize(from).map(Some)
-}
-
-/// Parses the body of `POST /kv`.
-async fn batch(headers: &HeaderMap, body: Bytes) -> Result<Transaction, Problem> {
-    // Some editors begin a file with a byte-order mark, which RFC 8259 §8.1 lets a parser ignore.
-    let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
-    let mut request = Request::new(body.slice_ref(json).into());
-    request.headers_mut().clone_from(headers);
-    // The body has passed the server's limit. A new request would get axum's, which is lower.
-    DefaultBodyLimit::disable().apply(&mut request);
-    let Json(entries) = Json::<Vec<BatchEntry>>::from_request(request, &())
-        .await
-        .map_err(|error| Problem::new(error.status(), "refused", &error.body_text()))?;
-
-    let (mut changes, mut guards) = (Vec::new(), Vec::new());
-    for entry in entries {
-        let (key, condition) = (entry.key, entry.condition);
-        match entry.value {
-            Some(value) => changes.push(Change {
-                key,
-                value: value.map(Bytes::from),
-                condition,
-            }),
-            None if condition == Condition::Always => {
-                let text = format!(
-                    "the entry for {key:?} has neither a value nor a condition: to delete the key, write \"value\": null"
-                );
-                let status = StatusCode::UNPROCESSABLE_ENTITY;
-                return Err(Problem::new(status, "refused", &text));
-            }
-            None => {
-                let test = Test::AnyOf(vec![condition]);
-                guards.push(Guard { key, test });
-            }
-        }
-    }
-
-    let command = Command(changes);
-    Ok(Transaction { guards, command })
 }
 
 impl Service {
@@ -159,14 +101,8 @@ impl Service {
 
     /// Encodes a command that is within all limits. So a request beyond them never waits for a leader.
     fn encode(&self, transaction: &Transaction) -> Result<Bytes, Problem> {
-        let mut lengths = transaction.keys().map(str::len);
-        if let Some(length) = lengths.find(|length| !(1..=KEY_BYTES_MAX).contains(length)) {
-            let text = format!("a key has from 1 to {KEY_BYTES_MAX} bytes, not {length}");
-            return Err(bad_request(&text));
-        }
-        let command = transaction.encode().map_err(|_| {
-            too_large("the keys and conditions of the batch exceed the limit of 1 MiB: split it")
-        })?;
+        transaction.keys().try_for_each(batch::check_key)?;
+        let command = transaction.encode().map_err(|_| batch::too_many_keys())?;
         let (bytes, bytes_max) = (command.len(), self.node().config().entry_bytes_max);
         match bytes <= bytes_max {
             true => Ok(command),

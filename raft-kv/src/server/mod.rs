@@ -1,5 +1,6 @@
 //! `kv serve`: runs one node of the key-value store, and serves its clients.
 
+mod batch;
 mod changes;
 mod keyed;
 mod openapi;
