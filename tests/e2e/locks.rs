@@ -70,6 +70,18 @@ pub(crate) fn token_of((status, answer): &(u16, Value)) -> u64 {
     answer["granted"]["token"].as_u64().expect("it is granted")
 }
 
+#[tokio::test]
+async fn a_long_string_gets_a_short_rejection() {
+    let nodes = single_node().await;
+
+    for (length, status) in [(1 << 20, 422), (3 << 20, 413)] {
+        let text = json!("\x7f".repeat(length));
+        let answer = nodes.ask(&[1], "PUT /locks/printer", &text).await;
+        assert_eq!(answer.0, status);
+        assert!(answer.1["message"].as_str().unwrap().len() <= 4096);
+    }
+}
+
 /// Whether the session layer has a session or a named request.
 pub(crate) async fn has_sessions(nodes: &Processes, id: u64) -> bool {
     let metrics = text_of(nodes, id, "GET /raft/metrics").await;

@@ -14,7 +14,7 @@ use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64;
 use serde_json::json;
 
-use super::program::machine::{Transaction, open, options, run};
+use super::program::machine::{Transaction, open, options, query, run};
 
 type Machine = Sessions<Durable<Database<Transaction>>>;
 
@@ -290,4 +290,13 @@ fn a_query_has_the_columns_that_were_added_since_the_last_one() {
     assert_eq!(contents(&machine).unwrap(), "[[[1]]]");
     apply(&mut machine, &[json!(["ALTER TABLE t ADD b DEFAULT 2"])]);
     assert_eq!(contents(&machine).unwrap(), "[[[1,2]]]");
+}
+
+#[test]
+fn a_query_ends_when_its_result_is_too_large() {
+    let mut sql = raft_sqlite::rusqlite::Connection::open_in_memory().unwrap();
+    let rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 70) \
+                SELECT hex(zeroblob(500000)) FROM n";
+    let error = query(&mut sql, &json!([rows]).to_string()).err().unwrap();
+    assert!(error.to_string().contains("64 MiB"), "{error}");
 }

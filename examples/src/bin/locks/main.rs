@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{Json, Path, State};
+use axum::extract::{DefaultBodyLimit, Json, Path, State};
 use axum::http::StatusCode;
 use axum::routing::{delete, get};
 use raft_core::node::ReadPoint;
@@ -198,6 +198,8 @@ fn routes(group: Group<Locks>) -> Router {
     Router::new()
         .route("/locks/{lock}", get(holder).put(acquire))
         .route("/locks/{lock}/{token}", delete(release))
+        // The default fits the largest command, and parsing JSON can take many times its size.
+        .layer(DefaultBodyLimit::max(2 << 20))
         .with_state(group)
 }
 

@@ -48,7 +48,7 @@ pub(super) fn supports(request: &str) -> bool {
 pub(super) fn run(sql: &mut Connection, request: &str) -> Result<String, Error> {
     sandbox::limited(sql, |sql| {
         let statements = read_statements(sql, request)?;
-        sandbox::run(sql, &statements, write_value)
+        sandbox::run(sql, &statements, &write_value)
     })
 }
 

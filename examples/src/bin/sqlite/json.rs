@@ -55,6 +55,10 @@ pub(super) fn has_list_of_bytes(request: &str) -> bool {
 
 /// Empty unless `json` is a list.
 fn elements(json: &str) -> Vec<&RawValue> {
+    // For a string, the parser would build an error that quotes it whole.
+    if json.starts_with('"') {
+        return Vec::new();
+    }
     serde_json::from_str(json).unwrap_or_default()
 }
 

@@ -1,9 +1,11 @@
 //! The state machine: a database whose only command is a client's transaction.
 
+use std::cell::Cell;
 use std::path::Path;
 
 use raft_core::EntryMeta;
 use raft_sqlite::rusqlite::Connection;
+use raft_sqlite::rusqlite::types::ValueRef;
 use raft_sqlite::{Command, Database, Error, Options};
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +15,9 @@ use super::{compat, json, sandbox};
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Transaction(String);
+
+/// The limit for the result of a query. A command has none, because the entries in a log must keep their outcomes.
+const RESULT_BYTES_MAX: usize = 64 << 20;
 
 pub(crate) fn open(directory: &Path) -> Result<Database<Transaction>, Error> {
     Database::open(directory.join("sqlite.db"), options())
@@ -29,16 +34,33 @@ pub(crate) fn options() -> Options {
 /// Runs the statements of a request, and returns the rows of each as JSON.
 pub(crate) fn run(sql: &mut Connection, request: &str) -> Result<String, Error> {
     let statements = json::read_statements(request)?;
-    sandbox::limited(sql, |sql| sandbox::run(sql, &statements, json::write_value))
+    sandbox::limited(sql, |sql| {
+        sandbox::run(sql, &statements, &json::write_value)
+    })
 }
 
 /// As [`run`], in a read. SQLite adds up the steps of FTS5's inner statements over all queries of a connection, so the limit
 /// sometimes interrupts a short query, but never twice in a row.
 pub(crate) fn query(sql: &mut Connection, request: &str) -> Result<String, Error> {
-    match run(sql, request) {
-        Err(Error::Rejected(_)) => run(sql, request),
+    match read(sql, request) {
+        Err(Error::Rejected(_)) => read(sql, request),
         result => result,
     }
+}
+
+fn read(sql: &mut Connection, request: &str) -> Result<String, Error> {
+    let bytes = Cell::new(0);
+    let write = |value: ValueRef<'_>| {
+        let text = json::write_value(value)?;
+        bytes.set(bytes.get() + text.len() + 1);
+        if bytes.get() > RESULT_BYTES_MAX {
+            return Err(Error::rejected("the result exceeds 64 MiB: add a LIMIT"));
+        }
+        Ok(text)
+    };
+
+    let statements = json::read_statements(request)?;
+    sandbox::limited(sql, |sql| sandbox::run(sql, &statements, &write))
 }
 
 impl Transaction {

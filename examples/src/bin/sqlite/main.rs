@@ -5,12 +5,14 @@
 //! | `main.rs` | the service and its routes |
 //! | `machine.rs` | the command for [`raft_sqlite`] |
 //! | `sandbox.rs` | the limits for SQL that clients write |
+//! | `request_size.rs` | the limits for the size of a request |
 //! | `json.rs` | statements and values as JSON |
 //! | `compat.rs` | the commands of earlier releases |
 
 mod compat;
 mod json;
 pub(crate) mod machine;
+mod request_size;
 mod sandbox;
 
 use std::process::ExitCode;
@@ -55,6 +57,7 @@ async fn execute(
     key: IdempotencyKey,
     body: String,
 ) -> Result<Response, Problem> {
+    check_size(&body)?;
     if json::has_list_of_bytes(&body) {
         let text = r#"a list of bytes may be a blob or JSON: send {"$blob": [1, 2]} or "[1,2]""#;
         return Err(Problem::new(StatusCode::BAD_REQUEST, "refused", &text));
@@ -67,10 +70,16 @@ async fn execute(
 }
 
 async fn query(database: Database, body: String) -> Result<Response, Problem> {
+    check_size(&body)?;
     let rows = database
         .query(move |sql| machine::query(sql, &body))
         .await?;
     Ok(as_json(rows))
+}
+
+fn check_size(request: &str) -> Result<(), Problem> {
+    request_size::check(request)
+        .map_err(|text| Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "refused", &text))
 }
 
 fn as_json(rows: String) -> Response {

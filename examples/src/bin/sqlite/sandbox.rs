@@ -24,7 +24,7 @@ const CACHED_BYTES_MAX: usize = 1_024;
 const COMPILED_BYTES_MAX: i32 = 64 << 10;
 
 /// Converts a value of a result to JSON.
-type WriteValue = fn(ValueRef<'_>) -> Result<String, Error>;
+type WriteValue<'a> = &'a dyn Fn(ValueRef<'_>) -> Result<String, Error>;
 
 /// The reason why clients may not do this, if any.
 pub(super) fn forbid(context: &AuthContext<'_>) -> Option<&'static str> {
@@ -52,7 +52,7 @@ pub(super) fn limited(
 pub(super) fn run(
     sql: &Connection,
     statements: &[Statement],
-    write: WriteValue,
+    write: WriteValue<'_>,
 ) -> Result<String, Error> {
     let mut results = Vec::new();
     for (number, statement) in (1..).zip(statements) {
@@ -63,7 +63,11 @@ pub(super) fn run(
     Ok(list(&results))
 }
 
-fn run_one(sql: &Connection, statement: &Statement, write: WriteValue) -> Result<String, Error> {
+fn run_one(
+    sql: &Connection,
+    statement: &Statement,
+    write: WriteValue<'_>,
+) -> Result<String, Error> {
     if statement.text.matches(';').count() > SEMICOLONS_MAX {
         return Err(Error::rejected(format!(
             "it has more than {SEMICOLONS_MAX} semicolons: send one SQL statement, with its text values as parameters"
@@ -89,7 +93,7 @@ fn run_one(sql: &Connection, statement: &Statement, write: WriteValue) -> Result
 fn rows_of(
     prepared: &mut rusqlite::Statement<'_>,
     statement: &Statement,
-    write: WriteValue,
+    write: WriteValue<'_>,
 ) -> Result<String, Error> {
     let mut rows = prepared.query(params_from_iter(&statement.parameters))?;
     let mut written = Vec::new();
@@ -117,5 +121,8 @@ fn explain(error: rusqlite::Error) -> Error {
 }
 
 fn list(items: &[String]) -> String {
-    format!("[{}]", items.join(","))
+    let mut list = items.join(",");
+    list.reserve_exact(2);
+    list.insert(0, '[');
+    list + "]"
 }

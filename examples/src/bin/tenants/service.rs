@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::{Path, State};
+use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::routing::{post, put};
 use axum::{Json, Router};
 use raft_service::{Groups, IdempotencyKey, Problem, Service};
@@ -17,6 +17,8 @@ pub(crate) fn service(options: Options) -> Service {
     let routes = Router::new()
         .route("/tenants/{tenant}", put(create).get(read).delete(destroy))
         .route("/tenants/{tenant}/payments", post(pay))
+        // The default fits the largest command, and parsing JSON can take many times its size.
+        .layer(DefaultBodyLimit::max(2 << 20))
         .with_state(tenants.clone());
     Service::many_groups("tenants", tenants, routes).route_by_path("tenant")
 }
