@@ -116,7 +116,7 @@ impl TlsConfig {
     /// this is the key `secret`, which may be a list. `Debug` hides the secret, but `Serialize` writes it.
     pub fn from_secret(secret: impl Into<String>) -> Self {
         Self {
-            secret: Some(SecretText::Lines(secret.into())),
+            secret: Some(SecretText(secret.into())),
             ..Self::new("", "", "")
         }
     }

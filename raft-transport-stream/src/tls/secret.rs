@@ -2,41 +2,44 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io::Read as _;
 use std::path::Path;
 
+use raft_core::internal::text::decode_text;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::error::TlsError;
-use super::public_text;
+use super::error::{TlsError, shown_path};
+use super::secret_lines;
 
 /// The secrets as they are written, unchecked. There are several during a rotation.
 #[derive(Clone, PartialEq, Eq, Serialize)]
-#[serde(untagged)]
-pub(super) enum SecretText {
-    /// One on each line. A line that begins with `#` is a comment, unless it is the only line.
-    Lines(String),
-    /// A list has no comments, so it can rotate a secret that begins with `#`.
-    List(Vec<String>),
-}
+#[serde(transparent)]
+pub(super) struct SecretText(pub(super) String);
 
 /// Anybody who reaches a port gets a certificate against which to test guesses. This is 128 bits in hexadecimal digits.
 const CHARACTERS_MIN: usize = 32;
 /// Room for dozens of secrets. It ends the reading of a device or of a wrong file.
 const BYTES_MAX: usize = 4096;
 const MAKE_ONE: &str = "Make one with `head -c 32 /dev/urandom | base64`";
-const ROTATE_AWAY: &str = "If the cluster runs on that text already, rotate the secret with three rolling restarts: \
-     [\"TEXT\", \"NEW\"], then [\"NEW\", \"TEXT\"], then only \"NEW\". In a file, write one on each line";
+const GIVE_A_PATH: &str = "Give a path as `secret_file`, or to raftctl as --key";
 
 impl SecretText {
     pub(super) fn read(path: &Path) -> Result<Self, TlsError> {
         let mut bytes = Vec::new();
         File::open(path)
             .and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
-            .map_err(|error| unreadable(path, &error))?;
+            .map_err(|error| {
+                let path = shown_path(path, CHARACTERS_MIN);
+                TlsError::Secret(format!("cannot read the secret from {path:?}: {error}"))
+            })?;
 
-        Ok(Self::Lines(String::from_utf8_lossy(&bytes).into_owned()))
+        let text = decode_text(&bytes).map_err(|error| {
+            TlsError::Secret(format!(
+                "cannot read the secret from {path:?}: {error}. {MAKE_ONE}"
+            ))
+        })?;
+        Ok(Self(text.to_owned()))
     }
 
     /// The secrets in their order, at least one. `file` is the source of the text, if that is a file.
@@ -48,84 +51,38 @@ impl SecretText {
         };
         let invalid = |number, fault: &str| TlsError::Secret(describe(number, fault));
 
-        if self.parts().iter().map(String::len).sum::<usize>() > BYTES_MAX {
+        if self.0.len() > BYTES_MAX {
             let fault = format!("is longer than {BYTES_MAX} bytes. {MAKE_ONE}");
             return Err(invalid(1, &fault));
         }
 
         let mut secrets = Vec::new();
         let mut public = Vec::new();
-        for (number, secret) in self.lines() {
-            if let Some(fault) = fault_of(secret) {
-                return Err(invalid(number, &fault));
+        for line in secret_lines::read(&self.0) {
+            if let Some(fault) = line.fault() {
+                public.push(describe(line.number, fault));
+            } else if let Some(fault) = fault_of(line.text) {
+                return Err(invalid(line.number, &fault));
+            } else {
+                secrets.push(line.text);
             }
-            public.extend(public_text::fault_of(secret).map(|fault| describe(number, fault)));
-            secrets.push(secret);
         }
 
-        if secrets.is_empty() {
+        if secrets.is_empty() && public.is_empty() {
             let fault = format!("is empty, or has only comments. {MAKE_ONE}");
             return Err(invalid(1, &fault));
         }
-        // Beside a real secret, a public text is a step of the rotation away from it.
-        if public.len() == secrets.len() {
+        if secrets.is_empty() {
             let faults = public.join("; ");
             return Err(TlsError::Secret(format!(
-                "{faults}. {MAKE_ONE}. {ROTATE_AWAY}"
+                "{faults}. {GIVE_A_PATH}. {MAKE_ONE}"
             )));
         }
         for fault in public {
-            tracing::warn!(
-                "{fault}. Anybody who knows that text can act as any node: finish the rotation, and remove it"
-            );
+            tracing::warn!("{fault}. That line grants nothing");
         }
         Ok(secrets)
     }
-
-    fn parts(&self) -> &[String] {
-        match self {
-            Self::Lines(text) => std::slice::from_ref(text),
-            Self::List(entries) => entries,
-        }
-    }
-
-    /// The lines that are neither empty nor comments, with their numbers.
-    fn lines(&self) -> Vec<(usize, &str)> {
-        let all = self.parts().iter().flat_map(|part| part.split('\n'));
-        let mut lines: Vec<_> = (1..)
-            .zip(all.map(trimmed))
-            .filter(|(_, line)| !line.is_empty())
-            .collect();
-
-        // A random secret may begin with `#` too.
-        if matches!(self, Self::List(_)) || lines.len() == 1 {
-            return lines;
-        }
-
-        for (line, comment) in lines.extract_if(.., |(_, line)| line.starts_with('#')) {
-            if fault_of(comment).is_none() {
-                tracing::info!(
-                    line,
-                    "ignored a comment that may be a secret; to rotate a secret that begins with #, write a list as the key `secret`"
-                );
-            }
-        }
-        lines
-    }
-
-    /// Equal to the text with the same meaning, if there is one.
-    fn of_list(entries: Vec<String>) -> Self {
-        let text = entries.join("\n");
-        if text.lines().any(|line| trimmed(line).starts_with('#')) {
-            Self::List(entries)
-        } else {
-            Self::Lines(text)
-        }
-    }
-}
-
-fn trimmed(line: &str) -> &str {
-    line.trim_start_matches('\u{feff}').trim()
 }
 
 fn fault_of(secret: &str) -> Option<String> {
@@ -148,23 +105,6 @@ fn fault_of(secret: &str) -> Option<String> {
     })
 }
 
-fn unreadable(path: &Path, error: &io::Error) -> TlsError {
-    // The secret itself may have been given in place of its file. Only a part that exists, or is too short, cannot be one.
-    let existing = path.ancestors().find(|part| part.exists());
-    let existing = existing.unwrap_or(Path::new(""));
-    let missing = path.as_os_str().len() - existing.as_os_str().len();
-
-    TlsError::Secret(if missing < CHARACTERS_MIN {
-        format!("cannot read the secret from {path:?}: {error}")
-    } else {
-        format!(
-            "cannot read the secret from {:?}: {error}. The rest of its path is not shown, because it may be a secret: give the \
-             path of a file",
-            existing.join("...")
-        )
-    })
-}
-
 impl fmt::Debug for SecretText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("..")
@@ -183,8 +123,8 @@ impl<'de> Deserialize<'de> for SecretText {
 
         match Written::deserialize(from) {
             // An environment variable is read as a list only after it has failed as a string.
-            Ok(Written::One(text)) if !is_written_as_list(&text) => Ok(Self::Lines(text)),
-            Ok(Written::Several(secrets)) => Ok(Self::of_list(secrets)),
+            Ok(Written::One(text)) if !is_written_as_list(&text) => Ok(Self(text)),
+            Ok(Written::Several(secrets)) => Ok(Self(secret_lines::of_list(&secrets))),
             Ok(Written::One(_)) | Err(_) => Err(D::Error::custom(
                 "the secret must be a string, or a list of strings: put each in quotes",
             )),
@@ -204,14 +144,14 @@ mod tests {
     const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
     fn fault(text: &str) -> String {
-        let error = SecretText::Lines(text.into()).secrets(None).unwrap_err();
+        let error = SecretText(text.into()).secrets(None).unwrap_err();
         error.to_string()
     }
 
     #[test]
     fn line_ends_white_space_and_a_byte_order_mark_make_no_difference() {
         for (before, after) in [("", "\n"), ("\u{feff}", "\r\n"), ("\n\t", " \n\n")] {
-            let text = SecretText::Lines(format!("{before}{SECRET}{after}"));
+            let text = SecretText(format!("{before}{SECRET}{after}"));
             assert_eq!(text.secrets(None).unwrap(), [SECRET]);
         }
     }
@@ -240,19 +180,6 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_begins_with_a_hash_is_a_comment_unless_it_is_the_only_one() {
-        let hashed = format!("#{SECRET}");
-        for (text, expected) in [
-            (format!("{SECRET}\n{hashed}\n"), SECRET),
-            (format!("\u{feff}{hashed}\r\n{SECRET}\r\n"), SECRET),
-            (format!("# Für Produktion\n{SECRET}\n  {hashed}"), SECRET),
-            (format!("\n{hashed}\n\n"), &hashed),
-        ] {
-            assert_eq!(SecretText::Lines(text).secrets(None).unwrap(), [expected]);
-        }
-    }
-
-    #[test]
     fn a_list_rotates_a_secret_that_begins_with_a_hash() {
         let both = [format!("#{SECRET}"), SECRET.to_owned()];
         let written = serde_json::json!(both);
@@ -260,11 +187,12 @@ mod tests {
         let list = SecretText::deserialize(&written).unwrap();
 
         assert_eq!(list.secrets(None).unwrap(), both);
-        assert_eq!(serde_json::json!(list), written);
+        let again = SecretText::deserialize(&serde_json::json!(list));
+        assert_eq!(again.unwrap(), list);
     }
 
     #[test]
-    fn a_public_text_is_rejected_unless_a_rotation_leads_away_from_it() {
+    fn a_public_text_is_rejected_alone_and_grants_nothing_beside_a_secret() {
         let place = tempfile::tempdir().unwrap();
         let file = place.path().join("the-secret-of-the-cluster-orders");
         std::fs::write(&file, SECRET).unwrap();
@@ -272,18 +200,33 @@ mod tests {
         for (public, expected) in [
             (file.to_str().unwrap(), "secret_file"),
             ("${THE_SECRET_OF_THE_CLUSTER_ORDERS}", "placeholder"),
+            ("$THE_SECRET_OF_THE_CLUSTER_OF_ORDERS", "placeholder"),
+            ("%THE_SECRET_OF_THE_CLUSTER_ORDERS%", "placeholder"),
+            ("----------------------------------------", "placeholder"),
         ] {
             for text in [public.to_owned(), format!("{public}\n{public}")] {
                 let error = fault(&text);
                 assert!(error.contains(expected), "{error}");
-                assert!(error.contains("rolling restarts"), "{error}");
             }
 
             for step in [[public, SECRET], [SECRET, public]] {
-                let text = SecretText::Lines(step.join("\n"));
-                assert_eq!(text.secrets(None).unwrap(), step);
+                let text = SecretText(step.join("\n"));
+                assert_eq!(text.secrets(None).unwrap(), [SECRET]);
             }
         }
+    }
+
+    #[test]
+    fn a_file_in_a_different_encoding_is_rejected_with_its_line() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, [SECRET.as_bytes(), b"\n# K\xf6ln\n"].concat()).unwrap();
+
+        let error = SecretText::read(file.path()).unwrap_err().to_string();
+
+        assert!(
+            error.contains("line 2 is in UTF-16 or a different encoding"),
+            "{error}"
+        );
     }
 
     #[test]
