@@ -39,8 +39,8 @@ use axum::Router;
 pub use raft_http::grpc;
 pub(crate) use raft_http::internal::*;
 pub use raft_http::{
-    Buffers, ClientCertificate, Credentials, HttpClient, HttpLimits, HttpServer, OpenConnections,
-    OpenStream, RequestError, Retry, Streams, TlsConfig, TlsError, TooManyStreams,
+    AsLocalOperator, Buffers, ClientCertificate, Credentials, HttpClient, HttpLimits, HttpServer,
+    OpenConnections, OpenStream, RequestError, Retry, Streams, TlsConfig, TlsError, TooManyStreams,
     without_entity_tags,
 };
 #[doc(hidden)]

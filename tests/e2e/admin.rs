@@ -78,13 +78,20 @@ async fn a_leader_hands_over_at_sigterm_and_the_stream_of_events_tells() {
     cluster.stop_all().await.unwrap();
 }
 
+#[cfg(feature = "tcp")]
 #[tokio::test]
 async fn a_request_that_is_passed_on_to_a_frozen_node_ends_as_unknown() {
-    let cluster = Cluster::running(3, unhurried).await;
+    // Without this token, the leader would wait for the frozen node's local token, and never send the request.
+    let cluster = Cluster::running(3, |config| {
+        unhurried(config);
+        config.raft.transport = raft_examples::config::TransportKind::Tcp;
+        config.access.operate_token = "change".into();
+    })
+    .await;
     let (leader, follower) = roles(&cluster).await;
     let url = format!("{}/raft/snapshot?node={follower}", cluster.url(leader));
     // The leader may not know the URL of the follower yet.
-    let snapshot = || http(("POST", &url), &[], "null");
+    let snapshot = || http(("POST", &url), &["authorization: Bearer change"], "null");
     repeat(snapshot, |answer| answer.0 != 404);
     signal(&cluster, follower, Signal::STOP);
     // The signal takes a moment.

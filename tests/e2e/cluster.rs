@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::extract::Request;
 use raft_admin::failure::Failure;
+use raft_admin::http::AsLocalOperator;
 use raft_admin::server::NodeReport;
 use raft_core::Config;
 use raft_examples::api::Changed;
@@ -96,9 +97,13 @@ impl Cluster {
     /// Returns whether the running node has accepted it.
     async fn set_election_timeout(&self, id: u64, timeout: Duration) -> bool {
         let change = format!(r#"{{"election_timeout": "{}ms"}}"#, timeout.as_millis());
-        let request = Request::post(self.url(id) + "/raft/settings");
-        let request = request.header("content-type", "application/json");
-        let client = self.config(id).client_proof().http().unwrap();
+        let request = Request::post(self.url(id) + "/raft/settings").extension(AsLocalOperator);
+        let mut request = request.header("content-type", "application/json");
+        let proof = self.config(id).client_proof();
+        if let Some(token) = &proof.token {
+            request = request.header("authorization", format!("Bearer {token}"));
+        }
+        let client = proof.http().unwrap();
         let answer = client.send(request.body(change.into()).unwrap());
         let answer = tokio::time::timeout(PATIENCE, answer).await.unwrap();
         answer.is_ok_and(|answer| answer.status().is_success())

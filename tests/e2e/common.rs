@@ -153,13 +153,27 @@ impl Drop for Killed {
     }
 }
 
-/// Sends a request to an URL with these headers (`Name: value`). Returns the status, the headers and the body.
+/// The header with the local token of the node at `address`, with its line break, if this request may need it.
+pub(crate) fn local_authorization(address: &str, method: &str, path: &str) -> String {
+    let is_admin = path.trim_start_matches('/').starts_with("raft/");
+    if !is_admin || (method == "GET" && !path.contains("/backup")) {
+        return String::new();
+    }
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_counter"));
+    command.args(["token", "--nodes", &format!("http://{address}/raft")]);
+    let token = succeeds(&command.output().unwrap());
+    format!("authorization: Bearer {}\r\n", token.trim())
+}
+
+/// Sends a request to an URL with these headers (`Name: value`), as a local operator. Returns the status, the headers and the body.
 pub(crate) fn http(
     (method, url): (&str, &str),
     headers: &[&str],
     body: &str,
 ) -> (u16, String, String) {
     let (address, path) = url.trim_start_matches("http://").split_once('/').unwrap();
+    let token = local_authorization(address, method, path);
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let length = format!("content-length: {}", body.len());
@@ -171,7 +185,7 @@ pub(crate) fn http(
     let headers = [&fixed, headers].concat().join("\r\n");
     write!(
         stream,
-        "{method} /{path} HTTP/1.1\r\nhost: {address}\r\n{headers}\r\n\r\n{body}"
+        "{method} /{path} HTTP/1.1\r\nhost: {address}\r\n{headers}\r\n{token}\r\n{body}"
     )
     .unwrap();
     let mut answer = String::new();

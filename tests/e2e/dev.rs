@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use tempfile::tempdir;
 
 use crate::common::{Killed, bash, fails, http, repeat, succeeds};
+use crate::proxy::assert_reaches_no_operate_route;
 
 const COUNTER: &str = env!("CARGO_BIN_EXE_counter");
 
@@ -88,6 +89,22 @@ fn a_single_host_creates_groups_and_has_them_after_a_restart() {
         );
         dev.send(method, "/tenants/acme");
         dev.stop();
+    }
+}
+
+#[test]
+fn a_client_of_a_proxy_is_no_operator_but_the_own_user_is() {
+    for (program, command) in [
+        (COUNTER, "snapshot"),
+        (env!("CARGO_BIN_EXE_tenants"), "create-group acme"),
+    ] {
+        let place = tempdir().unwrap();
+        let dev = Dev::start(program, place.path(), &[]);
+
+        assert_reaches_no_operate_route(dev.url.trim_start_matches("http://"));
+
+        let command = format!("counter {command} --nodes {}/raft", dev.url);
+        succeeds(&bash(place.path(), &command).output().unwrap());
     }
 }
 

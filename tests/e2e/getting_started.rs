@@ -1,6 +1,10 @@
 //! The commands of `docs/start/getting-started.md` run, and print what the page says.
 
-use crate::common::{mentions, run_page};
+use std::io::{BufRead as _, BufReader};
+use std::process::Stdio;
+
+use crate::common::{CLEAN_UP, bash, mentions, on_free_ports, run_page};
+use crate::proxy::assert_reaches_no_operate_route;
 
 const GUIDE: &str = include_str!("../../docs/start/getting-started.md");
 
@@ -45,6 +49,35 @@ fn the_template_runs_on_three_nodes_loses_one_and_is_restored() {
             "<title>Raft cluster</title>",
         ],
     );
+}
+
+#[test]
+fn a_client_of_a_proxy_is_no_operator_but_a_script_with_the_local_token_is() {
+    let place = tempfile::tempdir().unwrap();
+    let guide = blocks("sh");
+    let block = |words| *guide.iter().find(|block| block.contains(words)).unwrap();
+
+    // The nodes run until the standard input closes.
+    let script = [
+        CLEAN_UP,
+        block("/dev/urandom"),
+        block("export RAFT_NODES"),
+        r#"url=http://127.0.0.1:8001/raft
+        echo node 127.0.0.1:8001; cat
+        curl -fsS -H "Authorization: Bearer $(counter token --nodes $url)" $url/backup -o backup"#,
+    ];
+    let mut command = bash(place.path(), &on_free_ports(&script.join("\n")));
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut script = command.spawn().unwrap();
+    let mut lines = BufReader::new(script.stdout.take().unwrap()).lines();
+    let address = lines.find_map(|line| {
+        let line = line.unwrap();
+        Some(format!("127.{}", line.strip_prefix("node 127.")?))
+    });
+
+    assert_reaches_no_operate_route(&address.unwrap());
+
+    assert!(script.wait().unwrap().success());
 }
 
 #[test]

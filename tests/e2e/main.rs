@@ -56,6 +56,8 @@ mod own_backends;
     )
 )]
 mod processes;
+#[cfg(any(unix, all(feature = "wal", feature = "tls")))]
+mod proxy;
 mod readme;
 mod recovery;
 #[cfg(all(feature = "wal", feature = "tls"))]

@@ -12,7 +12,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::StatusCode;
-use raft_admin::http::HttpClient;
+use raft_admin::http::{AsLocalOperator, HttpClient};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -281,6 +281,7 @@ impl Processes {
         let mut request = Request::builder()
             .method(method)
             .uri(self.url(id) + path)
+            .extension(AsLocalOperator)
             .header("content-type", "application/json");
         for (name, value) in headers {
             request = request.header(*name, *value);

@@ -215,16 +215,11 @@ fn a_running_node_and_its_clients_are_discreet(node: &Node) {
 }
 
 #[test]
-fn check_and_the_start_warn_of_local_operators_and_of_https_without_a_certificate() {
-    const WARNINGS: [&str; 2] = ["is an operator", "HTTPS for clients needs a certificate"];
+fn check_and_the_start_warn_of_https_without_a_certificate() {
+    const WARNING: &str = "HTTPS for clients needs a certificate";
 
     for program in PROGRAMS {
-        for (lines, expected) in [
-            ("", [false, false]),
-            ("open = true", [true, false]),
-            ("open = true\naccess.read_token = 'look'", [false, false]),
-            ("open = true\nhttps = true", [false, true]),
-        ] {
+        for (lines, expected) in [("open = true", false), ("open = true\nhttps = true", true)] {
             let node = Node::new(program);
             node.configure(&format!("{lines}\nraft.tls.secret_file = 'secret'"));
 
@@ -233,8 +228,7 @@ fn check_and_the_start_warn_of_local_operators_and_of_https_without_a_certificat
             node.bundle(&[("RAFT_KEY", "secret")]);
 
             for said in [checked, node.await_log("is up")] {
-                let given = WARNINGS.map(|warning| said.contains(warning));
-                assert_eq!(given, expected, "{lines}: {said}");
+                assert_eq!(said.contains(WARNING), expected, "{lines}: {said}");
             }
         }
     }

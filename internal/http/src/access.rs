@@ -16,22 +16,29 @@ use futures_util::future::{BoxFuture, select_all};
 use hyper::body::Frame;
 use raft_cluster::api::Problem;
 use raft_core::id::ClusterId;
+use raft_transport_stream::tls::secret_lines;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use tokio::sync::watch;
 
 use crate::ClientCertificate;
+use crate::local::{self, KnownLocalOperator};
 use crate::shared::{ServerAddress, TakesSecret};
 
 /// Decides who may use the admin API, and the other routes of a service that it [guards](Access::guard).
 #[derive(Clone, Debug)]
 pub enum Access {
-    /// Only local clients may use it: both ends of their connection have loopback addresses. A request with a forwarding header
+    /// Local clients may read and write: both ends of their connection have loopback addresses. A request with a forwarding header
     /// (`Forwarded`, `X-Forwarded-*`, `X-Real-IP` or `Via`) has come through a reverse proxy, and is not local. A proxy that adds
     /// none of them, and connects to a loopback address, makes every client local.
     ///
+    /// So [`Right::Operate`] also needs the server's local token, which it gives only to its own user and to root, through a Unix socket.
+    /// `raftctl` and the other nodes fetch it by themselves, and so does a request with [`AsLocalOperator`](crate::AsLocalOperator).
+    /// `raftctl token` prints it.
+    ///
     /// Only an [`HttpServer`](crate::HttpServer) tells its own end. With a different server, every loopback address of a
-    /// client counts, except 127.0.0.6, which Istio's sidecar uses.
+    /// client counts, except 127.0.0.6, which Istio's sidecar uses. Outside Linux, such a server offers the local token only if
+    /// the options of the admin API have its URL.
     Loopback,
     /// Every client with a token may use it, from anywhere. Use this only on a server with TLS, because
     /// anybody on the way can read a token that is sent in plain text. Nodes send each other the operate token.
@@ -50,10 +57,11 @@ pub enum Access {
 pub struct CurrentAccess(Arc<watch::Sender<Access>>);
 
 /// Bearer tokens that grant permissions. A client sends one in a header: `Authorization: Bearer TOKEN`. An empty one
-/// grants nothing.
+/// grants nothing, and neither does a placeholder such as `${TOKEN}`.
 /// White space around a token, such as the line feed at the end of a file, is ignored.
 ///
 /// During a rotation, a field holds several tokens, one on each line. All are valid, and nodes send the first to each other.
+/// Among several lines, one that begins with `#` is a comment.
 #[derive(Clone, Default)]
 pub struct Tokens {
     /// The token with [`Right::Read`].
@@ -97,6 +105,9 @@ pub enum Right {
 const NO_TOKEN: &str = "no_token";
 const NO_CERTIFICATE: &str = "no_certificate";
 const NO_RIGHT: &str = "no_right";
+const NEEDS_LOCAL_TOKEN: &str = "the operate permission needs this node's current token, which `raftctl token --nodes URL` prints on \
+     its machine, for its user and for root: send it as Authorization: Bearer TOKEN, or with --token. Nodes of different users, or with \
+     a proxy between them, need a secret or an operate_token";
 /// The address from which Istio's sidecar passes on the connections of remote clients.
 const SIDECAR: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 6);
 
@@ -147,7 +158,7 @@ impl Access {
 
     fn grant(&self, right: Right, proof: &Proof) -> Result<(), Problem> {
         match self {
-            Self::Loopback => check_loopback(proof),
+            Self::Loopback => check_loopback(right, proof),
             Self::Tokens(tokens) => tokens.check(right, proof),
             Self::Certificates(certificates) => certificates.check(right, proof),
             Self::Current(current) => current.0.borrow().grant(right, proof),
@@ -194,7 +205,7 @@ impl Access {
         }
     }
 
-    /// Whether every program on this machine is an operator.
+    /// Whether every program on this machine may read and write.
     #[doc(hidden)]
     pub fn trusts_local_clients(&self) -> bool {
         match self {
@@ -262,6 +273,9 @@ struct Proof {
     to: Option<SocketAddr>,
     host: Option<HeaderValue>,
     is_proxied: bool,
+    /// Whether the client has the local token, or needs none.
+    is_local_operator: bool,
+    /// Never the local token, which clients send unasked, after any other one.
     authorization: Option<HeaderValue>,
     certificate: Option<ClientCertificate>,
     server_takes_secret: bool,
@@ -273,12 +287,15 @@ impl Proof {
         let is_forwarding = |name: &str| {
             matches!(name, "forwarded" | "via" | "x-real-ip") || name.starts_with("x-forwarded-")
         };
+        let authorizations = || headers.get_all(AUTHORIZATION).iter();
         Self {
             from: extensions.get().map(|ConnectInfo(from)| *from),
             to: extensions.get().map(|ServerAddress(to)| *to),
             host: host_of(request),
             is_proxied: headers.keys().map(HeaderName::as_str).any(is_forwarding),
-            authorization: headers.get(AUTHORIZATION).cloned(),
+            is_local_operator: authorizations().any(is_local_token)
+                || extensions.get::<KnownLocalOperator>().is_some(),
+            authorization: authorizations().find(|line| !is_local_token(line)).cloned(),
             certificate: extensions.get().cloned(),
             server_takes_secret: extensions.get::<TakesSecret>().is_some(),
         }
@@ -380,14 +397,53 @@ pub fn is_local(request: &Request) -> bool {
     proof.is_over_loopback() && !proof.is_proxied
 }
 
-fn check_loopback(proof: &Proof) -> Result<(), Problem> {
+/// Removes the local token of this process from a request, and returns whether it was there.
+#[doc(hidden)]
+pub fn take_local_token(request: &mut Request) -> bool {
+    let headers = request.headers_mut();
+    if !headers.get_all(AUTHORIZATION).iter().any(is_local_token) {
+        return false;
+    }
+
+    let lines = headers.get_all(AUTHORIZATION).iter();
+    let others: Vec<_> = lines
+        .filter(|line| !is_local_token(line))
+        .cloned()
+        .collect();
+    headers.remove(AUTHORIZATION);
+    headers.extend(others.into_iter().map(|line| (AUTHORIZATION, line)));
+    true
+}
+
+fn is_local_token(authorization: &HeaderValue) -> bool {
+    let given = bearer(Some(authorization));
+    given.is_some_and(|given| local::own_token().is_some_and(|own| is_same(given, own.as_bytes())))
+}
+
+fn bearer(authorization: Option<&HeaderValue>) -> Option<&[u8]> {
+    let (scheme, token) = authorization?
+        .as_bytes()
+        .split_at_checked("Bearer ".len())?;
+    scheme
+        .eq_ignore_ascii_case(b"Bearer ")
+        .then(|| token.trim_ascii())
+}
+
+fn check_loopback(right: Right, proof: &Proof) -> Result<(), Problem> {
     // A browser on this machine may have a page open whose site gives this machine's address as its own.
     let url = url(proof.host.as_ref());
     let host = url.as_ref().and_then(Uri::host).unwrap_or_default();
     let has_local_name = is_address(host) || host.eq_ignore_ascii_case("localhost");
     let text = match (proof.is_over_loopback(), has_local_name) {
         (true, _) if proof.is_proxied => "a request through a proxy needs a token or a certificate",
-        (true, true) => return Ok(()),
+        (true, true) if right < Right::Operate || proof.is_local_operator => return Ok(()),
+        (true, true) => {
+            return Err(Problem::new(
+                StatusCode::UNAUTHORIZED,
+                NO_TOKEN,
+                &NEEDS_LOCAL_TOKEN,
+            ));
+        }
         (true, false) => "without a token or a certificate, use the address 127.0.0.1 in the URL",
         (false, _) if proof.from.is_none() => {
             "the HTTP server does not pass on the client's address: serve the routes with Embedded::http_server, or \
@@ -444,12 +500,11 @@ fn url(header: Option<&HeaderValue>) -> Option<Uri> {
 
 impl Tokens {
     fn check(&self, right: Right, proof: &Proof) -> Result<(), Problem> {
-        let header = proof.authorization.as_ref();
-        let parts = header.and_then(|value| value.as_bytes().split_at_checked("Bearer ".len()));
-        let bearer = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "));
-        let given = bearer.map(|(_, token)| token.trim_ascii());
+        let given = bearer(proof.authorization.as_ref());
         let is = |field: &str| {
-            given.is_some_and(|given| each_token(field).any(|it| is_same(given, it.as_bytes())))
+            given.is_some_and(|given| {
+                each_token(field).any(|token| is_same(given, token.as_bytes()))
+            })
         };
         let granted = [
             (&self.operate, Right::Operate),
@@ -470,12 +525,11 @@ impl Tokens {
     }
 }
 
-/// The tokens in a field. A header cannot contain a line feed, so no token does.
+/// The tokens in a field that grant something.
 fn each_token(field: &str) -> impl Iterator<Item = &str> {
-    field
-        .lines()
-        .map(str::trim)
-        .filter(|token| !token.is_empty())
+    secret_lines::read(field)
+        .filter(|line| !line.is_placeholder())
+        .map(|line| line.text)
 }
 
 impl Right {
@@ -562,13 +616,39 @@ fn secret<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
         Several(Vec<String>),
     }
 
-    match Secret::deserialize(from) {
+    let field = match Secret::deserialize(from) {
         // An environment variable is read as a list only after it has failed as a string.
-        Ok(Secret::One(token)) if !is_written_as_list(&token) => Ok(token),
-        Ok(Secret::Several(tokens)) => Ok(tokens.join("\n")),
-        Ok(Secret::One(_)) | Err(_) => Err(D::Error::custom(
-            "a token must be a string, or a list of strings: put each in quotes",
+        Ok(Secret::One(token)) if !is_written_as_list(&token) => token,
+        Ok(Secret::Several(tokens)) => secret_lines::of_list(&tokens),
+        Ok(Secret::One(_)) | Err(_) => {
+            return Err(D::Error::custom(
+                "a token must be a string, or a list of strings: put each in quotes",
+            ));
+        }
+    };
+    without_public_lines(field).map_err(D::Error::custom)
+}
+
+/// Fails if the field has nothing but lines that anybody can know.
+fn without_public_lines(field: String) -> Result<String, String> {
+    let mut real = Vec::new();
+    let mut public = None;
+    for line in secret_lines::read(&field) {
+        match line.fault() {
+            Some(fault) => public = Some(fault),
+            None => real.push(line.text.to_owned()),
+        }
+    }
+
+    match public {
+        None => Ok(field),
+        Some(fault) if real.is_empty() => Err(format!(
+            "the token {fault}. Make one with `head -c 32 /dev/urandom | base64`"
         )),
+        Some(fault) => {
+            tracing::warn!("a token in [access] {fault}. That line grants nothing");
+            Ok(secret_lines::of_list(&real))
+        }
     }
 }
 
@@ -584,8 +664,8 @@ fn is_written_as_list(text: &str) -> bool {
 }
 
 impl AccessConfig {
-    /// The rule for a server with or without TLS. Without it, only programs on the same machine have access, with every
-    /// permission.
+    /// The rule for a server with or without TLS. Without it, only programs on the same machine have access: see
+    /// [`Access::Loopback`].
     ///
     /// # Errors
     /// [`NeedsTls`].
@@ -677,10 +757,64 @@ mod tests {
 
     #[test]
     fn without_tokens_only_the_own_machine_is_served() {
-        let code = |request| code(&Access::Loopback, Right::Operate, &request);
+        let code = |request| code(&Access::Loopback, Right::Write, &request);
         assert_eq!(code(local(&[])), None);
         assert_eq!(code(from("10.0.0.1:9", &[])), FORBIDDEN);
         assert_eq!(code(Request::default()), FORBIDDEN);
+    }
+
+    #[test]
+    fn a_local_client_operates_only_with_the_local_token_and_that_serves_nobody_else() {
+        let own = format!("Bearer {}", local::own_token().unwrap());
+        let own = [("authorization", own.as_str())];
+        let operate = |access, request| code(&access, Right::Operate, &request);
+
+        assert_eq!(operate(Access::Loopback, local(&own)), None);
+        assert_eq!(operate(Access::Loopback, local(&[])), UNAUTHORIZED);
+        let guess = local(&[("authorization", "Bearer guess")]);
+        assert_eq!(operate(Access::Loopback, guess), UNAUTHORIZED);
+        assert_eq!(
+            operate(Access::Loopback, from("10.0.0.1:9", &own)),
+            FORBIDDEN
+        );
+        assert_eq!(operate(tokens("", "", "change"), local(&own)), UNAUTHORIZED);
+    }
+
+    #[test]
+    fn a_placeholder_or_a_comment_is_no_token() {
+        for public in [
+            "${OPERATE_TOKEN}",
+            "$TOKEN",
+            "%TOKEN%",
+            "--------",
+            "# Operators",
+        ] {
+            for field in [public.to_owned(), format!("{public}\nreal")] {
+                let access = tokens("", "", &field);
+                let code = code(&access, Right::Read, &with_token(public));
+                assert_eq!(code, UNAUTHORIZED, "{field}");
+                assert_ne!(access.own_token().as_deref(), Some(public));
+            }
+        }
+    }
+
+    #[test]
+    fn a_configuration_rejects_a_public_text_as_its_only_token_and_drops_one_beside_a_real_token() {
+        let read = |token| {
+            serde_json::from_value::<AccessConfig>(serde_json::json!({ "read_token": token }))
+        };
+        let file = tempfile::NamedTempFile::new().unwrap();
+
+        for (public, expected) in [
+            ("${TOKEN}", "placeholder"),
+            (file.path().to_str().unwrap(), "path"),
+        ] {
+            let error = read(vec![public]).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+
+            let field = read(vec![public, "#real", "new"]).unwrap().read_token;
+            assert_eq!(Vec::from_iter(each_token(&field)), ["#real", "new"]);
+        }
     }
 
     #[test]
@@ -701,7 +835,7 @@ mod tests {
                 request.extensions_mut().insert(server);
             }
 
-            let code = code(&Access::Loopback, Right::Operate, &request);
+            let code = code(&Access::Loopback, Right::Write, &request);
             assert_eq!(code, expected, "{client} to {server:?}");
         }
     }
@@ -802,7 +936,8 @@ mod tests {
     #[test]
     fn a_page_of_another_site_cannot_use_the_browser_of_an_operator() {
         let code = |right, host: &str, site: &str| {
-            let request = local(&[("host", host), ("origin", site)]);
+            let mut request = local(&[("host", host), ("origin", site)]);
+            request.extensions_mut().insert(KnownLocalOperator);
             code(&Access::Loopback, right, &request)
         };
         let own = ("localhost:9001", "http://localhost:9001");
@@ -842,7 +977,9 @@ mod tests {
             (("sec-fetch-site", "none"), None), // A typed URL.
             (("referer", "http://localhost:9001/raft/page"), None),
         ] {
-            let code = code(&Access::Loopback, Right::Operate, &local(&[header]));
+            let mut request = local(&[header]);
+            request.extensions_mut().insert(KnownLocalOperator);
+            let code = code(&Access::Loopback, Right::Operate, &request);
             assert_eq!(code, expected, "{header:?}");
         }
     }

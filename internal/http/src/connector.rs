@@ -52,6 +52,12 @@ pub(crate) enum Trust {
 }
 
 impl Trust {
+    /// A port with a secret takes TLS beside plain text, and only TLS proves the secret.
+    pub(crate) fn uses_tls_for(&self, url: &Uri) -> bool {
+        let has_secret = matches!(self, Self::Current(own, _) if own.has_secret());
+        has_secret || url.scheme() == Some(&Scheme::HTTPS)
+    }
+
     /// Tells when the connections that are made from now on have outdated certificates.
     pub(crate) fn renewals(&self) -> CredentialExpiry {
         match self {
@@ -91,11 +97,8 @@ impl Service<Uri> for Connector {
 
 impl Connector {
     async fn connect(&self, url: &Uri, host: &str, address: &str) -> io::Result<Box<dyn Stream>> {
-        // A port with a secret takes TLS beside plain text, and only TLS proves the secret.
-        let has_secret = matches!(&self.trust, Trust::Current(own, _) if own.has_secret());
-        let is_secure = has_secret || url.scheme() == Some(&Scheme::HTTPS);
         let config = match &self.trust {
-            _ if !is_secure => None,
+            _ if !self.trust.uses_tls_for(url) => None,
             Trust::Nothing => {
                 return Err(invalid(
                     "https needs the cluster's CA certificate (--ca or RAFT_CA), or its secret (--key or RAFT_TLS_SECRET)",

@@ -6,7 +6,7 @@
 //! | it gets a place, or is rejected | `capacity` |
 //! | the request is read | `server` for HTTP/1.1, `http2` and `grpc` |
 //! | its body and its stream are bounded | `body`, `buffers`, `streams` |
-//! | its permission is checked | [`access`] |
+//! | its permission is checked | [`access`], `local` |
 //!
 //! `client` and `connector` are the other end, for nodes and `raftctl`.
 //!
@@ -26,6 +26,7 @@ mod http1;
 #[cfg(feature = "http2")]
 mod http2;
 mod limits;
+mod local;
 mod overload;
 mod peers;
 mod port_runtime;
@@ -43,6 +44,7 @@ pub mod watchdog;
 pub use buffers::Buffers;
 pub use client::{HttpClient, RequestError};
 pub use limits::HttpLimits;
+pub use local::AsLocalOperator;
 #[doc(hidden)]
 pub use peers::{Mounted, PeerProof, PeerRoute};
 pub use preconditions::without_entity_tags;
@@ -58,6 +60,7 @@ pub mod internal {
     pub use crate::capacity::{HOPS, UNHANDLED};
     pub use crate::client::{ConnectTo, Proxied};
     pub use crate::connector::host_and_port;
+    pub use crate::local::{KnownLocalOperator, LocalToken, TokenOffer, is_from_process_at};
     pub use crate::shared::ServerAddress;
     pub use crate::streams::StreamCounts;
     pub use crate::watchdog;

@@ -23,6 +23,7 @@ use super::connector::ALPN_HTTP2;
 #[cfg(feature = "http2")]
 use super::http2;
 use super::limits::HttpLimits;
+use super::local::TokenOffer;
 use super::peers::PeerRoute;
 use super::port_runtime::{self, PortRuntime};
 use super::shared::{Client, ServerAddress, ServerTls, Shared};
@@ -33,6 +34,7 @@ use super::trusted::WhileTrusted;
 #[derive(Debug)]
 pub struct HttpServer {
     listener: TcpListener,
+    offer: TokenOffer,
     peers: PeerRoute,
     tls: Option<ServerTls>,
     limits: watch::Receiver<HttpLimits>,
@@ -67,6 +69,7 @@ impl HttpServer {
         let _ = SockRef::from(&listener).listen(BACKLOG.into());
 
         Self {
+            offer: TokenOffer::of_listener(&listener),
             listener,
             peers: PeerRoute::default(),
             tls: None,
@@ -126,7 +129,7 @@ impl HttpServer {
         let shared = Shared::new(router, self.peers, self.tls, self.limits, port.is_some());
 
         let (tell, told) = oneshot::channel();
-        let listens = listen(self.listener, shared, told);
+        let listens = listen(self.listener, self.offer, shared, told);
         let listens = match &port {
             Some(port) => port
                 .handle
@@ -178,34 +181,22 @@ async fn follow_files(tls: Option<Arc<Credentials>>) {
 /// Serves until the sender of `stop` is dropped, and lets the running requests finish. Returns the connections that are left.
 async fn listen(
     listener: TcpListener,
+    offer: TokenOffer,
     shared: Arc<Shared>,
-    mut stop: oneshot::Receiver<()>,
+    stop: oneshot::Receiver<()>,
 ) -> JoinSet<()> {
     let mut open = JoinSet::new();
-    loop {
-        let (stream, address) = tokio::select! {
-            biased;
-            _ = &mut stop => break,
-            Some(_) = open.join_next() => continue,
-            accepted = accept(&listener) => accepted,
-        };
-
-        tokio::select! {
-            biased;
-            place = shared.capacity.make_room(shared.has_port_runtime) => {
-                shared.serve(stream, address, place, &mut open);
-            }
-            _ = &mut stop => {
-                shared.serve(stream, address, shared.capacity.enter(), &mut open);
-                break;
-            }
-        }
+    let mut offering = offer.serve().boxed();
+    tokio::select! {
+        () = accept_until(stop, &listener, &shared, &mut open) => {}
+        never = &mut offering => match never {},
     }
 
     // Clients move to a different node only if this one refuses their connections.
     for (stream, address) in close(listener) {
         shared.serve(stream, address, shared.capacity.enter(), &mut open);
     }
+    drop(offering);
     shared.stopping.send_replace(true);
 
     let within = shared.limits.borrow().stop_timeout.0;
@@ -213,6 +204,33 @@ async fn listen(
     shared.overdue.cancel();
     let _ = timeout(LAST_FRAMES_WITHIN, shared.capacity.emptied()).await;
     open
+}
+
+async fn accept_until(
+    mut stop: oneshot::Receiver<()>,
+    listener: &TcpListener,
+    shared: &Arc<Shared>,
+    open: &mut JoinSet<()>,
+) {
+    loop {
+        let (stream, address) = tokio::select! {
+            biased;
+            _ = &mut stop => break,
+            Some(_) = open.join_next() => continue,
+            accepted = accept(listener) => accepted,
+        };
+
+        tokio::select! {
+            biased;
+            place = shared.capacity.make_room(shared.has_port_runtime) => {
+                shared.serve(stream, address, place, open);
+            }
+            _ = &mut stop => {
+                shared.serve(stream, address, shared.capacity.enter(), open);
+                break;
+            }
+        }
+    }
 }
 
 async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {

@@ -25,6 +25,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::local_operators::LocalOperators;
 use super::older_peers::OlderPeers;
 use super::options::AdminOptions;
 use super::reservations::Reservations;
@@ -34,7 +35,7 @@ use crate::erased::{boxed, spawn_blocking};
 use crate::health::TLS_REJECTED;
 use crate::http::host_and_port;
 use crate::http::watchdog::{SUSPECT_ANSWERS_WITHIN, Silence, silence, while_alive};
-use crate::http::{ConnectTo, HttpClient, OpenConnections, StreamCounts};
+use crate::http::{AsLocalOperator, ConnectTo, HttpClient, OpenConnections, StreamCounts};
 
 /// Describes this process, and reaches the admin APIs of the other ones.
 pub(crate) struct Endpoint {
@@ -50,6 +51,7 @@ pub(crate) struct Endpoint {
     /// The URLs of the other nodes' APIs.
     pub(super) urls: Urls,
     pub(super) older_peers: OlderPeers,
+    pub(super) local_operators: LocalOperators,
     /// The transport of a lone node, if it takes the addresses that others announce.
     transport: Option<Weak<dyn Transport>>,
     /// The hosts with which this one has no working Raft link. Empty on a lone node.
@@ -68,13 +70,17 @@ pub(crate) struct Endpoint {
     access: Access,
 }
 
-/// Learns from the first request which server serves this API.
+/// Learns from a request which server serves this API, and what the system knows of a local client.
 pub(super) async fn learn_server(
     (State(endpoint), connections): (State<Arc<Endpoint>>, OpenConnections),
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
     endpoint.connections.get_or_init(|| connections);
+    if endpoint.access.trusts_local_clients() {
+        let (own, urls) = (endpoint.id.get(), &endpoint.urls);
+        request = Box::pin(endpoint.local_operators.prepare(request, own, urls)).await;
+    }
     next.run(request).await
 }
 
@@ -106,6 +112,7 @@ impl Endpoint {
             migration_failures: options.migration_failures.clone().unwrap_or_default(),
             urls: Urls::new(id, options.url.clone(), options.others.clone()),
             older_peers: options.older_peers.clone(),
+            local_operators: LocalOperators::default(),
             transport: options.transport.clone(),
             links_down: watch::Sender::default(),
             measuring: Arc::default(),
@@ -233,6 +240,8 @@ impl Endpoint {
         let token = token.and_then(|token| HeaderValue::try_from(format!("Bearer {token}")).ok());
         if let Some(token) = token {
             request.headers_mut().insert(AUTHORIZATION, token);
+        } else {
+            request.extensions_mut().insert(AsLocalOperator);
         }
         request
     }

@@ -147,7 +147,7 @@ impl HostAdmin {
     /// Guards further routes by the admin API's access rule.
     #[doc(hidden)]
     pub fn guard(&self, routes: Router, right: Right) -> Router {
-        self.access.guard(routes, right)
+        routes::added_to_host(&self.api, self.access.guard(routes, right))
     }
 }
 

@@ -8,7 +8,7 @@ use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
-use raft_admin::http::{HttpClient, HttpServer};
+use raft_admin::http::{AsLocalOperator, HttpClient, HttpServer};
 use raft_admin::server::{Access, Tokens};
 use raft_core::config::Config;
 use raft_core::membership::Membership;
@@ -82,11 +82,13 @@ pub(crate) async fn serve(routes: Router) -> String {
 }
 
 pub(crate) fn get_request(url: impl AsRef<str>) -> Request {
-    Request::get(url.as_ref()).body(Body::empty()).unwrap()
+    let request = Request::get(url.as_ref()).extension(AsLocalOperator);
+    request.body(Body::empty()).unwrap()
 }
 
 pub(crate) fn post_json(url: &str, body: &str) -> Request {
     let request = Request::post(url).header(CONTENT_TYPE, "application/json");
+    let request = request.extension(AsLocalOperator);
     request.body(Body::from(body.to_owned())).unwrap()
 }
 

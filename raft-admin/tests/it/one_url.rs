@@ -5,7 +5,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::AUTHORIZATION;
 use axum::middleware::map_request;
-use raft_admin::http::HttpClient;
+use raft_admin::http::{AsLocalOperator, HttpClient};
 use raft_admin::server::{Access, AdminOptions};
 use raft_core::Membership;
 use raft_test_support::cluster_test;
@@ -15,10 +15,11 @@ use crate::group::{Group, raftctl_at};
 use crate::host_commands::json_of;
 use crate::site::{self, Site};
 
-/// Turns away the requests that come straight from `raftctl`. Only those have a token in these tests.
+/// Turns away the requests that come straight from `raftctl`. Only those have this token in these tests.
 fn private(api: Router) -> Router {
     api.layer(map_request(async |request: Request| {
-        if request.headers().contains_key(AUTHORIZATION) {
+        let token = request.headers().get(AUTHORIZATION);
+        if token.is_some_and(|token| token == "Bearer outside") {
             return Err(StatusCode::BAD_GATEWAY);
         }
         Ok(request)
@@ -30,6 +31,7 @@ async fn forwarded_port(api: &str) -> String {
     let api = api.to_owned();
     let proxy = move |mut request: Request| {
         request.headers_mut().remove(AUTHORIZATION);
+        request.extensions_mut().insert(AsLocalOperator);
         *request.uri_mut() = format!("{api}{}", request.uri()).parse().unwrap();
         async move { HttpClient::new().send(request).await.unwrap() }
     };

@@ -429,3 +429,47 @@ async fn a_command_passes_over_a_host_that_has_just_deleted_its_replica() {
         "raftctl: this host has no replica",
     );
 }
+
+#[cfg(target_os = "linux")]
+#[cluster_test]
+async fn a_change_may_be_the_first_request_to_a_server_of_a_different_kind() {
+    for command in ["snapshot", "settings snapshot_entries=12345", "backup file"] {
+        let mut group = Group::without_apis(2).await;
+        propose(&group, "state").await;
+        let leader = group.leader().await;
+        group
+            .serve_by_axum(leader, |_| Access::Loopback.into())
+            .await;
+
+        group.done(command, "").await;
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[cluster_test]
+async fn a_peer_needs_no_local_token_only_while_it_announces_an_older_release() {
+    use crate::common::{listen, post_json};
+
+    let group = Group::start(2, 0, &Access::Loopback).await;
+    let (api, client) = (&group.urls[0], HttpClient::new());
+    let cluster = group.cluster_id.to_string();
+    // This process plays node 9, so it must listen at that node's URL.
+    let (_listener, url) = listen("http", "/raft").await;
+
+    for (sends_local_token, expected) in [(false, 200), (true, 401)] {
+        let news = serde_json::json!({
+            "from": 9,
+            "cluster": cluster,
+            "group": 0,
+            "known": { "9": { "url": url, "since": 1 } },
+            "library": "0.1.8",
+            "sends_local_token": sends_local_token,
+        });
+        let announcement = post_json(&format!("{api}/nodes"), &news.to_string());
+        assert_eq!(client.send(announcement).await.unwrap().status(), 200);
+
+        let mut request = post_json(&route(api, "/snapshot"), "{}");
+        request.extensions_mut().clear();
+        assert_eq!(client.send(request).await.unwrap().status(), expected);
+    }
+}

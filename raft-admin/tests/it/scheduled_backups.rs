@@ -293,7 +293,9 @@ async fn a_replica_that_a_recovery_has_given_up_stops_its_backups() {
     let news =
         json!({ "from": 2, "cluster": cluster, "group": 0, "known": {}, "recovery_epoch": 7 });
 
+    // Axum's server offers the local token from its first request on.
     let client = HttpClient::new();
+    fetch(&client, &format!("{api}/healthz")).await;
     let report = async || {
         let request = post_json(&format!("{api}/nodes"), &news.to_string());
         assert_eq!(client.send(request).await.unwrap().status(), 200);

@@ -244,8 +244,12 @@ impl ServerConfig {
         })
     }
 
-    fn operate_token(&self) -> Option<&str> {
-        self.access.operate_token.trim().lines().next()
+    fn operate_token(&self) -> Option<String> {
+        let tokens = Tokens {
+            operate: self.access.operate_token.clone(),
+            ..Tokens::default()
+        };
+        Access::Tokens(tokens).own_token()
     }
 
     /// The credentials with which this node, and an operator on its machine, call the API of the other nodes.
@@ -254,7 +258,7 @@ impl ServerConfig {
         match files.filter(|_| self.https || self.has_secret()) {
             Some(files) => ClientProof::of_node(files),
             None => ClientProof {
-                token: self.operate_token().map(str::to_owned),
+                token: self.operate_token(),
                 ..ClientProof::default()
             },
         }

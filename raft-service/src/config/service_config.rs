@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
-use super::server_config::{ServerConfig, is_of_this_machine};
+use super::server_config::ServerConfig;
 use super::source::{Source, TakeApp, read_text, take_app};
 use super::{first_release, paths};
 
@@ -136,9 +136,6 @@ impl ServiceConfig {
             ),
             Some(_) => {
                 server.join = others;
-                // Files of this form have always served every client that reaches a plain HTTP address. One with
-                // permissions or a secret has not, and must say so.
-                server.open |= !server.authenticates() && !is_of_this_machine(&server.http);
                 server.check_server()
             }
         };

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::http::{Credentials, TlsConfig};
-use raft_admin::server::AccessConfig;
 use raft_admin::terminal::say;
 use raft_backends::StoreConfig;
 use raft_core::id::ClusterId;
@@ -101,16 +100,6 @@ pub(super) fn warn_of(parts: &Parts, config: &ServiceConfig) {
     if !parts.is_durable(config) {
         tracing::warn!("node {id} keeps its log in memory: a restart loses its entries and votes");
     }
-    if config.founders.is_some() && config.open {
-        tracing::warn!(
-            "anybody who reaches {} may read and change the data of node {id}: write https = true to require \
-             authentication",
-            config.http
-        );
-    }
-    if parts.access.is_none() {
-        warn_of_local_operators(config);
-    }
     let lacks_certificate = |tls: &TlsConfig| tls.certificate.as_os_str().is_empty();
     if config.https && config.certificate_files().is_some_and(lacks_certificate) {
         tracing::warn!(
@@ -152,24 +141,6 @@ pub(super) fn warn_of(parts: &Parts, config: &ServiceConfig) {
             config.raft.transport_name()
         );
     }
-}
-
-/// A node with `open` serves remote clients, and those may well come through a proxy on its machine.
-fn warn_of_local_operators(config: &ServiceConfig) {
-    if !config.open || config.https || config.access != AccessConfig::default() {
-        return;
-    }
-
-    let remedy = if config.has_secret() {
-        "set read_token in [access]"
-    } else {
-        "give all nodes a secret, with secret_file in [raft.tls], set read_token in [access], and restart them together"
-    };
-    tracing::warn!(
-        "node {} has open = true and no [access], so every client of 127.0.0.1 is an operator, even one that comes \
-         through a TCP proxy or a tunnel: {remedy}",
-        config.id
-    );
 }
 
 #[cfg(test)]

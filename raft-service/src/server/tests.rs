@@ -32,7 +32,7 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{Path, Request, State};
 use axum::routing::put;
 use axum::{Json, Router};
-use raft_admin::http::HttpClient;
+use raft_admin::http::{AsLocalOperator, HttpClient};
 use raft_admin::server::Problem;
 use raft_core::change::MembershipChange;
 use raft_core::id::{GroupId, NodeId};
@@ -138,6 +138,7 @@ impl Cluster {
         let [_, http] = self.addresses(id);
         let request = Request::builder()
             .method(method)
+            .extension(AsLocalOperator)
             .uri(format!("http://{http}{path}"));
         let answer = HttpClient::new()
             .send(request.body(Body::empty()).unwrap())

@@ -12,7 +12,7 @@ use axum::extract::Request;
 use axum::routing::get;
 use axum::{Json, Router};
 use raft_admin::failure::Failure;
-use raft_admin::http::HttpClient;
+use raft_admin::http::{AsLocalOperator, HttpClient};
 use raft_cluster::internal::erased::spawn_blocking;
 use raft_core::codec::CONTROL_BYTES_MAX;
 use raft_core::internal::program::{Mismatch, RealSamples};
@@ -246,6 +246,7 @@ impl<'a> History<'a> {
 /// `None` if the peer is down, rejects the request, or runs a release before 0.1.4.
 async fn ask(client: HttpClient, url: String) -> Option<Answer> {
     let request = Request::get(format!("{url}/raft{PATH}"))
+        .extension(AsLocalOperator)
         .body(Body::empty())
         .ok()?;
     let response = client.send(request).await.ok()?;

@@ -4,7 +4,7 @@ use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::Response;
 use raft_admin::failure::{Failure, OrFail};
-use raft_admin::http::HttpClient;
+use raft_admin::http::{AsLocalOperator, HttpClient};
 use raft_cluster::health::{ClusterReport, HealthState};
 use raft_cluster::internal::health::HostsReport;
 use serde::de::DeserializeOwned;
@@ -17,6 +17,7 @@ pub(super) async fn send(url: &str, mut request: Request) -> Result<Response<Str
     let target = format!("{url}{path}");
     let failed = || format!("the request to {target} has failed");
     *request.uri_mut() = target.parse().or_fail(failed)?;
+    request.extensions_mut().insert(AsLocalOperator);
 
     let response = HttpClient::new().send(request).await.or_fail(failed)?;
     let (head, body) = response.into_parts();

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::{Offered, command, output};
 use crate::cluster::Cluster;
-use crate::common::{Killed, PATIENCE, free_address, unhurried};
+use crate::common::{Killed, PATIENCE, free_address, local_authorization, unhurried};
 
 /// Requests to the leader of `kv`, in their order: method, path, and perhaps a header and a body. Bodies have every
 /// field, and unknown fields are refused.
@@ -178,6 +178,8 @@ pub(super) fn note_answers(offered: &mut Offered, url: &str, requests: &str) {
 /// The head and the body of an answer. Of an endless answer it reads only what is there at once.
 pub(super) fn exchange(url: &str, route: &str, header: &str, body: &str) -> (String, String) {
     let address = url.trim_start_matches("http://");
+    let (method, path) = route.split_once(' ').unwrap();
+    let token = local_authorization(address, method, path);
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let length = body.len();
@@ -185,7 +187,7 @@ pub(super) fn exchange(url: &str, route: &str, header: &str, body: &str) -> (Str
     let head = format!(
         "{route} HTTP/1.0\r\nhost: {address}\r\ncontent-type: application/json\r\ncontent-length: {length}\r\n{header}"
     );
-    let request = format!("{}\r\n\r\n{body}", head.trim_end());
+    let request = format!("{}\r\n{token}\r\n{body}", head.trim_end());
     stream.write_all(request.as_bytes()).unwrap();
     let mut answer = BufReader::new(stream);
     let (mut head, mut body) = (String::new(), Vec::new());

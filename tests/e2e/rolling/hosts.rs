@@ -16,7 +16,7 @@ use axum::{Json, Router};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::iter;
-use raft_admin::http::HttpClient;
+use raft_admin::http::{AsLocalOperator, HttpClient};
 use raft_backends::{StoreKind, TransportKind};
 use raft_service::logging::{Log, LogFormat};
 use raft_service::{EntryMeta, GroupId, Problem, Replicated, Service, TypedReplicas};
@@ -165,6 +165,7 @@ impl Load {
 
     async fn send(&self, method: &str, url: String) -> Result<String, String> {
         let request = Request::builder().method(method).uri(url);
+        let request = request.extension(AsLocalOperator);
         let response = self.http.send(request.body(Body::empty()).unwrap()).await;
         let (head, body) = response.map_err(|it| it.to_string())?.into_parts();
         let body = to_bytes(body, 1 << 20).await.map_err(|it| it.to_string())?;

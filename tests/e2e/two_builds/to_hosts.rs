@@ -11,7 +11,7 @@ use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use futures_util::StreamExt as _;
 use futures_util::stream::iter;
-use raft_admin::http::HttpClient;
+use raft_admin::http::{AsLocalOperator, HttpClient};
 use raft_backends::{StoreKind, TransportKind};
 use raft_core::host::GroupInfo;
 use raft_core::id::GroupId;
@@ -224,6 +224,7 @@ impl Upgrade {
 
     async fn send(&self, (method, url): (&str, &str), body: &str) -> Result<String, String> {
         let request = Request::builder().method(method).uri(url);
+        let request = request.extension(AsLocalOperator);
         let request = request.header("content-type", "application/json");
         let request = request.body(Body::from(body.to_owned())).unwrap();
         let response = self.http.send(request).await;

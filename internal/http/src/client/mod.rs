@@ -5,6 +5,7 @@
 
 #[cfg(feature = "http2")]
 mod lease;
+mod local_operator;
 #[cfg(test)]
 mod name_tests;
 #[cfg(test)]
@@ -39,6 +40,7 @@ use tokio::time::Instant;
 use self::lease::Spares;
 use super::connector::{Connector, Trust, host_and_port};
 use super::http1::KEEP_ALIVE;
+use super::local::AsLocalOperator;
 
 /// Sends HTTP requests. Connections stay open for later requests, also of its clones. It needs a Tokio runtime.
 #[derive(Clone, Debug, Default)]
@@ -222,6 +224,10 @@ impl HttpClient {
     /// # Errors
     /// [`RequestError`] if there is no response.
     pub async fn send(&self, mut request: Request) -> Result<Response, RequestError> {
+        if let Some(AsLocalOperator) = request.extensions_mut().remove() {
+            return self.send_as_local_operator(request).await;
+        }
+
         let url = request.uri().clone();
         let absolute = absolute(&url).map_err(|error| RequestError::unreached(&url, error.into()));
         *request.uri_mut() = absolute?;

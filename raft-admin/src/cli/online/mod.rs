@@ -13,6 +13,7 @@ mod response;
 mod restore;
 mod settings;
 mod status;
+mod token;
 mod verify;
 mod wait;
 
@@ -21,5 +22,6 @@ pub use commands::OnlineCommand;
 pub use debug::DebugBundle;
 pub use hosts::HostCommand;
 pub use settings::NewSetting;
+pub(crate) use token::Token;
 pub use verify::Verify;
 pub use wait::{CanStop, Wait};

@@ -53,7 +53,7 @@ pub(super) const SECTIONS: [(&str, &[&str]); 7] = [
         "Offline commands",
         &["inspect", "backups", "recover", "migrate"],
     ),
-    ("Setup commands", &["certs", "completions"]),
+    ("Setup commands", &["certs", "token", "completions"]),
 ];
 
 const EXAMPLES: &str = "\

@@ -12,7 +12,7 @@ use crate::cli::failure::Failure;
 use crate::cli::offline::backups::Backups;
 use crate::cli::offline::{OfflineCommand, WithConfig};
 use crate::cli::online::{
-    AdminClient, CanStop, DebugBundle, HostCommand, OnlineCommand, Verify, Wait,
+    AdminClient, CanStop, DebugBundle, HostCommand, OnlineCommand, Token, Verify, Wait,
 };
 use crate::cli::terminal::complain;
 
@@ -36,6 +36,7 @@ enum Command {
     Wait(Wait),
     Verify(Verify),
     Debug(DebugBundle),
+    Token(Token),
     Backups(Backups),
     #[command(flatten)]
     Offline(WithConfig<OfflineCommand>),
@@ -83,6 +84,7 @@ impl Raftctl {
             Command::Wait(command) => command.run(),
             Command::Verify(command) => command.run(),
             Command::Debug(command) => command.run(),
+            Command::Token(command) => command.run(),
             Command::Backups(command) => command.run(),
             Command::Offline(WithConfig {
                 command,

@@ -98,6 +98,11 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .layer(middleware_with(endpoint, learn_server))
 }
 
+/// Further guarded routes of a host, whose clients must be known as those of its admin API are.
+pub(super) fn added_to_host(api: &HostApi, guarded: Router) -> Router {
+    guarded.route_layer(middleware_with(Arc::clone(&api.endpoint), learn_server))
+}
+
 /// The routes of one group, for requests that are [`Addressed`] to a replica. `announced` answers an announcement.
 fn of_group(access: &Access, announced: MethodRouter) -> Router {
     let read = Router::new()

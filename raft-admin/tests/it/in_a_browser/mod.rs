@@ -16,7 +16,7 @@ use raft_core::membership::Priority;
 use serde_json::json;
 use tokio::runtime::{Builder, Handle};
 
-use crate::common::tokens;
+use crate::common::{output_of, raftctl, says, tokens};
 use crate::group::Group;
 use browser::{Browser, ENTER};
 
@@ -55,14 +55,29 @@ fn wait<T>(work: impl Future<Output = T>) -> T {
     Handle::current().block_on(work)
 }
 
+fn local_token(url: &str) -> String {
+    let output = wait(output_of(raftctl(&format!("token --nodes {url}"))));
+    says(&output, 0, "").trim().to_owned()
+}
+
+/// Opens the web UI of a local server, with its token.
+fn open_as_operator(browser: &Browser, url: &str) {
+    browser.open(url);
+    let script = "sessionStorage.setItem('raft-token', arguments[0])";
+    browser.run(script, &json!([local_token(url)]));
+}
+
 fn a_single_node_is_bootstrapped(browser: &Browser) {
     let group = wait(Group::start(1, 0, &Access::Loopback));
     browser.open(&group.urls[0]);
     browser.sees("#health", "UNAVAILABLE");
+    browser.click("#backup");
+    browser.sees("#question", "raftctl token --nodes http://127.0.0.1:");
+    browser.answer(&[("token", &local_token(&group.urls[0]))]);
+
     browser.click("fieldset.danger #found");
     browser.answer(&[]);
     browser.sees("#health", "healthy, cannot lose another node");
-    // Without a token, the link itself downloads.
     browser.click("#backup");
     browser.downloaded("raft.backup");
 }
@@ -140,7 +155,7 @@ fn large_ids_name_their_nodes(browser: &Browser) {
     let (large, next) = (u64::MAX - 2, u64::MAX - 1);
     let group = wait(Group::start(2, 0, &Access::Loopback));
     let members = || wait(group.node(1).status()).unwrap().raft.membership;
-    browser.open(&group.urls[0]);
+    open_as_operator(browser, &group.urls[0]);
     browser.sees("#health", "healthy");
 
     browser.click("button[data-action=add]");

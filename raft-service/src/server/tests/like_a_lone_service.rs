@@ -5,7 +5,7 @@ use std::fs;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::HeaderMap;
-use raft_admin::http::HttpClient;
+use raft_admin::http::{AsLocalOperator, HttpClient};
 use raft_admin::server::Right;
 use raft_core::id::GroupId;
 use rustix::process::{Signal, getpid, kill_process};
@@ -25,6 +25,7 @@ async fn send(client: &HttpClient, (method, url): (&str, &str), token: &str, bod
     let mut retries_left = 20;
     let answer = loop {
         let request = Request::builder().method(method).uri(url);
+        let request = request.extension(AsLocalOperator);
         let request = request.header("authorization", format!("Bearer {token}"));
         let request = request.header("content-type", "application/json");
         let request = request.body(Body::from(body.to_owned())).unwrap();

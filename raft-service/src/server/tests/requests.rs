@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
-use raft_admin::http::{ClientCertificate, HttpClient};
+use raft_admin::http::{AsLocalOperator, ClientCertificate, HttpClient};
 use raft_core::TypedAdapter;
 use raft_core::id::ClusterId;
 use raft_core::sessions::{NamedLimits, Sessions};
@@ -161,6 +161,7 @@ async fn a_retry_through_a_second_traefik_is_recognised_unless_an_older_node_mus
     let news =
         json!({"from": 3, "cluster": ClusterId::from_name("orders").to_string(), "known": {}});
     let announcement = Request::post(format!("http://{}/raft/nodes", cluster.addresses(1)[1]))
+        .extension(AsLocalOperator)
         .header("content-type", "application/json")
         .body(Body::from(news.to_string()));
     let heard = HttpClient::new().send(announcement.unwrap()).await;

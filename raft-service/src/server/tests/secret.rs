@@ -134,6 +134,10 @@ async fn the_admin_api_admits_holders_of_the_secret_and_its_own_machine() {
     let plain = HttpClient::new();
     let remote = [("x-forwarded-for", "192.0.2.1")];
     assert_has(&cluster.ask(&plain, 1, "/raft/status", &[]).await, "200 {");
+    let backup = cluster.ask(&plain, 1, "/raft/backup", &[]).await;
+    assert_has(&backup, "401 {");
+    assert_has(&backup, "raftctl token");
+    assert_eq!(cluster.send(1, "POST", "/raft/snapshot").await.0, 200);
     for path in ["/raft/status", "/hello"] {
         let answer = cluster.ask(&plain, 1, path, &remote).await;
         assert_has(&answer, "401 {");

@@ -44,7 +44,7 @@ use crate::erased::{IntoTree as _, join_all, sort_by_key};
 use crate::health::overview::Overview;
 use crate::health::{ClusterReport, HostsReport, second_cluster};
 use crate::http::watchdog::while_alive;
-use crate::http::{Credentials, HttpClient, TlsConfig};
+use crate::http::{AsLocalOperator, Credentials, HttpClient, TlsConfig};
 
 /// The nodes to connect to, the client's credentials, and the timeout.
 #[derive(Clone, Debug, Args)]
@@ -79,7 +79,8 @@ pub struct ClientProof {
     /// The private key of your certificate (PEM). Without --cert: the file with the cluster's secret. The variable
     /// `RAFT_TLS_SECRET` takes the secret itself.
     #[arg(id = "private_key", long = "key", env = "RAFT_KEY")]
-    #[arg(value_name = "KEY", hide_env_values = true)]
+    // Otherwise a key in place of its path would be quoted as an unknown option.
+    #[arg(value_name = "KEY", hide_env_values = true, allow_hyphen_values = true)]
     pub key: Option<PathBuf>,
 }
 
@@ -175,7 +176,7 @@ pub(super) const NEEDS_GROUP: &str =
 /// The environment variable with the cluster's secret. It has no option, because other users can read a command line.
 const SECRET_VARIABLE: &str = "RAFT_TLS_SECRET";
 /// The time for looking at a node.
-const LOOK_WITHIN: Duration = Duration::from_secs(3);
+pub(super) const LOOK_WITHIN: Duration = Duration::from_secs(3);
 /// The time to find a leader.
 pub(super) const LEADER_WITHIN: Duration = Duration::from_secs(30);
 /// An election takes a few of these pauses.
@@ -820,7 +821,9 @@ impl Session<'_> {
             let url = format!("{}{path}", node.trim_end_matches('/'));
 
             // This client retries by itself, at all its nodes and within its own timeout.
-            let request = request.header("prefer", "wait=0");
+            let request = request
+                .header("prefer", "wait=0")
+                .extension(AsLocalOperator);
             let invalid = |error| {
                 let text =
                     format!("{node}: {error}. --nodes takes URLs, as in http://HOST:PORT/raft");

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::lent_body::Loan;
 use crate::api::Problem;
-use crate::http::{Proxied, UNHANDLED};
+use crate::http::{AsLocalOperator, Proxied, UNHANDLED};
 use crate::server::endpoint::UNSENT;
 use crate::server::host_state::HostShared;
 
@@ -57,7 +57,11 @@ impl Outgoing {
     pub(super) fn new(request: Request, base: Base) -> Self {
         let is_safe = is_safe(&request);
         let (mut head, body) = request.into_parts();
+        let as_operator = head.extensions.remove::<AsLocalOperator>();
         head.extensions.clear();
+        if let Some(as_operator) = as_operator {
+            head.extensions.insert(as_operator);
+        }
         head.extensions.insert(Proxied::new(is_safe));
 
         Self {

@@ -10,12 +10,12 @@ use axum::http::header::{HOST, VIA};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Uri, Version};
 use hyper::upgrade::OnUpgrade;
 use raft_core::id::{ClusterId, NodeId};
-use raft_http::access::{Access, is_local};
+use raft_http::access::{Access, is_local, take_local_token};
 use raft_transport_stream::tls::NodeName;
 use serde::{Deserialize, Serialize};
 
 use super::hop_by_hop;
-use crate::http::{ClientCertificate, HOPS, ServerAddress};
+use crate::http::{AsLocalOperator, ClientCertificate, HOPS, KnownLocalOperator, ServerAddress};
 use crate::server::routes::forward::Hops;
 
 /// An extension of a request that a different host has forwarded. It takes the place of the header.
@@ -34,6 +34,9 @@ struct Envelope {
     /// The address to which the client has connected. A host of 0.1.7 does not tell it.
     server_address: Option<SocketAddr>,
     certificate: Option<Certificate>,
+    /// Whether the client has shown the local token of the first host.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_local_operator: bool,
     version: String,
     /// The scheme and the authority, if the request's target has them, as it does in HTTP/2.
     origin: Option<String>,
@@ -69,7 +72,12 @@ pub(super) fn seal(request: &mut Request, hops: Hops) {
     let host = authority.and_then(|it| HeaderValue::from_str(it.as_str()).ok());
 
     let of_connection = hop_by_hop::remove(request.headers_mut());
-    let envelope = Envelope::of(request, &of_connection);
+    let mut envelope = Envelope::of(request, &of_connection);
+    // The local token is valid only here. The next host takes its own, or the word of a host that has a certificate.
+    envelope.is_local_operator |= take_local_token(request) && is_local;
+    if envelope.is_local_operator {
+        request.extensions_mut().insert(AsLocalOperator);
+    }
 
     let headers = request.headers_mut();
     hop_by_hop::renew(headers, &of_connection, can_upgrade);
@@ -114,8 +122,9 @@ pub(crate) fn open(request: &mut Request, access: &Access, cluster: ClusterId) {
     if sender.is_some_and(|node| node.is_in(cluster)) {
         envelope.restore(request);
     } else if is_local(request) && access.trusts_local_clients() {
-        // Only a certificate can vouch for a certificate.
+        // Only a certificate can vouch for credentials.
         envelope.certificate = None;
+        envelope.is_local_operator = false;
         envelope.restore(request);
     }
 }
@@ -148,6 +157,7 @@ impl Envelope {
             address: extensions.get().map(|ConnectInfo(address)| *address),
             server_address: extensions.get::<ServerAddress>().copied().map(Into::into),
             certificate: extensions.get().map(Certificate::of),
+            is_local_operator: extensions.get::<KnownLocalOperator>().is_some(),
             version: version.to_owned(),
             origin: origin.map(|(scheme, authority)| format!("{scheme}://{authority}")),
             lacks_host: !request.headers().contains_key(HOST),
@@ -171,6 +181,9 @@ impl Envelope {
         extensions.remove::<ClientCertificate>();
         if let Some(certificate) = self.certificate {
             extensions.insert(certificate.into_extension());
+        }
+        if self.is_local_operator {
+            extensions.insert(KnownLocalOperator);
         }
 
         if let Some((version, _)) = VERSIONS.iter().find(|(_, text)| *text == self.version) {
@@ -307,6 +320,27 @@ mod tests {
         assert_eq!(local(Access::Loopback, "via"), "127.0.0.1:2 ");
         assert_eq!(local(Access::Loopback, "x-real-ip"), "127.0.0.1:2 ");
         assert_eq!(local(Access::Any(Vec::new()), "age"), "127.0.0.1:2 ");
+    }
+
+    #[test]
+    fn only_a_certificate_vouches_for_a_local_operator() {
+        for (sender, expected) in [(certificate("node", Some("orders")), true), (None, false)] {
+            let mut request = Request::default();
+            connect(&mut request, "127.0.0.1:9", None);
+            request.extensions_mut().insert(KnownLocalOperator);
+            seal(&mut request, Hops::default());
+            assert!(request.extensions().get::<AsLocalOperator>().is_some());
+
+            connect(&mut request, "127.0.0.1:2", sender);
+            open(
+                &mut request,
+                &Access::Loopback,
+                ClusterId::from_name("orders"),
+            );
+
+            let is_operator = request.extensions().get::<KnownLocalOperator>().is_some();
+            assert_eq!(is_operator, expected);
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 /** @import { Field } from "./dialog.js" */
 /** @import { Cluster, Effect, LogId, NodeId, Setting, StopVerdict } from "./types.js" */
-import { ID_MAX, TIMEOUT, call, messageOf, poll, send, sleep, token } from "./api.js";
+import { ID_MAX, TIMEOUT, call, messageOf, needsToken, poll, send, sleep, token } from "./api.js";
 import { ask, choose, showEffect, tell } from "./dialog.js";
 import { make } from "./dom.js";
 
@@ -46,8 +46,22 @@ export async function act(name, member) {
     const done = await actions[name](member);
     if (done) tell(done);
   } catch (failure) {
-    tell(messageOf(failure), true);
+    await tellFailure(failure);
   }
+}
+
+/**
+ * Tells why an action has failed, and asks for a token if one would help.
+ * @param {unknown} failure
+ */
+export async function tellFailure(failure) {
+  if (!needsToken(failure)) return tell(messageOf(failure), true);
+
+  tell("Nothing was done. Enter a token, and repeat the action.", true);
+  const url = new URL(".", location.href).href.replace(/\/groups\/\d+\/$|\/$/, "");
+  await askForToken(
+    `Changes need a token. Enter the operate_token. If the node has no [access], run this on its machine, with its own port: raftctl token --nodes ${url}`,
+  );
 }
 
 /** @param {string} question */

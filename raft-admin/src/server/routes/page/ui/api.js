@@ -42,7 +42,7 @@ export function explain(failure) {
 
   return [
     "To use the web UI from here, set `read_token` in the section `[access]` of the configuration. That needs a secret or `https`.",
-    "Without `https` and `[access]`, port forwarding to 127.0.0.1 works too, as with `ssh -L` or `kubectl port-forward`.",
+    "Without `https` and `[access]`, port forwarding to 127.0.0.1 works too, as with `ssh -L` or `kubectl port-forward`. Changes then need `raftctl token`.",
     `For other clients: ${failure.message}`,
   ];
 }

@@ -1,8 +1,8 @@
 // The web UI of a cluster of hosts: polls the host that serves it, and shows the responses.
 
 /** @import { Directory, Hosts, HostView, NodeId } from "./types.js" */
-import { askForMissingToken, askForToken } from "./actions.js";
-import { Problem, call, explain, messageOf, needsToken, poll, sleep, token } from "./api.js";
+import { askForMissingToken, askForToken, tellFailure } from "./actions.js";
+import { Problem, call, explain, needsToken, poll, sleep, token } from "./api.js";
 import { ask, tell } from "./dialog.js";
 import { $, actionButton, bar, bytes, counted, fill, fillTable, linkToNode, make, offerOthers, timeOfDay } from "./dom.js";
 import { showEvents } from "./events.js";
@@ -176,7 +176,7 @@ document.addEventListener("click", async (event) => {
     const done = await actions[data.action](data);
     if (done) tell(done);
   } catch (failure) {
-    tell(messageOf(failure), true);
+    await tellFailure(failure);
   }
 });
 $("filter").addEventListener("change", () => showEvents(hosts.flatMap((host) => host.report ?? []), "host"));
