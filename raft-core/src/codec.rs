@@ -9,6 +9,7 @@
 
 mod exact;
 pub(crate) mod outline;
+pub(crate) mod site;
 pub(crate) mod spellings;
 pub(crate) mod stack;
 pub(crate) mod variant_sum;
@@ -269,10 +270,23 @@ pub fn encode_command<T: Serialize + DeserializeOwned>(
         });
     }
 
-    match has_names {
-        true => admit_size(exact::command(command, bytes, &decoded)?, may_be_large),
-        false => Ok(bytes),
+    if !has_names || exact::is_same(command, &decoded) {
+        return Ok(bytes);
     }
+    admit_size(respell(command, &decoded)?, may_be_large)
+}
+
+#[cold]
+fn respell<T: Serialize + DeserializeOwned>(built: &T, misread: &T) -> Result<Vec<u8>, CodecError> {
+    let round_trip = || {
+        let bytes = encode_within("command", built, LARGE_BYTES_MAX).ok()?;
+        let decoded = decode_large("command", &bytes).ok()?;
+        Some((bytes, decoded))
+    };
+
+    exact::respell(built, misread, round_trip).map_err(|changed| CodecError::ChangedCommand {
+        field: Some(changed.path).filter(|path| !path.is_empty()),
+    })
 }
 
 #[inline]
@@ -298,9 +312,23 @@ pub(crate) fn encode_response<T: Serialize + DeserializeOwned>(
     let bytes = bytes?;
 
     match has_names {
-        true => Ok(exact::response(response, &bytes).unwrap_or(bytes)),
+        true => Ok(respell_response(response, &bytes).unwrap_or(bytes)),
         false => Ok(bytes),
     }
+}
+
+/// `None` if the `plain` bytes are the best: the command is applied in any case.
+fn respell_response<T: Serialize + DeserializeOwned>(built: &T, plain: &[u8]) -> Option<Vec<u8>> {
+    if !exact::has_doubts(built) {
+        return None;
+    }
+
+    let _scope = ResponseScope::enter();
+    let decoded = decode_large("response", plain).ok()?;
+    if exact::is_same(built, &decoded) {
+        return None;
+    }
+    respell(built, &decoded).ok()
 }
 
 /// Encodes and decodes a deeply nested command on a limited stack. Any other error is left to the caller, which meets it again.

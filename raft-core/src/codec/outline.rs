@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::de::value::Error;
 use serde::ser::{self, Serialize, Serializer};
 
-use super::spellings::{Nil, Site, is_field_name, mix};
+use super::site::{Nil, Site, is_field_name, mix};
 use super::variant_sum::BY_NAME;
 
 /// What a value's `Serialize` shows of it.
@@ -110,25 +110,26 @@ enum Kind {
 type Added = Result<(), Error>;
 
 impl Outline {
-    /// The outline of a whole state. `None` if its `Serialize` fails.
-    pub fn of_state<T: Serialize + ?Sized>(state: &T, detail: Detail) -> Option<Self> {
+    /// The outline of a whole state.
+    pub fn of_state<T: Serialize + ?Sized>(state: &T, detail: Detail) -> Self {
         Self::of(state, Scope::State, detail)
     }
 
-    /// The outline of the `ByName` values in a command or a response. `None` if its `Serialize` fails.
-    pub(super) fn of_names<T: Serialize>(value: &T, detail: Detail) -> Option<Self> {
+    /// The outline of the `ByName` values in a command or a response.
+    pub(super) fn of_names<T: Serialize>(value: &T, detail: Detail) -> Self {
         Self::of(value, Scope::Positions, detail)
     }
 
-    fn of<T: Serialize + ?Sized>(value: &T, scope: Scope, detail: Detail) -> Option<Self> {
+    fn of<T: Serialize + ?Sized>(value: &T, scope: Scope, detail: Detail) -> Self {
         let mut outline = Self {
             sites: (detail == Detail::BySite).then(BTreeMap::new),
             ..Self::default()
         };
 
         let root = Recorder::new(&mut outline, Site::ROOT, scope, Role::Value);
-        value.serialize(root).ok()?;
-        Some(outline)
+        // The encoder meets the same error, and reports it.
+        let _ = value.serialize(root);
+        outline
     }
 
     /// How much this outline knows.

@@ -9,7 +9,8 @@ use crate::state_machine::{RestoreCheck, StateMachineError};
 use crate::store::ReadOnlySnapshots;
 
 pub use crate::codec::outline::{Detail, Outline};
-pub use crate::codec::spellings::{Nil, Site, Spellings, is_field_name};
+pub use crate::codec::site::{Nil, Site, is_field_name};
+pub use crate::codec::spellings::Spellings;
 pub use crate::state_machine::ownership::Standing;
 
 /// The same check, for a machine that rewrites backups. `convert` gets a whole backup with its sessions, before that is stored.

@@ -12,6 +12,8 @@ mod format;
 mod lost_fields;
 mod names;
 #[cfg(test)]
+pub(crate) mod round_trips;
+#[cfg(test)]
 mod tests;
 
 pub(crate) use defaults::Encoded;

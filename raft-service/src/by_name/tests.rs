@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::format::DEPTH_MAX;
+use super::round_trips::{echoed, present};
 use super::*;
-use crate::message_pack::present;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Old {
@@ -103,7 +103,7 @@ fn the_bytes_of_a_mark_are_pinned_in_a_command_and_in_a_response() {
     assert_eq!(as_command(&bytes), Ok(*cleared));
 
     let response = b"\x0c\0\0\0\0\0\0\0\x01\xc0\xc1\x01\x00\x01\xc4\x04\xd5S\x00\x01";
-    assert_eq!(crate::message_pack::echoed(&cleared), response);
+    assert_eq!(echoed(&cleared), response);
     assert_eq!(
         codec::decode_response::<Cleared>(response).unwrap(),
         cleared

@@ -7,14 +7,10 @@
 //! | `marks` | reads such a value |
 
 mod marks;
-#[cfg(test)]
-mod round_trips;
 mod speller;
 mod walk;
 
 pub(crate) use marks::{MarkFinder, Marks};
-#[cfg(test)]
-pub(crate) use round_trips::{echoed, present};
 pub(crate) use speller::{Audience, spell};
 pub(crate) use walk::{
     Entry, add_maps, elements, entries, has_map, is_empty, is_null, is_reordering, is_within_depth,

@@ -9,9 +9,10 @@ use raft_core::internal::program::{filter_panic_hook, not_understood};
 use raft_core::internal::states::{Spellings, skip_sessions};
 
 use super::draining::Draining;
-use super::dropped_fields::{DroppedField, Loss, Occurrence, dropped_fields};
+use super::dropped_fields::dropped_fields;
 use super::format::{HEADER_BYTES, Writer, decode, encode, is_written_by, split_header, trailer};
 use super::loading::Loading;
+use super::loss::{DroppedField, Loss, Occurrence};
 use super::permission::Permission;
 use super::state_type::{Decoded, Encoding, Paths, State, StateType, Stored, input};
 use super::trials::Decoder;

@@ -7,7 +7,7 @@
 //! | `format` | the bytes of a state |
 //! | `snapshot` | writes them, with `draining` |
 //! | `load` | reads them, and converts backups |
-//! | `dropped_fields` | finds the values that a program drops, with `keys`, `level` and `trials` |
+//! | `dropped_fields` | finds the values that a program drops, with `keys`, `level`, `loss` and `trials` |
 //! | `options`, `unwritten` | find the two losses that look harmless |
 //! | `swallowed` | finds the variants that `#[serde(other)]` takes |
 //! | `permission` | decides whether it may |
@@ -22,6 +22,7 @@ mod keys;
 mod level;
 mod load;
 mod loading;
+mod loss;
 mod options;
 mod order;
 mod permission;
@@ -29,11 +30,14 @@ mod snapshot;
 mod state_codec;
 mod state_type;
 mod swallowed;
+#[cfg(test)]
+mod swallowed_tests;
 mod trials;
 mod unwritten;
 
-pub(crate) use dropped_fields::{Loss, Lost, Occurrence, dropped_fields};
+pub(crate) use dropped_fields::dropped_fields;
 pub(crate) use loading::Loading;
+pub(crate) use loss::{Loss, Lost, Occurrence};
 #[cfg(test)]
 pub(crate) use snapshot::encoded_view;
 pub use state_codec::StateCodec;

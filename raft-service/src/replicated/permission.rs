@@ -5,8 +5,9 @@
 
 use rmp::Marker;
 
-use super::dropped_fields::{DroppedField, Loss, Lost, Occurrence, ends_path, is_path};
+use super::dropped_fields::{ends_path, is_path};
 use super::format::Writer;
+use super::loss::{DroppedField, Loss, Lost, Occurrence};
 use super::state_type::StateType;
 use crate::message_pack::{is_empty, marker};
 

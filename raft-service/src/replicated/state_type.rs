@@ -55,7 +55,6 @@ pub(crate) trait State: Any + Send {
     /// Appends it as MessagePack.
     fn spell(&self, spellings: &Spellings, out: &mut Vec<u8>) -> Result<Marks, StateMachineError>;
 
-    /// It is empty if the state cannot be encoded.
     fn outline(&self, detail: Detail) -> Outline;
 }
 
@@ -103,7 +102,7 @@ impl<S: Serialize + Send + 'static> State for S {
     }
 
     fn outline(&self, detail: Detail) -> Outline {
-        Outline::of_state(self, detail).unwrap_or_default()
+        Outline::of_state(self, detail)
     }
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rollouts::{Command, Fleet, Tally};
 use super::until;
-use crate::message_pack::present;
+use crate::by_name::round_trips::present;
 use crate::{ByName, EntryMeta, Replicated};
 
 #[derive(Serialize, Deserialize)]

@@ -13,14 +13,15 @@ use raft_core::codec::{self, CodecError};
 use raft_core::id::{LogId, LogIndex, Term};
 use raft_core::internal::cluster::BuildId;
 use raft_core::time::ClusterTime;
-use raft_core::{Committed, TypedStateMachine};
+use raft_core::{Committed, EntryMeta, TypedStateMachine};
 use raft_test_support::sampled;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::{ByName, EntryMeta, InMemory, Replicated, StateCodec};
+use super::ByName;
+use crate::replicated::{InMemory, Replicated, StateCodec};
 
 macro_rules! types {
     ($($item:item)*) => { $(#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)] $item)* };
@@ -150,7 +151,7 @@ fn one() -> Option<u8> {
 }
 
 /// The encoded response of a machine that returns its command.
-pub(crate) fn echoed<T: Serialize + DeserializeOwned + Send + Sync + 'static>(
+pub(super) fn echoed<T: Serialize + DeserializeOwned + Send + Sync + 'static>(
     command: &T,
 ) -> Vec<u8> {
     let committed = Committed {
