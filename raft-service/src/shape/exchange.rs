@@ -236,9 +236,11 @@ impl Exchange {
             self.record.own.is_assumed = false;
         }
 
-        // A later member announces itself, so the membership needs no further look.
+        // A later member announces itself, so the membership needs no further look. But a peer that holds back commands with marks
+        // must stop counting when it is removed.
         let silent = &peers - &self.round.answered;
-        self.round.repeats_at = (!silent.is_empty()).then(|| Instant::now() + self.round.pause);
+        let goes_on = !silent.is_empty() || self.record.peer_without_marks().is_some();
+        self.round.repeats_at = goes_on.then(|| Instant::now() + self.round.pause);
         self.round.pause = PAUSE_MAX.min(2 * self.round.pause);
 
         self.save().await;
@@ -309,6 +311,10 @@ impl Exchange {
             }
         }
 
+        if !peer.program.reads_marks {
+            let next_look = Instant::now() + PAUSE_MAX;
+            self.round.repeats_at.get_or_insert(next_look);
+        }
         self.record.peers.insert(from, peer.program);
         Ok(())
     }

@@ -155,15 +155,12 @@ impl Known {
             .filter_map(|(id, program)| Some((*id, program.version?)))
             .collect();
 
-        let mut peers = record.peers.iter();
-        let without_marks = peers.find_map(|(id, program)| (!program.reads_marks).then_some(*id));
-
         Self {
             shape,
             held,
             versions: Arc::new(versions),
             lacked,
-            without_marks,
+            without_marks: record.peer_without_marks(),
         }
     }
 

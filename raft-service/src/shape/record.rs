@@ -136,6 +136,12 @@ impl Record {
         &self.own.used - &shared.used
     }
 
+    /// A peer whose last known program cannot read a mark in `ByName`.
+    pub(super) fn peer_without_marks(&self) -> Option<NodeId> {
+        let mut peers = self.peers.iter();
+        peers.find_map(|(id, program)| (!program.reads_marks).then_some(*id))
+    }
+
     /// Whether the last known program of `peer` reads commands that contain these variants.
     pub(super) fn is_read_by(&self, peer: NodeId, variants: &Variants) -> bool {
         let own = &self.own.program.shape;

@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use raft_core::id::LogIndex;
+use raft_core::MembershipChange;
+use raft_core::id::{LogIndex, NodeId};
+use raft_core::internal::program::announce;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::rollouts::{Command, Fleet, Tally};
 use super::until;
 use crate::by_name::round_trips::present;
-use crate::{ByName, EntryMeta, Replicated};
+use crate::{ByName, EntryMeta, Group, Replicated};
 
 #[derive(Serialize, Deserialize)]
 struct Plain {}
@@ -253,4 +256,33 @@ async fn a_command_that_would_change_is_rejected_with_its_field() {
         assert!(problem.message.contains("in `guests`"), "{problem}");
         assert_eq!(groups[0].execute(Visit { guests: 0 }.into()).await, Ok(1));
     }
+}
+
+#[tokio::test]
+async fn a_command_with_a_mark_waits_for_a_former_library_only_while_that_is_a_member() {
+    let (mut fleet, groups) = Fleet::of::<Tally<ByName<Option<Option<u8>>>>>(false).await;
+    let clear = || ByName::new(Some(None));
+
+    let (_, answer) = fleet.cluster.send(3, "GET", "/raft/shape").await;
+    let mut profile = serde_json::from_str::<Value>(&answer).unwrap()["profile"].take();
+    profile["program"]["reads_marks"] = false.into();
+    let announcement = json!({"profile": profile, "round": 0, "is_answer": true}).to_string();
+
+    let former = groups[2].node().await.unwrap();
+    let hasty = groups[0].with_timeout(Duration::from_millis(500));
+    until(async || {
+        announce(&former, NodeId::new(1), announcement.clone().into());
+        let result = hasty.execute(clear()).await;
+        result.is_err_and(|problem| problem.message.contains("node 3 may not know it"))
+    })
+    .await;
+
+    fleet.stop(3).await;
+    let is_removed_by = async |group: &Group<_>| {
+        let node = group.node().await.unwrap();
+        let removal = node.ensure_membership(MembershipChange::new().remove(3));
+        removal.await.is_ok()
+    };
+    until(async || is_removed_by(&groups[0]).await || is_removed_by(&groups[1]).await).await;
+    groups[0].execute(clear()).await.unwrap();
 }
