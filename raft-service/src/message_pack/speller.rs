@@ -3,6 +3,8 @@
 //! That library can neither leave out a field after the head of its map nor see the `Some`s around a nil. It writes the scalars
 //! here, and every value that needs no spelling.
 
+use std::ops::Range;
+
 use raft_core::internal::states::{Site, Spellings, is_field_name};
 use rmp::encode::{write_array_len, write_map_len};
 use rmp_serde::MSGPACK_EXT_STRUCT_NAME;
@@ -36,13 +38,22 @@ struct Output<'a> {
     marks: Marks,
 }
 
-/// Writes the parts of a collection or a struct, and then inserts its head.
+/// Writes the parts of a collection or a struct, and then corrects its head.
 struct Parts<'a, 'b> {
     output: &'a mut Output<'b>,
     /// The site after the name of the struct or the variant.
     base: Site,
-    start: usize,
+    kind: Kind,
+    /// The position of the head, which has the `announced` length.
+    head: Range<usize>,
+    announced: u32,
     length: u32,
+}
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Array,
+    Map,
 }
 
 type Written = Result<(), Error>;
@@ -74,6 +85,7 @@ impl Output<'_> {
         })
     }
 
+    #[inline]
     fn library(&mut self) -> rmp_serde::Serializer<&mut Vec<u8>> {
         rmp_serde::Serializer::new(self.bytes)
     }
@@ -93,26 +105,40 @@ impl<'a, 'b> Speller<'a, 'b> {
         }
     }
 
-    fn parts(self, base: Site) -> Parts<'a, 'b> {
-        Parts {
-            start: self.output.bytes.len(),
+    fn parts(self, base: Site, kind: Kind, length: Option<usize>) -> Result<Parts<'a, 'b>, Error> {
+        let announced = length
+            .and_then(|length| length.try_into().ok())
+            .unwrap_or(0);
+        let start = self.output.bytes.len();
+        kind.write_head(announced, self.output.bytes)?;
+
+        Ok(Parts {
+            head: start..self.output.bytes.len(),
             output: self.output,
             base,
+            kind,
+            announced,
             length: 0,
+        })
+    }
+
+    /// Begins the variant, if this is one. Returns the site of the content.
+    fn named(&mut self, name: &str, variant: Option<&str>) -> Result<Site, Error> {
+        if let Some(variant) = variant {
+            write_map_len(self.output.bytes, 1)?;
+            self.output.library().serialize_str(variant)?;
         }
+        Ok(self.site.named(name).named(variant.unwrap_or_default()))
     }
+}
 
-    fn of_struct(self, name: &str) -> Parts<'a, 'b> {
-        let base = self.site.named(name).named("");
-        self.parts(base)
-    }
-
-    fn of_variant(self, name: &str, variant: &str) -> Result<Parts<'a, 'b>, Error> {
-        write_map_len(self.output.bytes, 1)?;
-        self.output.library().serialize_str(variant)?;
-
-        let base = self.site.named(name).named(variant);
-        Ok(self.parts(base))
+impl Kind {
+    fn write_head(self, length: u32, out: &mut Vec<u8>) -> Written {
+        match self {
+            Self::Array => write_array_len(out, length)?,
+            Self::Map => write_map_len(out, length)?,
+        };
+        Ok(())
     }
 }
 
@@ -181,56 +207,68 @@ impl<'a, 'b> Serializer for Speller<'a, 'b> {
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
-        self,
+        mut self,
         name: &'static str,
         _: u32,
         variant: &'static str,
         value: &T,
     ) -> Written {
-        let content = self.of_variant(name, variant)?;
-        content.output.write(content.base, value)
+        let site = self.named(name, Some(variant))?;
+        self.output.write(site, value)
     }
 
-    fn serialize_seq(self, _: Option<usize>) -> Result<Parts<'a, 'b>, Error> {
+    fn serialize_seq(self, length: Option<usize>) -> Result<Parts<'a, 'b>, Error> {
         let elements = self.site.each();
-        Ok(self.parts(elements))
+        self.parts(elements, Kind::Array, length)
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Parts<'a, 'b>, Error> {
-        Ok(self.of_struct(""))
+    fn serialize_tuple(self, length: usize) -> Result<Parts<'a, 'b>, Error> {
+        self.serialize_tuple_struct("", length)
     }
 
-    fn serialize_tuple_struct(self, name: &'static str, _: usize) -> Result<Parts<'a, 'b>, Error> {
-        Ok(self.of_struct(name))
+    fn serialize_tuple_struct(
+        mut self,
+        name: &'static str,
+        length: usize,
+    ) -> Result<Parts<'a, 'b>, Error> {
+        let base = self.named(name, None)?;
+        self.parts(base, Kind::Array, Some(length))
     }
 
     fn serialize_tuple_variant(
-        self,
+        mut self,
         name: &'static str,
         _: u32,
         variant: &'static str,
-        _: usize,
+        length: usize,
     ) -> Result<Parts<'a, 'b>, Error> {
-        self.of_variant(name, variant)
+        let base = self.named(name, Some(variant))?;
+        self.parts(base, Kind::Array, Some(length))
     }
 
-    fn serialize_map(self, _: Option<usize>) -> Result<Parts<'a, 'b>, Error> {
+    fn serialize_map(self, length: Option<usize>) -> Result<Parts<'a, 'b>, Error> {
         let base = self.site;
-        Ok(self.parts(base))
+        self.parts(base, Kind::Map, length)
     }
 
-    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Parts<'a, 'b>, Error> {
-        Ok(self.of_struct(name))
+    fn serialize_struct(
+        mut self,
+        name: &'static str,
+        length: usize,
+    ) -> Result<Parts<'a, 'b>, Error> {
+        let base = self.named(name, None)?;
+        self.parts(base, Kind::Map, Some(length))
     }
 
     fn serialize_struct_variant(
-        self,
+        mut self,
         name: &'static str,
         _: u32,
         variant: &'static str,
-        _: usize,
+        length: usize,
     ) -> Result<Parts<'a, 'b>, Error> {
-        self.of_variant(name, variant)
+        let base = self.named(name, Some(variant))?;
+        self.parts(base, Kind::Map, Some(length))
     }
 
     fn is_human_readable(&self) -> bool {
@@ -253,22 +291,23 @@ impl Parts<'_, '_> {
         self.add(self.base, value)
     }
 
-    /// The `name` must be a `str`.
-    fn add_field<K, T>(&mut self, name: &K, value: &T) -> Written
-    where
-        K: Serialize + ?Sized,
-        T: Serialize + ?Sized,
-    {
+    fn add_field<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> Written {
         let key_start = self.output.bytes.len();
-        self.output.write(self.base.key(), name)?;
+        self.output.library().serialize_str(name)?;
+        self.add_after_name(key_start, self.base.named(name), value)
+    }
 
+    /// Removes the name at `key_start` again if the field must be left out.
+    fn add_after_name<T: Serialize + ?Sized>(
+        &mut self,
+        key_start: usize,
+        site: Site,
+        value: &T,
+    ) -> Written {
         let value_start = self.output.bytes.len();
-        let site = self
-            .base
-            .named(text(self.since(key_start)).unwrap_or_default());
         self.add(site, value)?;
 
-        let is_none = is_null(self.since(value_start)) && self.output.was_none;
+        let is_none = self.output.was_none && is_null(self.since(value_start));
         if is_none && self.output.spellings.omits_none(site) {
             self.output.bytes.truncate(key_start);
             self.length -= 1;
@@ -280,22 +319,13 @@ impl Parts<'_, '_> {
         self.output.bytes.split_at(start).1
     }
 
-    fn end_array(self) -> Written {
-        let mut head = Vec::new();
-        write_array_len(&mut head, self.length)?;
-        self.insert(head);
+    fn finish(self) -> Written {
+        if self.length != self.announced {
+            let mut head = Vec::new();
+            self.kind.write_head(self.length, &mut head)?;
+            self.output.bytes.splice(self.head, head);
+        }
         Ok(())
-    }
-
-    fn end_map(self) -> Written {
-        let mut head = Vec::new();
-        write_map_len(&mut head, self.length)?;
-        self.insert(head);
-        Ok(())
-    }
-
-    fn insert(self, head: Vec<u8>) {
-        self.output.bytes.splice(self.start..self.start, head);
     }
 }
 
@@ -316,21 +346,23 @@ impl ser::SerializeMap for Parts<'_, '_> {
         K: Serialize + ?Sized,
         T: Serialize + ?Sized,
     {
-        if is_field_name::<K>() {
-            return self.add_field(key, value);
+        let key_start = self.output.bytes.len();
+        self.serialize_key(key)?;
+        if !is_field_name::<K>() {
+            return self.serialize_value(value);
         }
 
-        self.serialize_key(key)?;
-        self.serialize_value(value)
+        let name = text(self.since(key_start)).unwrap_or_default();
+        self.add_after_name(key_start, self.base.named(name), value)
     }
 
     fn end(self) -> Written {
-        self.end_map()
+        self.finish()
     }
 }
 
 macro_rules! parts {
-    ($($compound:ident::$method:ident($($name:ident)?) => $add:ident, $end:ident;)*) => {$(
+    ($($compound:ident::$method:ident($($name:ident)?) => $add:ident;)*) => {$(
         impl ser::$compound for Parts<'_, '_> {
             type Ok = ();
             type Error = Error;
@@ -340,17 +372,17 @@ macro_rules! parts {
             }
 
             fn end(self) -> Written {
-                self.$end()
+                self.finish()
             }
         }
     )*};
 }
 
 parts! {
-    SerializeSeq::serialize_element() => add_element, end_array;
-    SerializeTuple::serialize_element() => add_at_position, end_array;
-    SerializeTupleStruct::serialize_field() => add_at_position, end_array;
-    SerializeTupleVariant::serialize_field() => add_at_position, end_array;
-    SerializeStruct::serialize_field(name) => add_field, end_map;
-    SerializeStructVariant::serialize_field(name) => add_field, end_map;
+    SerializeSeq::serialize_element() => add_element;
+    SerializeTuple::serialize_element() => add_at_position;
+    SerializeTupleStruct::serialize_field() => add_at_position;
+    SerializeTupleVariant::serialize_field() => add_at_position;
+    SerializeStruct::serialize_field(name) => add_field;
+    SerializeStructVariant::serialize_field(name) => add_field;
 }
