@@ -72,8 +72,10 @@ use crate::replicated::{Decoder, Loss, Lost, Occurrence, dropped_fields};
 /// a response, unknown fields are ignored.
 ///
 /// `apply` gets the value that the caller has built. That includes the `Option<Option<T>>` of a partial update, with or without
-/// `deserialize_with`. A command that would be decoded as a different value, such as an `untagged` variant that an earlier one also
-/// matches, is rejected before it is proposed. Only a type's own conversion of a text, of bytes or of a float still applies.
+/// `deserialize_with`. A command that would be decoded as a different value is rejected before it is proposed, as for `skip_deserializing`.
+///
+/// The value is what its `Serialize` writes. So a field with `skip` or `skip_serializing` is not a part of it, and `untagged` variants that write
+/// the same are one value: the first of them. A type's own conversion of a text, of bytes or of a float also applies.
 ///
 /// A protobuf message works too, with the `Serialize` and `Deserialize` that `pbjson-build` generates. Its fields, the variants of its
 /// oneofs and the values of its enums are all checked by name. `docs/build/embedding.md` in the repository has the build script.

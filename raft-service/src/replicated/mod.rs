@@ -83,9 +83,12 @@ use self::state_type::Encoding;
 /// | `apply` makes a value that `try_from` or `deserialize_with` rejects or changes | Accept the value there. |
 /// | `skip_deserializing` on a field that `apply` changes | Remove it. |
 /// | a `default` that is not the value which `skip_serializing_if` leaves out | Make them agree. |
-/// | an `untagged` variant that an earlier one also matches | Give the enum a tag. |
+/// | an `untagged` variant that is read as an earlier one, such as a `u64` as an `i64` | Give the enum a tag. |
+/// | `None` in a flattened `Option` of a struct whose fields are all optional, which serde reads as `Some` | Remove the `Option` or the `flatten`. |
+/// | a flattened enum beside a flattened map, which gets its fields too | Remove one `flatten`. |
 ///
-/// A type's own conversion of a text, of bytes or of a float is not compared.
+/// The state is what its `Serialize` writes, so `untagged` variants that write the same are one value: the first of them. A type's own
+/// conversion of a text, of bytes or of a float is not compared.
 pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The commands. Use an enum, even for one command. They are stored in the log: add variants at the end, and never change or remove one.
     /// [`ByName`](crate::ByName) allows the serde features that need names, and optional fields that you add later.
@@ -194,7 +197,8 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     const RETIRED_FIELDS: &'static [&'static str] = &[];
 
     /// Whether snapshots are written as JSON, for a group with members that read nothing else. Both formats are always
-    /// read. JSON needs strings or integers as the keys of maps, and does not keep floating-point numbers exactly. It also
+    /// read. JSON needs strings or integers as the keys of maps, and does not keep floating-point numbers exactly. A
+    /// snapshot with `Some(None)` or `Some(Value::Null)` fails. JSON also
     /// drops a removed or renamed field without an error.
     const JSON_SNAPSHOTS: bool = false;
 
@@ -224,6 +228,8 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     ///
     /// Return `Some(self.clone())` if that is cheap, because the state consists of persistent collections or keeps its large
     /// values in an `Arc`. A deep copy can take longer than the encoding that it avoids.
+    ///
+    /// Without a copy, commands also wait for one trial load after each start if the state has a nested `Option` or an `Option<Value>`.
     ///
     /// The copy must serialize as the state does now. So it must not share anything that `apply` changes in place, such as
     /// an `Arc<Mutex<_>>`: its snapshot would contain later commands, and a restart would apply them twice.
