@@ -344,6 +344,8 @@ mod tests {
             "A;\n-- migrate:down\nB;",
             "A;\n-- Migrate: downloads",
             "A;\0",
+            "A;\n-- Migrate: down script\nB;",
+            "-- Migrate: Up\nA;\n-- Migrate: Down (rollback)\nB;",
         ] {
             assert_eq!(edits_after(text, true, true), None, "{text:?}");
         }

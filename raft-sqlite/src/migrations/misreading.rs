@@ -7,8 +7,13 @@ use super::sections::{Up, compact};
 const UP: [&str; 3] = ["--+gooseup", "--migrate:up", "--+migrateup"];
 const DOWN: [&str; 3] = ["--+goosedown", "--migrate:down", "--+migratedown"];
 
-/// What those releases did with the script, such as `skipped its lines 3 to 5`. `None` if they ran the statements of `up`.
+/// What those releases did with the script, such as `skipped its lines 3 to 5`. `None` if they ran the statements of `up`,
+/// or if it is unknown which statements they should have run.
 pub(super) fn describe(script: &str, up: &Up) -> Option<String> {
+    if up.is_unclear {
+        return None;
+    }
+
     let mut skipped = Vec::new();
     let mut ran_wrongly = Vec::new();
 

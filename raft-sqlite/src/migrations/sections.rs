@@ -11,16 +11,78 @@ pub(super) struct Up {
     pub(super) sql: String,
     /// The reason why it must not run.
     pub(super) flaw: Option<String>,
+    /// Whether a comment may or may not be a marker, so that `has_line` is only a guess.
+    pub(super) is_unclear: bool,
+}
+
+/// A comment that has a direction.
+#[derive(Clone, Copy)]
+struct Marker {
+    kind: Kind,
+    is_down: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Marker {
+enum Kind {
     /// It begins a section.
-    Tool { is_down: bool },
-    /// It may be a marker with a remark, or a sentence that begins like one. Either guess could lose data.
-    Unclear { is_down: bool },
+    Tool { is_dbmate: bool },
+    /// It may be a marker of dbmate with a remark, or a sentence that begins like one.
+    Remarked,
+    /// Its direction is only a part of a word, as in `-- migrate:downgrade`.
+    Unclear,
     /// A mere `-- Up` or `-- Down`.
-    Plain { is_down: bool },
+    Plain,
+    /// Any other comment whose first word is `up` or `down`.
+    Prose,
+}
+
+/// The facts that decide what the next marker means.
+#[derive(Default)]
+struct Reading {
+    /// Whether no statement of the script can undo a different one.
+    only_adds: bool,
+    is_in_down: bool,
+    /// Whether the script begins with `-- Up`. Only then is `-- Down` a marker. `None` until the first marker.
+    has_plain_markers: Option<bool>,
+    /// Whether a comment may have begun an up section.
+    has_up: bool,
+    has_dbmate_up: bool,
+}
+
+impl Reading {
+    /// Follows a marker between the up sections so far and the `rest` of the script. Returns `false` if no fact decides
+    /// whether it begins a section, because either guess could lose data.
+    fn follow(&mut self, marker: Marker, sql: &str, rest: &str) -> bool {
+        let may_begin_down = || !self.only_adds && !has_down_marker(rest);
+
+        match (marker.kind, marker.is_down) {
+            (Kind::Tool { is_dbmate }, is_down) => {
+                self.has_plain_markers.get_or_insert(false);
+                self.has_up |= !is_down;
+                self.has_dbmate_up |= is_dbmate && !is_down;
+                self.is_in_down = is_down;
+            }
+            (Kind::Plain, false) => {
+                let is_first = compact(sql).trim_matches('-').is_empty();
+                let is_marker = is_first || (is_preamble(sql) && !self.only_adds);
+                self.has_plain_markers.get_or_insert(is_marker);
+                self.has_up |= is_marker;
+            }
+            (Kind::Prose, false) => self.has_up |= is_preamble(sql),
+            (Kind::Plain, true) if self.has_plain_markers == Some(true) => self.is_in_down = true,
+            (Kind::Plain | Kind::Prose, true) => {
+                let is_in_up = self.has_up && !self.is_in_down;
+                return !(is_in_up && ends_statement(sql) && has_code(rest) && may_begin_down());
+            }
+            (Kind::Remarked, true) if self.has_dbmate_up && may_begin_down() => {
+                self.is_in_down = true;
+            }
+            (Kind::Remarked | Kind::Unclear, is_down) => {
+                return is_down == self.is_in_down || !has_code(rest);
+            }
+        }
+        true
+    }
 }
 
 pub(super) fn up(script: &str) -> Up {
@@ -28,34 +90,32 @@ pub(super) fn up(script: &str) -> Up {
         has_line: Vec::new(),
         sql: String::new(),
         flaw: None,
+        is_unclear: false,
     };
-    let mut is_in_down = false;
-    // Whether the script begins with `-- Up`. Only then is `-- Down` a marker. `None` until the first marker.
-    let mut has_plain_markers = None;
+    let mut reading = Reading {
+        only_adds: only_adds(script),
+        ..Reading::default()
+    };
+    let mut rest = script;
 
     for (number, line) in (1..).zip(script.split_inclusive('\n')) {
-        match marker(line).filter(|_| is_in_down || ends_between_tokens(&up.sql)) {
-            Some(Marker::Tool { is_down }) => {
-                has_plain_markers.get_or_insert(false);
-                is_in_down = is_down;
-            }
-            Some(Marker::Plain { is_down: false }) => {
-                has_plain_markers.get_or_insert_with(|| is_preamble(&up.sql));
-            }
-            Some(Marker::Plain { is_down: true }) => is_in_down |= has_plain_markers == Some(true),
-            Some(Marker::Unclear { is_down }) if is_down != is_in_down => {
-                up.flaw.get_or_insert_with(|| {
-                    format!(
-                        "its line {number} may or may not begin a section: write only the marker there, such as `-- migrate:down`, \
-                         or reword the comment"
-                    )
-                });
-            }
-            Some(Marker::Unclear { .. }) | None => {} // It stays in the current section.
+        rest = &rest[line.len()..];
+
+        if let Some(marker) = marker(line)
+            && (reading.is_in_down || ends_between_tokens(&up.sql))
+            && !reading.follow(marker, &up.sql, rest)
+        {
+            up.is_unclear = true;
+            up.flaw.get_or_insert_with(|| {
+                format!(
+                    "its line {number} may or may not begin a section: write only the marker there, such as `-- migrate:down`, \
+                     or reword the comment"
+                )
+            });
         }
 
-        up.has_line.push(!is_in_down);
-        if is_in_down {
+        up.has_line.push(!reading.is_in_down);
+        if reading.is_in_down {
             continue;
         }
 
@@ -96,32 +156,44 @@ fn marker(line: &str) -> Option<Marker> {
     };
     let of_tool = after("+", "goose").or_else(|| after("+", "migrate"));
     let Some(rest) = of_tool.or_else(|| after("migrate", ":")) else {
-        return match words(&comment).as_slice() {
-            ["up"] | ["up", "migration"] => Some(Marker::Plain { is_down: false }),
-            ["down"] | ["down", "migration"] => Some(Marker::Plain { is_down: true }),
-            _ => None,
+        let words = words(&comment);
+        let (kind, direction) = match words.as_slice() {
+            [direction] | [direction, "migration"] => (Kind::Plain, *direction),
+            words => (Kind::Prose, *words.first()?),
         };
+        let is_down = direction == "down";
+        return (is_down || direction == "up").then_some(Marker { kind, is_down });
     };
 
     let direction = *words(rest).first()?;
-    let remark = rest.trim_start().strip_prefix(direction)?;
-    let is_down = match direction {
-        "up" => false,
-        "down" => true,
-        "upgrade" => return Some(Marker::Unclear { is_down: false }),
-        "downgrade" => return Some(Marker::Unclear { is_down: true }),
+    let remark = rest.trim_start().strip_prefix(direction)?.trim();
+    let is_down = match direction.split('_').next()? {
+        "up" | "upgrade" => false,
+        "down" | "downgrade" => true,
         _ => return None,
     };
 
     // No sentence begins with a plus, or as dbmate spells its markers. Its options look like `transaction:false`.
-    let is_dbmate = line.contains(&format!("migrate:{direction} "));
+    let is_dbmate = of_tool.is_none();
+    let is_exact = !is_dbmate || line.contains(&format!("migrate:{direction} "));
+    let is_aside = remark.starts_with('(') && remark.ends_with(')');
     let has_only_options = remark
         .split_whitespace()
         .all(|part| part.trim_end_matches(':').contains(':') || words(part).is_empty());
-    Some(match of_tool.is_some() || is_dbmate || has_only_options {
-        true => Marker::Tool { is_down },
-        false => Marker::Unclear { is_down },
-    })
+
+    let kind = if !matches!(direction, "up" | "down") {
+        Kind::Unclear
+    } else if is_exact || is_aside || has_only_options {
+        Kind::Tool { is_dbmate }
+    } else {
+        Kind::Remarked
+    };
+    Some(Marker { kind, is_down })
+}
+
+fn has_down_marker(text: &str) -> bool {
+    let mut markers = text.lines().filter_map(marker);
+    markers.any(|marker| marker.is_down && marker.kind != Kind::Prose)
 }
 
 fn words(text: &str) -> Vec<&str> {
@@ -136,13 +208,40 @@ fn ends_between_tokens(sql: &str) -> bool {
     calls::tokens(&continued).last() == Some((sql.len(), ";"))
 }
 
+fn ends_statement(sql: &str) -> bool {
+    let last = calls::tokens(sql).last();
+    last.is_none_or(|(_, token)| token == ";")
+}
+
+fn has_code(sql: &str) -> bool {
+    !is_each_statement(sql, |statement| statement.is_empty())
+}
+
 /// Whether the text has only comments, such as a title, and statements that prepare for the script.
 fn is_preamble(sql: &str) -> bool {
+    is_each_statement(sql, |statement| {
+        matches!(statement, [] | ["pragma" | "begin", ..])
+    })
+}
+
+fn only_adds(sql: &str) -> bool {
+    is_each_statement(sql, |statement| match statement {
+        []
+        | [
+            "create" | "select" | "pragma" | "begin" | "commit" | "end",
+            ..,
+        ]
+        | ["alter", "table", _, "add", ..] => true,
+        ["insert", "into", rest @ ..] => !rest.contains(&"update"),
+        _ => false,
+    })
+}
+
+/// `fits` gets the tokens in lower case.
+fn is_each_statement(sql: &str, fits: impl Fn(&[&str]) -> bool) -> bool {
     let text = sql.replace(BYTE_ORDER_MARK, "").to_ascii_lowercase();
     let tokens = Vec::from_iter(calls::tokens(&text).map(|(_, token)| token));
-
-    let mut statements = tokens.split(|token| *token == ";");
-    statements.all(|statement| matches!(statement, [] | ["pragma" | "begin", ..]))
+    tokens.split(|token| *token == ";").all(fits)
 }
 
 fn is_space(character: char) -> bool {

@@ -48,7 +48,6 @@ fn a_comment_that_only_resembles_a_marker_cuts_nothing() {
         "-- Migrate: downloads get a table",
         "-- migrate:downloads",
         "-- +goose Downtime is short",
-        "-- +migrate down_votes",
         "-- Mig rate: down",
         "-- Migrate: up to here all is new",
         "-- Down",
@@ -69,6 +68,7 @@ fn a_script_with_a_nul_or_an_unclear_marker_fails_by_its_line() {
         ("-- migrate:down-sampled rows", "line 2 may or may not"),
         ("-- Migrate:down to one table", "line 2 may or may not"),
         ("-- migrate:downgrade", "line 2 may or may not"),
+        ("-- +migrate down_votes", "line 2 may or may not"),
         (
             "-- migrate:down\n-- Migrate: up to now",
             "line 3 may or may not",
@@ -80,6 +80,51 @@ fn a_script_with_a_nul_or_an_unclear_marker_fails_by_its_line() {
             assert!(reason.starts_with(&start), "{text:?}: {reason}");
             assert!(reason.contains(words), "{text:?}: {reason}");
         }
+    }
+}
+
+#[test]
+fn a_comment_that_may_end_an_up_section_fails_by_its_line() {
+    for (up, down) in [
+        ("-- Up", "-- Down: drop the table"),
+        ("-- Up", "-- Down (rollback)"),
+        ("-- Up: users", "-- Down"),
+        ("-- migrate:up", "-- Down"),
+        ("-- migrate:up", "-- migrate:down_a"),
+        ("-- +goose Up", "-- Migrate: down script"),
+        ("-- migrate:up", "-- Migrate: down to b\n-- migrate:down"),
+    ] {
+        let script = format!("{up}\n{FIRST}{down}\nDROP TABLE a;");
+        let reason = migrated(&script, 2).err().expect(&script);
+        assert!(reason.contains("line 3 may or may not"), "{reason}");
+    }
+}
+
+#[test]
+fn the_rest_of_a_script_can_settle_an_unclear_comment() {
+    const DROP: &str = "DROP TABLE a;\n";
+    const DELETE: &str = "DELETE FROM a;\n";
+
+    for script in [
+        // An up marker of the same tool.
+        format!("-- Migrate: Up\n{FIRST}{SECOND}-- Migrate: Down (rollback)\n{DROP}"),
+        format!("-- Migrate: Up (apply)\n{FIRST}{SECOND}-- Migrate: Down (undo)\n{DROP}"),
+        format!("-- migrate:up\n{FIRST}{SECOND}-- migrate: down script\n{DROP}"),
+        // Nothing is undone.
+        format!("-- Votes\n\n-- up\n{FIRST}-- down\n{SECOND}"),
+        format!("-- Up votes\n{FIRST}-- Down votes\n{SECOND}"),
+        // A down marker follows.
+        format!("-- Up\n{FIRST}-- Down votes\n{SECOND}-- Down\n{DROP}"),
+        // No statement follows.
+        format!("-- Up\n{FIRST}{SECOND}{DELETE}-- Down: nothing to do\n"),
+        format!("{FIRST}{SECOND}-- Migrate: down is impossible\n"),
+        // It is within a statement.
+        format!("-- Up\n{FIRST}CREATE TABLE b(\n-- down votes\nn);\n{DELETE}"),
+        // No up section has begun.
+        format!("{FIRST}-- up votes\n{SECOND}-- down votes\n{DELETE}"),
+    ] {
+        let member = migrated(&script, 2).expect(&script);
+        assert_eq!(member.text(TABLES), "a,b", "{script}");
     }
 }
 
