@@ -16,7 +16,7 @@ use raft_core::{Network, Stores, Transport};
 
 use crate::app::App;
 use crate::config::{Members, NoSettings, ServiceConfig};
-use crate::group::{Group, Groups};
+use crate::group::{Engine, Group, Groups};
 use crate::host_app::HostApp;
 use crate::replica::SESSION_LIMITS;
 use crate::replicated::StateType;
@@ -71,6 +71,8 @@ pub(crate) struct Parts {
     pub(crate) shape: Option<Shape>,
     /// The type of a `Replicated` state, if it is known before the application is opened.
     pub(crate) stored_state: Option<StateType>,
+    /// The engine, if it is known before the application is opened.
+    pub(crate) engine: Option<Engine>,
     pub(crate) members: Members,
     /// Whether the standard output gets a line when the node is up.
     pub(crate) prints_url: bool,
@@ -88,11 +90,13 @@ impl Service {
     pub fn one_group<S: 'static>(name: &'static str, group: Group<S>, routes: Router) -> Self {
         let shape = group.link().map(|link| link.program().shape);
         let stored_state = group.link().and_then(|link| link.state_type());
+        let engine = group.link().and_then(|link| link.engine.get().cloned());
         let mut service = Self::open(name, move |config, _| {
             App::of(config, &group, routes.clone())
         });
         service.parts.shape = shape;
         service.parts.stored_state = stored_state;
+        service.parts.engine = engine;
         service.parts.state_type = std::any::type_name::<S>();
         service
     }
@@ -128,11 +132,13 @@ impl Service {
     pub fn many_groups<S: 'static>(name: &'static str, groups: Groups<S>, routes: Router) -> Self {
         let shape = groups.link().program().shape;
         let stored_state = groups.link().state_type();
+        let engine = groups.link().engine.get().cloned();
         let mut service = Self::open_host(name, move |config, _| {
             Ok(HostApp::of(config, &groups, routes.clone()))
         });
         service.parts.state_type = std::any::type_name::<S>();
         service.parts.stored_state = stored_state;
+        service.parts.engine = engine;
         service.shape(shape)
     }
 }
@@ -362,6 +368,7 @@ impl Parts {
             hashes_requests: true,
             shape: None,
             stored_state: None,
+            engine: None,
             members: Members::Required,
             prints_url: false,
             is_under_test: false,

@@ -25,7 +25,7 @@ pub type Sqlite<C> = OnDisk<Database<C>, Reader>;
 
 /// The handle for a service with one database. Its file is `states/0/sqlite.db` in the data directory.
 pub fn group<C: Command>(options: Options) -> Group<Sqlite<C>> {
-    let engine = Engine::new(engine(), || 0);
+    let engine = Engine::new(engine(), || 0).with_warnings(options.migrations.doubts());
     let status = engine.clone();
 
     let group = Group::on_disk(move |replica| {
@@ -41,7 +41,8 @@ pub fn group<C: Command>(options: Options) -> Group<Sqlite<C>> {
 pub fn groups<C: Command>(options: Options) -> Groups<Sqlite<C>> {
     let options = Arc::new(options);
     let limits = Arc::clone(&options);
-    let engine = Engine::new(engine(), move || limits.open_files());
+    let engine = Engine::new(engine(), move || limits.open_files())
+        .with_warnings(options.migrations.doubts());
     let status = engine.clone();
 
     let groups = Groups::on_disk(move |replica| {

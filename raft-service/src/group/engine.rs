@@ -15,6 +15,8 @@ pub struct Engine {
     /// The file descriptors that clients must leave for it. That may depend on the limit, which a start raises.
     pub(crate) open_files: Arc<dyn Fn() -> usize + Send + Sync>,
     pub(crate) migration_failures: MigrationFailures,
+    /// The command `check` logs them.
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Engine {
@@ -23,7 +25,13 @@ impl Engine {
             name,
             open_files: Arc::new(open_files),
             migration_failures: MigrationFailures::default(),
+            warnings: Vec::new(),
         }
+    }
+
+    #[must_use]
+    pub fn with_warnings(self, warnings: Vec<String>) -> Self {
+        Self { warnings, ..self }
     }
 
     /// Returns a function that shows in the status why `group` cannot be migrated. `None` ends the failure.

@@ -123,6 +123,10 @@ impl<'a> Runtime<'a> {
     pub(crate) fn check(&self, path: &Path) -> Result<(), Failure> {
         let config = self.read(path)?.config;
         warn_of(self.parts, &config);
+        for warning in self.parts.engine.iter().flat_map(|engine| &engine.warnings) {
+            tracing::warn!("{warning}");
+        }
+
         let is_lone = !self.application.is_host();
         if is_lone && config.membership()?.is_none() && config.join.is_empty() {
             tracing::warn!(

@@ -84,10 +84,20 @@ use crate::schema::tables;
 /// | `-- migrate:down`, `-- +goose Down` or `-- +migrate Down`, with any options | the same marker with `up` |
 /// | `-- Down` or `-- Down Migration`, if the script begins with `-- Up`. Comments, pragmas and `BEGIN` may precede that | the end |
 ///
-/// A script fails if a comment could be either a marker or a sentence, as `-- Migrate: down to one table` could. It also fails if
-/// it has a NUL character outside its down sections.
+/// A script fails if a comment could be either a marker or a sentence, and statements follow it. It also fails if it has a NUL
+/// character outside its down sections. These comments need a further fact:
+///
+/// | comment | result |
+/// |---|---|
+/// | `-- Migrate: down to one table` | It is a marker after `-- migrate:up`, if no down marker follows. Otherwise the script fails. |
+/// | `-- migrate:downgrade`, `-- migrate:down_a` | The script fails. |
+/// | any other between two statements whose first word is `down` | The script fails if it has an up marker or begins with a comment such as `-- Up: users`, and no down marker follows. |
+///
+/// A script that only creates, adds and inserts has nothing to undo. There the first of these comments always fails, and the last never does.
+/// Its `-- Down` is a marker only if `-- Up` is its first line.
 ///
 /// If a release through 0.1.8 has run different lines of a script, that database keeps its result, and the status names the lines.
+/// The command `check` of a service warns of each such script, and of each that would fail for these reasons.
 ///
 /// # The rules of a script
 ///
@@ -307,6 +317,22 @@ impl Migrations {
         for warning in warnings.drain(..) {
             tracing::warn!("{warning}");
         }
+    }
+
+    /// Names each script that a new database would not run as releases through 0.1.8 did.
+    #[cfg(feature = "service")]
+    pub(crate) fn doubts(&self) -> Vec<String> {
+        let doubt = |script: &Script| match (&script.flaw, &script.misreading) {
+            (Some(flaw), _) => Some(format!(
+                "{script} fails in each database that has not run it, because {flaw}"
+            )),
+            (None, Some(misreading)) => Some(format!(
+                "releases through 0.1.8 have misread {script} (they {misreading}), and new databases run it as written: if a later \
+                 migration makes up for that, edit this one to do what it did, before you upgrade the first node"
+            )),
+            (None, None) => None,
+        };
+        self.scripts.iter().filter_map(doubt).collect()
     }
 
     /// The number of scripts that belong to the baseline.

@@ -2,6 +2,8 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
 mod baselines;
+#[cfg(feature = "service")]
+mod check;
 mod clusters;
 mod commands;
 mod connections;
