@@ -35,3 +35,20 @@ impl PartialEq for Checksum {
         self.digits() == other.digits()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::Script;
+    use super::*;
+
+    #[test]
+    fn the_stored_form_has_a_sign_only_if_release_0_1_8_misreads_the_script() {
+        for (text, sign) in [
+            ("A;\n-- migrate:down\nB;", ""),
+            ("A;\n-- Migrate: downloads\nB;", "+"),
+        ] {
+            let expected = format!("{:032x}{sign}", xxh3_128(text.as_bytes()));
+            assert_eq!(Script::new(1, "1_a", text).checksum.0, expected);
+        }
+    }
+}
