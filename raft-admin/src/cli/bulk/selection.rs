@@ -166,7 +166,7 @@ fn check_literal(
     let options = Vec::from_iter(literal.iter().map(|id| format!("--groups {id}")));
     Err(Failure::new(format!(
         "nothing was done: a group is called {text:?}, and as a selection that also means different groups. For that group, write \
-         `{}`. For the others, write their ids or a different pattern, such as 'label=*' for all",
+         `{}`. For the others, write their ids or a different pattern. For all groups, leave --groups out",
         options.join(" ")
     )))
 }

@@ -168,6 +168,15 @@ async fn a_name_that_is_also_a_pattern_selects_nothing_until_its_id_is_given() {
     site.run("restore saved --groups name=G* --yes", 1, &advice)
         .await;
 
+    // The directory still knows it after its deletion.
+    site.run("destroy-group G* --yes", 0, "").await;
+    for command in ["restore saved --yes", "settings reads_max=7", "pin"] {
+        site.run(&format!("{command} --groups name=G*"), 1, &advice)
+            .await;
+    }
+    site.run("verify --groups all", 1, "leave --groups out")
+        .await;
+
     for term in [star.to_string(), "name=all".to_owned()] {
         site.run(&format!("restore saved --groups {term} --yes"), 0, "1 of 1")
             .await;

@@ -45,8 +45,9 @@ impl<'a> Inventory<'a> {
     /// Lists the groups that `--groups` selects.
     pub(crate) async fn selected(session: &'a Session<'a>) -> Result<Self, Failure> {
         let mut inventory = Self::whole(session).await?;
-        let all = inventory.groups.values().map(Group::candidate);
-        let chosen = session.overrides().selection.choose(all)?;
+        let all = Vec::from_iter(inventory.groups.values().map(Group::candidate));
+        let selection = &session.overrides().selection;
+        let chosen = selection.choose_among(&all, &inventory.known())?;
         inventory.groups.retain(|id, _| chosen.contains(id));
         Ok(inventory)
     }
@@ -89,6 +90,13 @@ impl<'a> Inventory<'a> {
             listed,
             groups,
         })
+    }
+
+    /// The groups that an operator may mean, including the destroyed ones.
+    pub(crate) fn known(&self) -> Vec<Candidate<'_>> {
+        let records = self.records.groups.values();
+        let recorded = records.map(|record| Candidate::new(record.id, &record.label));
+        Vec::from_iter(self.groups.values().map(Group::candidate).chain(recorded))
     }
 
     pub(crate) fn tally(&self, title: &'static str) -> Tally {

@@ -113,8 +113,12 @@ async fn set_replicas(session: &Session<'_>, replicas: Option<u8>) -> Result<(),
     let flags = session.overrides();
     let directory = DirectoryClient::require(session, &[]).await?;
     let mut groups = directory.records().await?.groups;
-    groups.retain(|_, group| group.state == RecordState::Live);
-    let chosen = flags.selection.choose(groups.values().map(candidate))?;
+    let known = Vec::from_iter(groups.values().map(candidate));
+    let live = groups
+        .values()
+        .filter(|group| group.state == RecordState::Live);
+    let live = Vec::from_iter(live.map(candidate));
+    let chosen = flags.selection.choose_among(&live, &known)?;
     groups.retain(|id, _| chosen.contains(id));
 
     let tally = Tally::new(replicas.map_or("groups pinned", |_| "groups placed"), 0);

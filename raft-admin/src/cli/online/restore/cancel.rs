@@ -1,12 +1,10 @@
 //! Gives up the groups that restores have left.
 
-use std::collections::BTreeMap;
-
 use crate::cli::bulk::{Outcome, Tally};
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::Session;
-use crate::cli::online::hosts::inventory::{Group, Inventory};
+use crate::cli::online::hosts::inventory::Inventory;
 use crate::cli::online::restore::reservations::Reservations;
 use crate::cluster::{RESERVATIONS_PER_REQUEST_MAX, RestoreStep, Subject};
 
@@ -27,12 +25,12 @@ pub(crate) async fn cancel(session: &Session<'_>, is_confirmed: bool) -> Result<
     let selection = &session.overrides().selection;
 
     // The operator may mean a group that no restore has left.
-    let mut live = BTreeMap::new();
-    if selection.is_given() {
-        live = Inventory::whole(session).await?.groups;
-    }
-    let live = Vec::from_iter(live.values().map(Group::candidate));
-    let chosen = selection.choose_among(&Vec::from_iter(all), &live)?;
+    let inventory = match selection.is_given() {
+        true => Some(Inventory::whole(session).await?),
+        false => None,
+    };
+    let known = inventory.as_ref().map(Inventory::known).unwrap_or_default();
+    let chosen = selection.choose_among(&Vec::from_iter(all), &known)?;
 
     let tally = Tally::new("groups given up", 0);
     for (restore, mut subjects) in restores {

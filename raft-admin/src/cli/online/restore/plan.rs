@@ -64,8 +64,8 @@ impl<'a> Plan<'a> {
             .iter()
             .map(|(id, label)| Candidate::new(*id, label));
         // The operator may mean a group that has no backup.
-        let live = Vec::from_iter(inventory.groups.values().map(Group::candidate));
-        let selected = flags.selection.choose_among(&Vec::from_iter(all), &live)?;
+        let known = inventory.known();
+        let selected = flags.selection.choose_among(&Vec::from_iter(all), &known)?;
         let wanted = catalog
             .groups
             .iter()
