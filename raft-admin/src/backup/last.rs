@@ -119,7 +119,9 @@ impl LastBackup {
         let _ = destination.list("").await;
 
         begin("taking a snapshot", SNAPSHOT_WITHIN)?;
-        let source = Source::of(node, replicas.host(), self.cluster_name.clone()).await;
+        let name = self.cluster_name.clone();
+        let source =
+            Source::open(node, replicas.host(), name, loss == StateLoss::Destruction).await;
         let source = source.map_err(io::Error::other)?;
 
         let snapshot = &source.header.backup.snapshot;

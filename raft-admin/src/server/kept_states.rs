@@ -10,6 +10,8 @@ use raft_core::internal::cluster::{HostLayer, data_directory};
 use tokio::time::sleep;
 
 use super::state::Admin;
+use crate::api::now;
+use crate::backup::name::rfc3339;
 use crate::erased::spawn_blocking;
 use crate::replicas::Replicas;
 
@@ -25,8 +27,13 @@ pub(super) fn folder(replicas: &Replicas) -> Option<PathBuf> {
     Some(data?.join(FOLDER))
 }
 
+/// The time at which a file expires that is written now, for people.
+pub(super) fn expiry(replicas: &Replicas) -> String {
+    rfc3339((now() / 1000).saturating_add(age_max(replicas).as_secs()))
+}
+
 /// The time for which a file stays, which is that of a replica that is set aside.
-pub(super) fn age_max(replicas: &Replicas) -> Duration {
+fn age_max(replicas: &Replicas) -> Duration {
     match replicas {
         Replicas::Lone(_) => HostLimits::default().set_aside_age_max,
         Replicas::Hosted(host) => host.limits().set_aside_age_max,

@@ -16,7 +16,6 @@ use raft_core::host::GroupState;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::{HostLayer, LossHook, StateLoss, set_loss_hook};
 use raft_core::node::Node;
-use raft_core::units::HumanDuration;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::task::JoinSet;
@@ -67,7 +66,6 @@ pub(super) fn install(admin: &Arc<Admin>, config: BackupConfig) {
         tasks: Tasks::new(),
         local_tasks: Tasks::new(),
     });
-    admin.spawn("last backups", admin, kept_states::expire);
 
     match &admin.replicas {
         Replicas::Lone(node) => set_loss_hook(node, hook),
@@ -135,9 +133,9 @@ impl Hook {
         let outcome = match self.keep_on_disk(&admin, key, rest).await {
             Ok(None) => Ok(reason),
             Ok(Some(location)) => Ok(format!(
-                "{reason}. Node {} keeps the state for {} in {location}",
+                "{reason}. Node {} keeps the state until {} in {location}",
                 admin.id,
-                HumanDuration(kept_states::age_max(&admin.replicas))
+                kept_states::expiry(&admin.replicas)
             )),
             Err(second) => Err(format!(
                 "{reason}; and on the disk of node {}: {second}",

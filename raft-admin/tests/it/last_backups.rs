@@ -169,7 +169,7 @@ async fn a_failed_last_backup_is_reported_and_the_command_goes_on() {
 async fn a_lone_node_keeps_the_replaced_state_if_its_last_backup_fails() {
     let group = start_with_broken_destination().await;
 
-    let output = run(&group, "restore saved --yes", 0, "keeps the state for 7d").await;
+    let output = run(&group, "restore saved --yes", 0, "keeps the state until 2").await;
     assert_eq!(group.machines[&1].state(), "old");
 
     let mut words = output.split_whitespace();

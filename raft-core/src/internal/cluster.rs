@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::id::LogId;
-use crate::node::{Node, Verification};
-use crate::store::SnapshotStore as _;
+use crate::node::{BackupDescription, Node, SnapshotError, Verification};
+use crate::store::{SnapshotRead, SnapshotStore as _};
 
 pub use crate::build_id::BuildId;
 pub use crate::consensus::health::verdict::{
@@ -31,6 +31,17 @@ pub fn is_as_recent(last: LogId, other: LogId) -> bool {
 /// Sets the hook of a lone node, or of the host that has this replica.
 pub fn set_loss_hook(node: &Node, hook: Arc<dyn LossHook>) {
     node.shared.host.loss_hook.set(hook);
+}
+
+/// As [`Node::create_backup`], for a group that is about to be destroyed. That frees space, so the snapshot may use most of the
+/// `disk_reserve`.
+///
+/// # Errors
+/// As [`Node::create_backup`].
+pub async fn create_last_backup(
+    node: &Node,
+) -> Result<(BackupDescription, Box<dyn SnapshotRead>), SnapshotError> {
+    node.create_backup_by(true).await
 }
 
 /// The data directory of a lone node. `None` if its data is not on a disk, or it has stopped.

@@ -366,9 +366,25 @@ impl Node {
     pub async fn create_backup(
         &self,
     ) -> Result<(BackupDescription, Box<dyn SnapshotRead>), SnapshotError> {
+        self.create_backup_by(false).await
+    }
+
+    /// The snapshot of a backup that `is_last` may use most of the `disk_reserve`.
+    pub(crate) async fn create_backup_by(
+        &self,
+        is_last: bool,
+    ) -> Result<(BackupDescription, Box<dyn SnapshotRead>), SnapshotError> {
         // A backup is lost with its caller, so its deadline must allow for the largest state.
         const DAY: Duration = Duration::from_secs(24 * 3_600);
-        let taken = self.snapshot_within(DAY).await?;
+
+        let (reply, answer) = oneshot::channel();
+        let request = match is_last {
+            true => Request::LastSnapshot(DAY, reply),
+            false => Request::Snapshot(DAY, reply),
+        };
+        let answer = self.ask(request, answer).await;
+        let taken = answer.map_err(SnapshotError::Stopped)??;
+
         let opened = self.shared.loan.with_snapshots(|snapshots| {
             // A newer snapshot may have replaced it meanwhile, and contains as much.
             snapshots.open(taken.id()).or_else(|_| {

@@ -17,6 +17,7 @@ use std::io::{self, ErrorKind, Read};
 
 use futures_util::TryStreamExt as _;
 use raft_core::host::Host;
+use raft_core::internal::cluster::create_last_backup;
 use raft_core::node::{Node, SnapshotError};
 
 pub(crate) use self::author::Author;
@@ -64,6 +65,16 @@ impl Source {
         host: Option<&Host>,
         cluster_name: Option<String>,
     ) -> Result<Self, SnapshotError> {
+        Self::open(node, host, cluster_name, false).await
+    }
+
+    /// As [`Self::of`]. A destruction frees space, so if the backup `precedes_destruction`, it may use most of the `disk_reserve`.
+    pub(crate) async fn open(
+        node: &Node,
+        host: Option<&Host>,
+        cluster_name: Option<String>,
+        precedes_destruction: bool,
+    ) -> Result<Self, SnapshotError> {
         let summary = match host {
             Some(host) => host.group(node.identity().group).await,
             None => Ok(None),
@@ -72,7 +83,12 @@ impl Source {
             group: it.info.id.get(),
             label: it.info.label.to_string(),
         });
-        let (mut backup, state) = node.create_backup().await?;
+
+        let reserve = node.config().disk_reserve;
+        let ((mut backup, state), reserve) = match precedes_destruction {
+            true => (create_last_backup(node).await?, reserve / 8),
+            false => (node.create_backup().await?, reserve),
+        };
         backup.cluster_name = cluster_name;
         let header = Header {
             backup,
@@ -83,7 +99,7 @@ impl Source {
             header,
             hosted,
             state,
-            reserve: node.config().disk_reserve,
+            reserve,
         })
     }
 }

@@ -26,6 +26,7 @@ use crate::backup::archive::Source;
 use crate::backup::file::Header;
 use crate::backup::stream::BackupStream;
 use crate::erased::{boxed, join_all, spawn_blocking};
+use crate::server::kept_states;
 use crate::server::replica::Api;
 use crate::server::survey::ANSWER_WITHIN;
 use crate::server::urls::Location;
@@ -82,7 +83,7 @@ pub(super) async fn restore(api: Api, uri: Uri, body: Body) -> Result<Json<Value
         let restored = api.node.restore_backup(backup.clone(), data).await;
         restored
             .map(|it| it.id)
-            .map_err(|error| for_operator(error, &backup))
+            .map_err(|error| for_operator(&api, error, &backup))
     });
     let entry = match &api.directory {
         Some(directory) => directory.restores().load(restore, &api.node, load).await?,
@@ -106,7 +107,7 @@ pub(super) async fn check_restore(api: Api, line: Bytes) -> Result<Json<Value>, 
     check_space_of_peers(&api, &backup).await?;
 
     let checked = api.node.check_restore(backup.clone()).await;
-    checked.map_err(|error| for_operator(error, &backup))?;
+    checked.map_err(|error| for_operator(&api, error, &backup))?;
     Ok(Json(json!({})))
 }
 
@@ -161,7 +162,7 @@ async fn disk(api: &Api, member: NodeId) -> Option<(u64, u64)> {
 }
 
 /// The library's errors name its functions as overrides. An operator needs the options of `raftctl`.
-fn for_operator(error: RestoreError, backup: &BackupDescription) -> Problem {
+fn for_operator(api: &Api, error: RestoreError, backup: &BackupDescription) -> Problem {
     let text = match error {
         RestoreError::Foreign(foreign) => format!(
             "this is a {backup}, and the group is of a different cluster ({}): restore a backup of this \
@@ -172,6 +173,16 @@ fn for_operator(error: RestoreError, backup: &BackupDescription) -> Problem {
             "this is a {backup}, and the group's state machine is of kind {here:?}: restore a backup of \
              this service or, if its state machine was only renamed, use `raftctl restore --any-kind`"
         ),
+        RestoreError::Rejected(BackupRejection::NoSpace { member, .. }) if member == api.id => {
+            let mut problem = Problem::from(error);
+            if let Some(folder) = kept_states::folder(&api.replicas).filter(|path| path.is_dir()) {
+                problem.message = format!(
+                    "{problem}. That node keeps replaced and deleted states in {}, which you may move to a different disk",
+                    folder.display()
+                );
+            }
+            return problem;
+        }
         other => return other.into(),
     };
     Problem::new(StatusCode::CONFLICT, "refused", &text)

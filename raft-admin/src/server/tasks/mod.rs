@@ -17,7 +17,7 @@ use tokio::time::sleep;
 
 use super::options::AdminOptions;
 use super::state::Admin;
-use super::{history, last_backups};
+use super::{history, kept_states, last_backups};
 use crate::autopilot::Mode;
 
 /// Starts the tasks that both a lone node and a host have.
@@ -25,6 +25,7 @@ pub(super) fn start(admin: &Arc<Admin>, options: &AdminOptions) {
     admin.spawn("announcements", admin, announce::run);
     admin.spawn("members", admin, known_members::run);
     admin.spawn("history", admin, record_history);
+    admin.spawn("last backups", admin, kept_states::expire);
     if options.autopilot.mode != Mode::Off {
         let settings = options.autopilot.clone();
         admin.spawn("autopilot", admin, move |admin| {

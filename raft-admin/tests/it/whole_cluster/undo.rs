@@ -1,7 +1,7 @@
 //! The deletion or the restore of a tenant is undone, although the schedule's own backup is old.
 
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use raft_admin::cluster::NewPlacedGroup;
 use raft_core::host::GroupError;
@@ -191,4 +191,64 @@ async fn a_state_that_can_be_saved_nowhere_is_lost_only_on_request() {
     site.run("destroy-group acme --accept-loss --yes", 0, "deleted")
         .await;
     assert!(site.host(1).node(id).is_none());
+}
+
+/// Restarts host 1 with a `disk_reserve` of twice the free space.
+#[cfg(target_os = "linux")]
+async fn run_short_of_space(site: &mut Site) {
+    let free = raft_core::store::free_bytes(&site.place.path("1"));
+    site.stop(&[1]).await;
+    site.config.disk_reserve = 2 * free.unwrap().unwrap();
+    site.start(&[1]).await;
+    site.directory().ready().await.unwrap();
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn only_the_last_backup_of_a_destruction_uses_the_disk_reserve() {
+    let mut site = with_rare_schedule(&[1]).await;
+
+    // A snapshot of less than 1 MiB is always taken.
+    let state = format!("{}its last write", " ".repeat(2 << 20));
+    let id = site.set("acme", &state).await;
+    site.run("snapshot --group acme", 0, "").await;
+
+    // The election after the restart adds an entry, so the last backup needs a new snapshot.
+    run_short_of_space(&mut site).await;
+    site.comes_to("snapshot --group acme", 1, "disk_reserve")
+        .await;
+    site.run("destroy-group acme --yes", 0, "deleted").await;
+    await_file(&site, &format!("saved/g{id}"), "its last write").await;
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_restore_without_room_saves_no_state_and_names_the_kept_ones() {
+    let mut site = with_rare_schedule(&[1]).await;
+    let id = tenant_without_destination(&site).await;
+    let restore = "restore old.backup --group acme --yes";
+    site.run(restore, 0, "Node 1 keeps the state").await;
+
+    run_short_of_space(&mut site).await;
+    site.comes_to(restore, 1, "1/last-backups, which you may move")
+        .await;
+
+    let node = site.host(1).node(GroupId::new(id)).unwrap();
+    let (backup, data) = node.create_backup().await.unwrap();
+    let error = node.restore_backup(backup, data).await.unwrap_err();
+    assert!(error.to_string().contains("the restore needs"), "{error}");
+}
+
+#[tokio::test]
+async fn a_kept_state_expires_also_without_a_schedule() {
+    let mut site = Site::with_tenants(&[1], &[]).await;
+    site.stop(&[1]).await;
+
+    fs::create_dir(site.place.path("1/last-backups")).unwrap();
+    let path = site.place.path("1/last-backups/old.backup");
+    let file = fs::File::create(&path).unwrap();
+    file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+
+    site.start(&[1]).await;
+    until(async || path.exists(), |exists| !exists).await;
 }

@@ -43,6 +43,10 @@ impl Replica {
             Request::Hold(hold) => self.hold(hold),
             Request::ReadLog(read) => self.read_log(read),
             Request::Snapshot(within, reply) => self.snapshot_within(within, reply),
+            Request::LastSnapshot(within, reply) => {
+                self.snapshot_within(within, reply);
+                self.snapshotting.open_reserve();
+            }
             Request::Verify(within, reply) => self.verify(within, reply),
             Request::VerifyBuild(reply) => self.verify_build(reply),
             Request::RequireVerification => self.require_verification(),

@@ -43,8 +43,8 @@ impl Replica {
         self.restores > 0
     }
 
-    /// The disk space that the present snapshot must leave, in bytes. The reserve exists so that the log can still be purged
-    /// and a member be served. Such a snapshot leaves only a part of it, for the log.
+    /// The disk space that the present snapshot must leave, in bytes. The reserve exists so that the log can still be purged,
+    /// a member be served and a group be destroyed. Such a snapshot leaves only a part of it, for the log.
     pub(crate) fn free_bytes_after_snapshot(&self) -> u64 {
         let reserve = self.raft.config().disk_reserve;
         match self.snapshotting.is_needed_by_group() {

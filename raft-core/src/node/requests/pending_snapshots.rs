@@ -39,6 +39,8 @@ pub(crate) struct Snapshotting {
     deliveries: Vec<Delivery>,
     /// Whether the present snapshot may be a placeholder, because only the core has asked for it.
     is_for_purge: bool,
+    /// Whether a caller waits who is going to destroy the group.
+    precedes_destruction: bool,
     /// The reason why the state machine could not read its own snapshot, until one is stored.
     pub(crate) unloadable: Option<Box<str>>,
 }
@@ -73,9 +75,14 @@ impl Snapshotting {
         self.in_progress
     }
 
-    /// Whether the group needs the present snapshot: to purge the log, or for a member.
+    /// Whether the group needs the present snapshot: to purge the log, for a member, or for its last backup.
     pub(crate) fn is_needed_by_group(&self) -> bool {
-        self.for_core || !self.deliveries.is_empty()
+        self.for_core || !self.deliveries.is_empty() || self.precedes_destruction
+    }
+
+    /// Lets snapshots use the `disk_reserve` until no caller waits.
+    pub(crate) fn open_reserve(&mut self) {
+        self.precedes_destruction = self.in_progress;
     }
 
     /// A snapshot is in this node's store, taken here or received.
@@ -177,6 +184,7 @@ impl Snapshotting {
             false => std::mem::take(&mut self.deliveries),
         };
         self.in_progress = !self.waiting.is_empty() || !self.deliveries.is_empty();
+        self.precedes_destruction &= self.in_progress;
         Ended {
             for_core: std::mem::take(&mut self.for_core),
             again: self.in_progress,

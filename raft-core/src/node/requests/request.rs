@@ -53,6 +53,11 @@ pub(crate) enum Request {
         Duration,
         oneshot::Sender<Result<SnapshotMeta, SnapshotError>>,
     ),
+    /// A snapshot that may use the `disk_reserve`, because the group's destruction follows.
+    LastSnapshot(
+        Duration,
+        oneshot::Sender<Result<SnapshotMeta, SnapshotError>>,
+    ),
     Verify(Duration, oneshot::Sender<VerifyResult>),
     VerifyBuild(oneshot::Sender<VerifyResult>),
     RequireVerification,
@@ -120,7 +125,7 @@ impl Request {
             Self::Read(_, reply) => {
                 reply.send(Err(ReadError::Stopped(reason.clone())));
             }
-            Self::Snapshot(_, reply) => {
+            Self::Snapshot(_, reply) | Self::LastSnapshot(_, reply) => {
                 let _ = reply.send(Err(SnapshotError::Stopped(reason.clone())));
             }
             Self::Change(_, reply) => {

@@ -39,6 +39,7 @@ use super::requests::loss_hook::{LOSS_HOOK_WITHIN, StateLoss};
 use super::requests::request::Request;
 use super::requests::restore_order::{RestoreOrder, RestoreResult, Restored};
 use crate::id::NodeId;
+use crate::store::SnapshotStore;
 use crate::time::Timestamp;
 
 /// A caller's wait for its restore. Dropping it cancels the restore.
@@ -173,6 +174,13 @@ impl Node {
         check_space(member, free, needed.saturating_add(disk_reserve))
     }
 
+    fn check_own_space(&self, backup: &BackupDescription) -> Result<(), BackupRejection> {
+        let Ok(Some(free)) = self.shared.loan.with_snapshots(SnapshotStore::free_bytes) else {
+            return Ok(());
+        };
+        self.check_restore_space(backup, self.id(), free, self.config().disk_reserve)
+    }
+
     /// Makes the checks that [`Node::restore_backup`] makes before it writes to the log.
     ///
     /// # Errors
@@ -188,15 +196,22 @@ impl Node {
     }
 
     /// Leaves half of the time until `deadline` to the restore.
-    async fn save_replaced_state(&self, deadline: Option<Timestamp>) -> Result<(), RestoreError> {
+    async fn save_replaced_state(
+        &self,
+        backup: &BackupDescription,
+        deadline: Option<Timestamp>,
+    ) -> Result<(), RestoreError> {
+        let hook = &self.shared.host.loss_hook;
         let leads = self.watch().borrow().leader == Some(self.id());
-        if !leads || self.shared.is_internal {
+        if !leads || self.shared.is_internal || hook.get().is_none() {
             return Ok(());
         }
 
+        // The saved state may stay on this disk, so each rejected restore would leave less room for the next.
+        self.check_own_space(backup)?;
+
         let now = self.shared.clock.now();
         let within = deadline.map_or(LOSS_HOOK_WITHIN, |it| it.since(now) / 2);
-        let hook = &self.shared.host.loss_hook;
         hook.before(self.identity().group, StateLoss::Restore, within)
             .await
             .map_err(|reason| BackupRejection::StateNotSaved { reason }.into())
@@ -209,7 +224,7 @@ impl Node {
         deadline: Option<Timestamp>,
     ) -> Result<Restored, RestoreError> {
         self.check_backup(&backup).await?;
-        self.save_replaced_state(deadline).await?;
+        self.save_replaced_state(&backup, deadline).await?;
         self.order_restore(backup, Some(data), deadline).await
     }
 

@@ -14,7 +14,6 @@ use crate::node::requests::request::Request;
 use crate::node::requests::restore_order::{Demand, OpenedBackup};
 use crate::node::workers::checking::next_piece;
 use crate::snapshot::ContentDigest;
-use crate::store::SnapshotStore;
 
 /// The most bytes of a checkpoint between two chances to purge the log.
 const PURGE_STEP_BYTES_MAX: u64 = 16 << 20;
@@ -56,9 +55,7 @@ impl BackupReader {
         let node = &self.node;
         let loan = &node.shared.loan;
         check_index(self.backup.snapshot.id().index).map_err(RestoreError::Data)?;
-        if let Ok(Some(free)) = loan.with_snapshots(SnapshotStore::free_bytes) {
-            node.check_restore_space(&self.backup, node.id(), free, node.config().disk_reserve)?;
-        }
+        node.check_own_space(&self.backup)?;
         let check = loan.restore_check().filter(|_| !self.is_check);
         if let Some(check) = check.as_ref().filter(|_| !is_of_this_log) {
             let rewritten = without_sessions(check, &mut self.backup.snapshot, &mut self.data);
