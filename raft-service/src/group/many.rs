@@ -154,7 +154,8 @@ impl<S> Groups<S> {
     /// handle's time limit applies to the steps before and after that.
     ///
     /// # Errors
-    /// As [`Groups::get`], and the status 409 if no host could save the state. After the status 503 the group may still be destroyed.
+    /// As [`Groups::get`], and the status 409 if no host could save the state; the log then has the reason. After the status 503 the
+    /// group may still be destroyed.
     pub async fn destroy(&self, name: &str) -> Result<(), Problem> {
         self.names.destroy(name).await
     }

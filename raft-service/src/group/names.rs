@@ -65,7 +65,9 @@ impl Names {
             let id = self.in_time(&directory, Box::pin(current)).await?;
 
             let destroyed = directory.destroy_within(id, self.timeout).await;
-            destroyed.inspect_err(note_failure)
+            destroyed
+                .map_err(|problem| for_clients(name, problem))
+                .inspect_err(note_failure)
         })
     }
 
@@ -83,5 +85,32 @@ impl Names {
     ) -> Result<T, Problem> {
         let answer = directory.in_time(self.timeout, call).await;
         answer.inspect_err(note_failure)
+    }
+}
+
+/// The reason for a rejected destruction may have the servers' paths, and a handler passes the error on.
+fn for_clients(name: &str, problem: Problem) -> Problem {
+    if problem.status() != StatusCode::CONFLICT {
+        return problem;
+    }
+
+    tracing::warn!(group = name, reason = %problem, "a group was not destroyed");
+    let text = format!(
+        "group {name:?} was not destroyed, because its data could not be backed up or deleted safely: the server's log has the reason"
+    );
+    Problem::new(StatusCode::CONFLICT, &problem.code, &text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rejected_destruction_tells_clients_no_path() {
+        let text = "cannot write /mnt/backups/g7";
+        let problem = for_clients("acme", Problem::new(StatusCode::CONFLICT, "refused", &text));
+
+        assert_eq!(problem.status(), StatusCode::CONFLICT);
+        assert!(!problem.message.contains("/mnt"), "{problem}");
     }
 }
