@@ -107,7 +107,7 @@ const NO_CERTIFICATE: &str = "no_certificate";
 const NO_RIGHT: &str = "no_right";
 const NEEDS_LOCAL_TOKEN: &str = "the operate permission needs this node's current token, which `raftctl token --nodes URL` prints on \
      its machine, for its user and for root: send it as Authorization: Bearer TOKEN, or with --token. Nodes of different users, or with \
-     a proxy between them, need a secret or an operate_token";
+     a proxy between them, need the cluster's secret, or https = true";
 /// The address from which Istio's sidecar passes on the connections of remote clients.
 const SIDECAR: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 6);
 
@@ -517,6 +517,9 @@ impl Tokens {
             None => {
                 let text = match given {
                     Some(_) => "the token is not valid: send a token that this node accepts",
+                    None if proof.is_local_operator => {
+                        "send a token of [access], such as operate_token: the local token does not count on this node"
+                    }
                     None => "send a token: Authorization: Bearer TOKEN",
                 };
                 Err(Problem::new(StatusCode::UNAUTHORIZED, NO_TOKEN, &text))
@@ -778,6 +781,9 @@ mod tests {
             FORBIDDEN
         );
         assert_eq!(operate(tokens("", "", "change"), local(&own)), UNAUTHORIZED);
+
+        let refusal = tokens("", "", "change").check(Right::Operate, &local(&own));
+        assert!(refusal.unwrap_err().message.contains("operate_token"));
     }
 
     #[test]

@@ -27,6 +27,7 @@ mod http1;
 mod http2;
 mod limits;
 mod local;
+mod operate_probe;
 mod overload;
 mod peers;
 mod port_runtime;
@@ -60,7 +61,8 @@ pub mod internal {
     pub use crate::capacity::{HOPS, UNHANDLED};
     pub use crate::client::{ConnectTo, Proxied};
     pub use crate::connector::host_and_port;
-    pub use crate::local::{KnownLocalOperator, LocalToken, TokenOffer, is_from_process_at};
+    pub use crate::local::{KnownLocalOperator, LocalToken, TokenOffer};
+    pub use crate::operate_probe::{Probed, is_from_older_node};
     pub use crate::shared::ServerAddress;
     pub use crate::streams::StreamCounts;
     pub use crate::watchdog;

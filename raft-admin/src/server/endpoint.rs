@@ -16,7 +16,7 @@ use hyper_util::client::legacy::connect::capture_connection;
 use raft_core::Transport;
 use raft_core::id::{ClusterId, GroupId, NodeId};
 use raft_core::store::StoreError;
-use raft_http::access::Access;
+use raft_http::access::{Access, Right};
 use raft_transport_stream::dns::Resolver;
 use raft_transport_stream::tls::Credentials;
 use serde::Serialize;
@@ -51,7 +51,7 @@ pub(crate) struct Endpoint {
     /// The URLs of the other nodes' APIs.
     pub(super) urls: Urls,
     pub(super) older_peers: OlderPeers,
-    pub(super) local_operators: LocalOperators,
+    local_operators: LocalOperators,
     /// The transport of a lone node, if it takes the addresses that others announce.
     transport: Option<Weak<dyn Transport>>,
     /// The hosts with which this one has no working Raft link. Empty on a lone node.
@@ -70,7 +70,7 @@ pub(crate) struct Endpoint {
     access: Access,
 }
 
-/// Learns from a request which server serves this API, and what the system knows of a local client.
+/// Learns from a request which server serves this API.
 pub(super) async fn learn_server(
     (State(endpoint), connections): (State<Arc<Endpoint>>, OpenConnections),
     mut request: Request,
@@ -80,6 +80,26 @@ pub(super) async fn learn_server(
     if endpoint.access.trusts_local_clients() {
         let (own, urls) = (endpoint.id.get(), &endpoint.urls);
         request = Box::pin(endpoint.local_operators.prepare(request, own, urls)).await;
+    }
+    next.run(request).await
+}
+
+/// Runs before the check of the operate permission. The routes of a service never have this, because an older host forwards
+/// any client's request to those.
+pub(super) async fn admit_older_node(
+    State(endpoint): State<Arc<Endpoint>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let access = &endpoint.access;
+    if access.trusts_local_clients() && access.check(Right::Operate, &request).is_err() {
+        let (own, urls) = (endpoint.id.get(), &endpoint.urls);
+        request = Box::pin(
+            endpoint
+                .local_operators
+                .admit_older_node(request, own, urls),
+        )
+        .await;
     }
     next.run(request).await
 }

@@ -1,9 +1,8 @@
 //! The cases in which the [local token](raft_http::internal::LocalToken) needs the help of the admin API.
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::OnceLock;
 
 use axum::extract::{ConnectInfo, Request};
 use axum::http::Uri;
@@ -15,7 +14,8 @@ use tokio::task::JoinSet;
 use super::urls::Urls;
 use crate::erased::boxed;
 use crate::http::{
-    ClientCertificate, KnownLocalOperator, ServerAddress, TokenOffer, is_from_process_at,
+    ClientCertificate, HttpClient, KnownLocalOperator, ServerAddress, TokenOffer,
+    is_from_older_node,
 };
 
 #[derive(Default)]
@@ -23,40 +23,47 @@ pub(super) struct LocalOperators {
     /// The tasks that offer the token for a server that is not an `HttpServer`.
     offer_for_ipv4: OnceCell<JoinSet<Infallible>>,
     offer_for_ipv6: OnceCell<JoinSet<Infallible>>,
-    /// The nodes whose last announcement was that of a release up to 0.1.8.
-    tokenless_peers: Mutex<BTreeSet<u64>>,
+    /// It has no credentials, unlike the client of the endpoint.
+    plain_client: OnceLock<HttpClient>,
 }
 
 impl LocalOperators {
-    pub(super) fn note_peer(&self, node: u64, sends_local_token: bool) {
-        let mut peers = self.tokenless_peers();
-        if sends_local_token {
-            peers.remove(&node);
-        } else {
-            peers.insert(node);
+    /// Runs before the permission of a request to node `own` is checked.
+    pub(super) async fn prepare(&self, request: Request, own: u64, urls: &Urls) -> Request {
+        if let Some(client) = local_client(&request)
+            && request.extensions().get::<ServerAddress>().is_none()
+        {
+            let own_url = urls.url(own).and_then(|url| url.parse().ok());
+            self.offer_token(client, own_url).await;
         }
+        request
     }
 
-    /// Runs before the permission of a request to node `own` is checked.
-    pub(super) async fn prepare(&self, mut request: Request, own: u64, urls: &Urls) -> Request {
-        let client = request.extensions().get::<ConnectInfo<SocketAddr>>();
-        let Some(&ConnectInfo(client)) = client.filter(|_| is_local(&request)) else {
+    /// During a rolling upgrade, an older node proves nothing. But the system knows which process has opened a connection.
+    ///
+    /// This is slow, so it is only for a request that would be rejected otherwise.
+    pub(super) async fn admit_older_node(
+        &self,
+        mut request: Request,
+        own: u64,
+        urls: &Urls,
+    ) -> Request {
+        let has_credentials = request.headers().contains_key(AUTHORIZATION)
+            || request.extensions().get::<ClientCertificate>().is_some();
+        let Some(client) = local_client(&request).filter(|_| !has_credentials) else {
             return request;
         };
         let server = request.extensions().get::<ServerAddress>();
         let server = server.copied().map(SocketAddr::from);
-        let url_of = |node: u64| urls.url(node)?.parse::<Uri>().ok();
 
-        if server.is_none() {
-            self.offer_token(client, url_of(own)).await;
-        }
+        let peers = urls.nodes().into_iter().filter(|node| *node != own);
+        let mut peers: Vec<String> = peers.filter_map(|node| urls.url(node)).collect();
+        peers.extend_from_slice(&urls.others);
+        peers.sort_unstable();
+        peers.dedup();
 
-        // During a rolling upgrade, an older node proves nothing. But the system knows which process has opened a connection.
-        let has_credentials = request.headers().contains_key(AUTHORIZATION)
-            || request.extensions().get::<ClientCertificate>().is_some();
-        let peers = self.tokenless_peers().clone();
-        let peers: Vec<Uri> = peers.into_iter().filter_map(url_of).collect();
-        if !has_credentials && is_from_process_at(client, server, &peers).await {
+        let plain = self.plain_client.get_or_init(HttpClient::new);
+        if is_from_older_node(plain, client, server, &peers).await {
             request.extensions_mut().insert(KnownLocalOperator);
         }
         request
@@ -78,9 +85,9 @@ impl LocalOperators {
         // After a failure, the next request tries again.
         let _ = offer.get_or_try_init(start).await;
     }
+}
 
-    fn tokenless_peers(&self) -> MutexGuard<'_, BTreeSet<u64>> {
-        let peers = self.tokenless_peers.lock();
-        peers.unwrap_or_else(PoisonError::into_inner)
-    }
+fn local_client(request: &Request) -> Option<SocketAddr> {
+    let &ConnectInfo(client) = request.extensions().get::<ConnectInfo<SocketAddr>>()?;
+    is_local(request).then_some(client)
 }

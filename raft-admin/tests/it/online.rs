@@ -445,31 +445,69 @@ async fn a_change_may_be_the_first_request_to_a_server_of_a_different_kind() {
     }
 }
 
+#[tokio::test]
+async fn the_command_token_prints_only_a_token_that_is_of_use() {
+    let run = async |url: &str| output_of(raftctl(&format!("token --nodes {url}"))).await;
+    let no_json = async || Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "refused", &"no");
+    let api = Router::new().route("/nodes", post(no_json));
+    let guarded =
+        |access: Access| serve(access.guard(api.clone(), raft_admin::server::Right::Operate));
+
+    says(&run(&guarded(Access::Loopback).await).await, 0, "");
+    let with_access = guarded(tokens("reader", "operator")).await;
+    says(&run(&with_access).await, 1, "operate_token");
+    says(&run(&serve(api.clone()).await).await, 1, "needs no token");
+
+    let (_frozen, url) = listen("http", "/raft").await;
+    says(&run(&url).await, 1, "does not answer");
+}
+
 #[cfg(target_os = "linux")]
 #[cluster_test]
-async fn a_peer_needs_no_local_token_only_while_it_announces_an_older_release() {
-    use crate::common::{listen, post_json};
+async fn the_process_at_a_peers_url_needs_no_local_token_only_while_that_url_needs_none() {
+    use std::sync::Arc;
+    use std::sync::atomic::Ordering::SeqCst;
+    use std::sync::atomic::{AtomicU16, AtomicU32};
+
+    use axum::http::HeaderMap;
 
     let group = Group::start(2, 0, &Access::Loopback).await;
     let (api, client) = (&group.urls[0], HttpClient::new());
-    let cluster = group.cluster_id.to_string();
-    // This process plays node 9, so it must listen at that node's URL.
-    let (_listener, url) = listen("http", "/raft").await;
 
-    for (sends_local_token, expected) in [(false, 200), (true, 401)] {
-        let news = serde_json::json!({
-            "from": 9,
-            "cluster": cluster,
-            "group": 0,
-            "known": { "9": { "url": url, "since": 1 } },
-            "library": "0.1.8",
-            "sends_local_token": sends_local_token,
-        });
-        let announcement = post_json(&format!("{api}/nodes"), &news.to_string());
-        assert_eq!(client.send(announcement).await.unwrap().status(), 200);
+    // This process plays node 9, or a proxy before it.
+    let peer = Arc::new((AtomicU16::new(401), AtomicU32::new(0)));
+    let state = Arc::clone(&peer);
+    let answer = move |headers: HeaderMap| {
+        let (status, probes) = &*state;
+        probes.fetch_add(u32::from(!headers.contains_key("content-type")), SeqCst);
+        let status = StatusCode::from_u16(status.load(SeqCst)).unwrap();
+        std::future::ready(Problem::new(status, "refused", &"no"))
+    };
+    let url = serve(Router::new().route("/nodes", post(answer))).await;
+    let news = serde_json::json!({
+        "from": 9,
+        "cluster": group.cluster_id.to_string(),
+        "group": 0,
+        "known": { "9": { "url": url, "since": 1 } },
+        "library": "0.2.0",
+    });
+    let announcement = post_json(&format!("{api}/nodes"), &news.to_string());
+    assert_eq!(client.send(announcement).await.unwrap().status(), 200);
 
-        let mut request = post_json(&route(api, "/snapshot"), "{}");
+    let without_token = async |mut request: axum::extract::Request| {
         request.extensions_mut().clear();
-        assert_eq!(client.send(request).await.unwrap().status(), expected);
+        client.send(request).await.unwrap().status()
+    };
+    for path in ["/healthz", "/status"] {
+        let request = crate::common::get_request(route(api, path));
+        assert_eq!(without_token(request).await, 200);
+    }
+    assert_eq!(peer.1.load(SeqCst), 0);
+
+    // A rollback and an upgrade take effect without an announcement.
+    for (of_peer, expected) in [(401, 401), (415, 200), (401, 401), (403, 401), (502, 401)] {
+        peer.0.store(of_peer, SeqCst);
+        let request = post_json(&route(api, "/snapshot"), "{}");
+        assert_eq!(without_token(request).await, expected, "{of_peer}");
     }
 }

@@ -163,13 +163,12 @@ async fn serve(listener: SocketAddr, opened: io::Result<Channel>, token: &str) {
     };
     tracing::warn!(
         %error,
-        "cannot offer the local token of {listener}; raftctl and the other nodes need the cluster's secret, a certificate or an \
-         operate_token"
+        "cannot offer the local token of {listener}; raftctl and the other nodes need the cluster's secret, or https = true"
     );
 }
 
 /// Whether the connection from `client` to `server` is one of a process of this user that listens at one of these URLs. Only Linux tells.
-pub async fn is_from_process_at(
+pub(crate) async fn is_from_process_at(
     client: SocketAddr,
     server: Option<SocketAddr>,
     urls: &[Uri],

@@ -1,7 +1,5 @@
 //! The command `token`.
 
-use axum::body::Body;
-use axum::extract::Request;
 use axum::http::Uri;
 use clap::Args;
 use tokio::time::timeout;
@@ -9,7 +7,7 @@ use tokio::time::timeout;
 use super::client::{LOOK_WITHIN, block_on};
 use crate::cli::failure::Failure;
 use crate::cli::terminal::say;
-use crate::http::{HttpClient, LocalToken};
+use crate::http::{HttpClient, LocalToken, Probed};
 
 /// Print a local node's operate token, for scripts and the web UI.
 ///
@@ -25,13 +23,9 @@ pub(crate) struct Token {
 impl Token {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let url = self.nodes.first().cloned().unwrap_or_default();
-        let token = block_on(|| fetch(&url))?.ok_or_else(|| {
-            Failure::new(format!(
-                "{} offers no token to this user: run the command on the node's machine, as the node's user or as root, with \
-                 127.0.0.1 and the node's own port in --nodes",
-                // The URL may contain credentials.
-                url.host().unwrap_or("the URL")
-            ))
+        let token = block_on(|| fetch(&url))?.map_err(|reason| {
+            // The URL may contain credentials.
+            Failure::new(format!("{} {reason}", url.host().unwrap_or("the URL")))
         })?;
 
         say(format_args!("{}", token.as_str()));
@@ -39,16 +33,33 @@ impl Token {
     }
 }
 
-async fn fetch(url: &Uri) -> Option<LocalToken> {
-    if let Some(token) = LocalToken::of_url(url).await {
-        return Some(token);
+/// The error is the end of a sentence about the node.
+async fn fetch(url: &Uri) -> Result<LocalToken, &'static str> {
+    let (client, api) = (HttpClient::new(), url.to_string());
+    // This comes first, because in a server of a program's own, the offer begins with the first request.
+    let of_anybody = Probed::as_anybody(&client, &api).await;
+    if of_anybody == Probed::Granted {
+        return Err("needs no token: it runs a release up to 0.1.8");
     }
 
-    // In a server of a program's own, the offer begins with the first request.
-    let probe = format!("{}/healthz", url.to_string().trim_end_matches('/'));
-    let probe = Request::get(probe).body(Body::empty());
-    let client = HttpClient::new();
-    let answer = timeout(LOOK_WITHIN, client.send(probe.ok()?));
-    answer.await.ok()?.ok()?;
-    LocalToken::of_url(url).await
+    let token = timeout(LOOK_WITHIN, LocalToken::of_url(url)).await;
+    let Ok(Some(token)) = token else {
+        return Err(match of_anybody {
+            Probed::Silent => {
+                "does not answer: check that the node runs, and its address and port in --nodes"
+            }
+            _ => {
+                "offers no token to this user: run the command on the node's machine, as the node's user or as root, with \
+                 127.0.0.1 and the node's own port in --nodes"
+            }
+        });
+    };
+
+    match Probed::as_operator(&client, &api, None).await {
+        Probed::Unauthorized => Err(
+            "does not accept its local token, because it has [access] or a rule of its own: use its operate_token, the cluster's \
+             secret or a certificate",
+        ),
+        _ => Ok(token),
+    }
 }

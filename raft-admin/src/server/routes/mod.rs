@@ -30,7 +30,7 @@ use axum::{Extension, Router};
 use raft_http::access::{Access, Right};
 
 use self::untyped::{get, middleware, middleware_with, post};
-use super::endpoint::learn_server;
+use super::endpoint::{Endpoint, admit_older_node, learn_server};
 use super::host_state::HostApi;
 use super::metrics::prometheus;
 use super::replica::{Addressed, Api};
@@ -44,7 +44,7 @@ pub(super) use to_replica::{ReplicaFinder, name_leader, open_envelope};
 
 pub(super) fn of_node(api: Api, access: &Access) -> Router {
     let endpoint = Arc::clone(&api.endpoint);
-    of_group(access, post(announce::answer))
+    of_group(&endpoint, access, post(announce::answer))
         .layer(Extension::<Addressed>(Ok(api)))
         .layer(middleware_with(endpoint, learn_server))
 }
@@ -88,10 +88,10 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .merge(page::routes(page::OF_HOST));
 
     let announced = post(announce::answer_as_host).with_state(Arc::clone(&api));
-    let of_group =
-        of_group(access, announced).layer(middleware_with(Arc::clone(&api), groups::find_replica));
+    let of_group = of_group(&endpoint, access, announced)
+        .layer(middleware_with(Arc::clone(&api), groups::find_replica));
 
-    (guarded(access, read, operate).merge(open))
+    (guarded(&endpoint, access, read, operate).merge(open))
         .with_state(Arc::clone(&api))
         .nest("/groups/{group}", of_group)
         .layer(middleware_with(api, relay::note_destination))
@@ -100,11 +100,13 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
 
 /// Further guarded routes of a host, whose clients must be known as those of its admin API are.
 pub(super) fn added_to_host(api: &HostApi, guarded: Router) -> Router {
-    guarded.route_layer(middleware_with(Arc::clone(&api.endpoint), learn_server))
+    guarded
+        .route_layer(middleware_with(Arc::clone(&api.endpoint), admit_older_node))
+        .route_layer(middleware_with(Arc::clone(&api.endpoint), learn_server))
 }
 
 /// The routes of one group, for requests that are [`Addressed`] to a replica. `announced` answers an announcement.
-fn of_group(access: &Access, announced: MethodRouter) -> Router {
+fn of_group(endpoint: &Arc<Endpoint>, access: &Access, announced: MethodRouter) -> Router {
     let read = Router::new()
         .route("/cluster", get(reports::cluster))
         .route("/can-stop", get(reports::can_stop))
@@ -152,11 +154,16 @@ fn of_group(access: &Access, announced: MethodRouter) -> Router {
         .route("/readyz", get(probes::is_ready));
 
     let operate = operate.merge(of_any).merge(of_leader);
-    let guarded = guarded(access, read.merge(read_any), operate);
+    let guarded = guarded(endpoint, access, read.merge(read_any), operate);
     guarded.merge(open).merge(page::routes(page::OF_GROUP))
 }
 
-fn guarded<S>(access: &Access, read: Router<S>, operate: Router<S>) -> Router<S>
+fn guarded<S>(
+    endpoint: &Arc<Endpoint>,
+    access: &Access,
+    read: Router<S>,
+    operate: Router<S>,
+) -> Router<S>
 where
     S: Clone + Send + Sync + 'static,
 {
@@ -165,7 +172,9 @@ where
     let operate = operate
         .route_layer(middleware(relay::to_destination))
         .route_layer(middleware(parameters::reject_unused));
-    let both = guard(read, Right::Read).merge(guard(operate, Right::Operate));
+    let operate = guard(operate, Right::Operate)
+        .route_layer(middleware_with(Arc::clone(endpoint), admit_older_node));
+    let both = guard(read, Right::Read).merge(operate);
     both.layer(middleware(async |request, next| {
         Problem::complete(next.run(request).await).await
     }))

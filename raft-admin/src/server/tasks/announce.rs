@@ -47,9 +47,6 @@ pub(crate) struct Announcement {
     recovered: BTreeMap<u64, u64>,
     /// The sender's version of this library. Absent up to 0.1.6.
     library: Option<String>,
-    /// False up to 0.1.8, where a loopback address was enough for the operate permission.
-    #[serde(default)]
-    sends_local_token: bool,
 }
 
 /// The pause between two rounds while the URL of a member is unknown, this node is new or it seems to be given up, and
@@ -87,7 +84,6 @@ impl Announcer<'_> {
             address: None,
             recovered: BTreeMap::new(),
             library: Some(env!("CARGO_PKG_VERSION").to_owned()),
-            sends_local_token: true,
         };
         let Self::Replica(api) = self else {
             own.recovered.clone_from(&self.recoveries.announced());
@@ -112,8 +108,6 @@ impl Announcer<'_> {
         if news.library.is_none() {
             self.older_peers.note();
         }
-        self.local_operators
-            .note_peer(news.from, news.sends_local_token);
 
         match self {
             Self::Replica(api) => record_of_group(api, news).await,
