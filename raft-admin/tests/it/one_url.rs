@@ -26,6 +26,17 @@ fn private(api: Router) -> Router {
     }))
 }
 
+/// As a node treats the local token of a different one: a local client may still read.
+fn only_readable(api: Router) -> Router {
+    api.layer(map_request(async |request: Request| {
+        let token = request.headers().get(AUTHORIZATION);
+        if request.method() != "GET" && token.is_some_and(|token| token == "Bearer outside") {
+            return Err(StatusCode::UNAUTHORIZED);
+        }
+        Ok(request)
+    }))
+}
+
 /// Returns a URL by which `raftctl` reaches a [`private`] API.
 async fn forwarded_port(api: &str) -> String {
     let api = api.to_owned();
@@ -40,6 +51,12 @@ async fn forwarded_port(api: &str) -> String {
 
 #[cluster_test]
 async fn the_commands_for_all_members_need_only_one_of_them() {
+    for wrap in [private, only_readable] {
+        run_for_all_members(wrap).await;
+    }
+}
+
+async fn run_for_all_members(wrap: fn(Router) -> Router) {
     let mut group = Group::without_apis(2).await;
     let mut servers = Vec::new();
     for id in [1, 2] {
@@ -47,7 +64,7 @@ async fn the_commands_for_all_members_need_only_one_of_them() {
         let options = AdminOptions::new(Access::Loopback)
             .url(&url)
             .others(&group.urls);
-        servers.push(site::serve(listener, private(group.router(id, options))));
+        servers.push(site::serve(listener, wrap(group.router(id, options))));
         group.urls.push(url);
     }
 
@@ -104,6 +121,25 @@ async fn a_host_without_a_replica_passes_every_command_on() {
             .env("RAFT_TOKEN", "outside");
         says(&output_of(command).await, 0, expected);
     }
+}
+
+#[cluster_test(host = "only a host relays requests")]
+async fn a_host_that_rejects_the_token_is_reached_through_the_given_one() {
+    let mut site = Site::steady(2).await;
+    site.wrap_api = only_readable;
+    for id in 1..=2 {
+        site.replace_api(id).await;
+    }
+    for id in 1..=2 {
+        let hosts = async || site.get_text(id, "/hosts").await.1;
+        until(hosts, |text| text.contains("2 of 2")).await;
+    }
+
+    let mut command = raftctl("resume 2");
+    command
+        .env("RAFT_NODES", forwarded_port(site.url(1)).await)
+        .env("RAFT_TOKEN", "outside");
+    says(&output_of(command).await, 0, "may lead again");
 }
 
 #[cluster_test(host = "only a host relays requests")]

@@ -6,6 +6,7 @@ use futures_util::stream::FuturesOrdered;
 use super::routes::Gateway;
 use super::{Session, for_node};
 use crate::api::{HostReport, HostView, NodeReport, NodeView};
+use crate::http::Probed;
 
 impl Session<'_> {
     /// Makes the URL of a host that answers usable in this session.
@@ -28,10 +29,11 @@ impl Session<'_> {
         let is_direct = match self.routes.is_direct(url) {
             _ if gateway.is_own => false,
             Some(is_direct) => is_direct,
-            None => self
-                .look::<HostReport>(url, "/host")
-                .await
-                .is_ok_and(|it| it.id == report.id && it.cluster == report.cluster),
+            None => {
+                let found = self.look::<HostReport>(url, "/host").await;
+                found.is_ok_and(|found| found.id == report.id && found.cluster == report.cluster)
+                    && !self.rejects_token(url).await
+            }
         };
 
         if is_direct {
@@ -60,9 +62,17 @@ impl Session<'_> {
         };
         loop {
             let (url, answer) = answers.next().await?;
-            if answer.is_ok_and(is_node) {
+            if answer.is_ok_and(is_node)
+                && (self.nodes.contains(url) || !self.rejects_token(url).await)
+            {
                 return Some(url.clone());
             }
         }
+    }
+
+    /// A local token is valid only at its own node. The others still let a local client read, so a look does not tell.
+    async fn rejects_token(&self, url: &str) -> bool {
+        let token = self.token.as_ref();
+        token.is_some() && Probed::as_operator(&self.http, url, token).await == Probed::Unauthorized
     }
 }
