@@ -6,6 +6,9 @@ use toml::de::DeValue;
 /// Everything below a key that has one of these words is secret. That includes keys, because a token may be written as one.
 const WORDS: [&str; 6] = ["access", "password", "s3", "secret", "tls", "token"];
 
+/// A shorter key is quoted, whatever its characters.
+const TOKEN_CHARACTERS_MIN: usize = 12;
+
 /// The keys and values in the secret sections of a document.
 #[derive(Default)]
 pub(crate) struct Secrets {
@@ -47,12 +50,13 @@ impl Secrets {
         }
 
         if let DeValue::Array(items) = value.get_ref() {
-            for item in items.iter() {
+            for item in items {
                 self.add(item, is_secret);
             }
         }
         if let DeValue::Table(table) = value.get_ref() {
             for (key, inner) in table {
+                let is_secret = is_secret || may_be_token(key.get_ref());
                 if is_secret {
                     self.keys.push(key.get_ref().to_string());
                 }
@@ -60,6 +64,12 @@ impl Secrets {
             }
         }
     }
+}
+
+/// A token may be written as a key outside those sections too. The name of a setting has only words in lower case.
+fn may_be_token(key: &str) -> bool {
+    let is_of_name = |char: char| char.is_ascii_lowercase() || matches!(char, '_' | '-');
+    key.len() >= TOKEN_CHARACTERS_MIN && !key.chars().all(is_of_name)
 }
 
 fn has_secrets(key: &str) -> bool {

@@ -92,11 +92,15 @@ async fn a_new_data_directory_is_private_and_a_migration_keeps_its_mode() {
 #[test]
 fn a_key_in_place_of_its_path_is_not_printed() {
     let key = "-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----";
-    let mut command = raftctl("status --nodes https://127.0.0.1:1/raft --key");
+    for options in ["--key", "--ca", "--ca ca.pem --key own.key --cert"] {
+        let mut command = raftctl(&format!(
+            "status --nodes https://127.0.0.1:1/raft {options}"
+        ));
 
-    let said = says(&command.arg(key).output().unwrap(), 1, "instead of a path");
+        let said = says(&command.arg(key).output().unwrap(), 1, "cannot read");
 
-    assert!(!said.contains("c2VjcmV0"), "{said}");
+        assert!(!said.contains("c2VjcmV0"), "{said}");
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Reads the files and the secret, and notices their changes.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -15,7 +16,7 @@ use super::issuer::{HOLDER, Issuer};
 use super::names::NamePattern;
 use super::pem::{PemBlock, pem_blocks};
 use super::revocations::Revocations;
-use super::secret::SecretText;
+use super::secret::{CHARACTERS_MIN, SecretText};
 
 /// The contents of the files, and what follows from the secret.
 pub(super) struct Files {
@@ -49,8 +50,6 @@ const CERTIFICATE: &str = "certificate";
 const AUTHORITY: &str = "CA certificate";
 const LIST: &str = "certificate revocation list";
 const KEY: &str = "private key";
-/// The shortest private key has so many characters in Base64.
-const KEY_CHARACTERS_MIN: usize = 64;
 
 impl Files {
     /// Without an `owner`, a secret gives the certificate of a holder that is not a node.
@@ -139,8 +138,9 @@ impl<'a> Pem<'a> {
     fn read(what: &'static str, path: &'a Path) -> Result<Self, TlsError> {
         let text = read_text(path).map_err(|error| TlsError::Unreadable {
             what,
-            path: shown_path(path, KEY_CHARACTERS_MIN),
-            source: pem::Error::Io(error),
+            // A secret is shorter than any key.
+            path: shown_path(path, CHARACTERS_MIN),
+            source: pem::Error::Io(with_advice_on_der(error)),
         })?;
         Self::new(path, &text)
     }
@@ -209,6 +209,14 @@ impl<'a> Pem<'a> {
         }
         Ok(sections)
     }
+}
+
+fn with_advice_on_der(error: io::Error) -> io::Error {
+    if error.kind() != io::ErrorKind::InvalidData {
+        return error;
+    }
+    let advice = "If the file is DER, convert it to PEM with `openssl x509|crl|pkey -inform der`";
+    io::Error::new(error.kind(), format!("{error}. {advice}"))
 }
 
 impl Stamps {
@@ -309,6 +317,21 @@ mod tests {
             let error = error.unwrap().to_string();
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn a_file_that_is_not_text_gets_advice_on_der() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, rcgen::KeyPair::generate().unwrap().serialize_der()).unwrap();
+        let error = Pem::read(KEY, file.path()).err().unwrap().to_string();
+        assert!(error.contains("-inform der"), "{error}");
+    }
+
+    #[test]
+    fn a_secret_in_place_of_a_certificate_is_not_quoted() {
+        let secret = "9f86d081884c7d659a2feaa0c55ad015";
+        let error = Pem::read(CERTIFICATE, Path::new(secret)).err().unwrap();
+        assert!(!error.to_string().contains(secret), "{error}");
     }
 
     #[test]

@@ -18,7 +18,7 @@ use super::secret_lines;
 pub(super) struct SecretText(pub(super) String);
 
 /// Anybody who reaches a port gets a certificate against which to test guesses. This is 128 bits in hexadecimal digits.
-const CHARACTERS_MIN: usize = 32;
+pub(super) const CHARACTERS_MIN: usize = 32;
 /// Room for dozens of secrets. It ends the reading of a device or of a wrong file.
 const BYTES_MAX: usize = 4096;
 const MAKE_ONE: &str = "Make one with `head -c 32 /dev/urandom | base64`";

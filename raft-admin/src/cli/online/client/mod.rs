@@ -68,18 +68,29 @@ pub struct AdminClient {
 #[derive(Clone, Default, Args)]
 pub struct ClientProof {
     /// The token, if the API requires one.
-    #[arg(long, env = "RAFT_TOKEN", hide_env_values = true)]
+    #[arg(
+        long,
+        env = "RAFT_TOKEN",
+        hide_env_values = true,
+        allow_hyphen_values = true
+    )]
     pub token: Option<String>,
     /// The cluster's CA certificate (PEM), for https.
-    #[arg(long, env = "RAFT_CA")]
+    // Otherwise a key in place of a path would be quoted as an unknown option.
+    #[arg(
+        long,
+        env = "RAFT_CA",
+        hide_env_values = true,
+        allow_hyphen_values = true
+    )]
     pub ca: Option<PathBuf>,
     /// Your certificate (PEM), if the API requires one.
     #[arg(long, env = "RAFT_CERT", requires_all = ["private_key", "ca"])]
+    #[arg(hide_env_values = true, allow_hyphen_values = true)]
     pub cert: Option<PathBuf>,
     /// The private key of your certificate (PEM). Without --cert: the file with the cluster's secret. The variable
     /// `RAFT_TLS_SECRET` takes the secret itself.
     #[arg(id = "private_key", long = "key", env = "RAFT_KEY")]
-    // Otherwise a key in place of its path would be quoted as an unknown option.
     #[arg(value_name = "KEY", hide_env_values = true, allow_hyphen_values = true)]
     pub key: Option<PathBuf>,
 }
