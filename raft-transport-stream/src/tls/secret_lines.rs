@@ -16,7 +16,16 @@ pub struct Line<'a> {
 /// Marks an entry of a list that would otherwise be a comment. No secret or token can contain this character.
 const LITERAL: char = '\u{1}';
 /// Whatever stands between these is an expression of a shell or a template.
-const EXPRESSIONS: [(&str, &str); 3] = [("${", "}"), ("$(", ")"), ("{{", "}}")];
+const EXPRESSIONS: [(&str, &str); 4] = [("${", "}"), ("$(", ")"), ("{{", "}}"), ("<%=", "%>")];
+/// A name between these is a variable.
+const VARIABLES: [(&str, &str); 6] = [
+    ("$env:", ""),
+    ("$", ""),
+    ("%", "%"),
+    ("@", "@"),
+    ("#{", "}"),
+    ("#{", "}#"),
+];
 /// 128 bits in hexadecimal digits.
 const GENERATED_MIN: usize = 32;
 
@@ -82,7 +91,7 @@ impl Line<'_> {
         let text = self.unquoted();
         let between = |(open, close): (&str, &str)| text.strip_prefix(open)?.strip_suffix(close);
 
-        let variable = text.strip_prefix('$').or_else(|| between(("%", "%")));
+        let variable = VARIABLES.into_iter().find_map(between);
         let expression = EXPRESSIONS.into_iter().find_map(between);
         let description = between(("<", ">")).filter(|inner| consists_of(inner, " _-./:#"));
         let reference = text
@@ -157,6 +166,11 @@ mod tests {
             "%OperateToken%",
             "$raft_cluster_secret_of_the_orders_service",
             "%RAFT_CLUSTER_SECRET_OF_THE_ORDERS_SERVICE%",
+            "$env:OPERATE_TOKEN",
+            "@OPERATE_TOKEN@",
+            "#{OperateToken}",
+            "#{OperateToken}#",
+            "<%= @operate_token %>",
             "${T}",
             "${RAFT_CLUSTER_SECRET_FOR_K8S_PROD01}",
             "\"${RAFT_CLUSTER_SECRET:-change-me-please}\"",
@@ -189,7 +203,7 @@ mod tests {
             "550e8400-e29b-41d4-a716-446655440000",
         ] {
             let others = [("", ""), ("<", ">"), ("/", ""), ("psk://orders/", "")];
-            for (before, after) in EXPRESSIONS.into_iter().chain(others) {
+            for (before, after) in EXPRESSIONS.into_iter().chain(VARIABLES).chain(others) {
                 let secret = format!("{before}{random}{after}");
                 assert!(!is_placeholder(&secret), "{secret}");
             }
@@ -202,6 +216,8 @@ mod tests {
             "$xkQjzVbmwPfHdgTrnCslYaeIouQwzXk",
             "%xkQjzVbmwPfHdgTrnCslYaeIouQwzX%",
             "<k!7$p^2&z*9(q)4=w+1~e|8;r,3%t`>",
+            "@xkQjzVbmwPfHdgTrnCslYaeIouQwzX@",
+            "#{k!7$p^2&z*9(q)}",
             "$2b$12$abcdefghijklmnopqrstuv",
             "k!7://^2&z*9(q)4=w+1~e|8;r,3%t`6",
             "long and random",
