@@ -13,6 +13,17 @@ const STATEMENT_PARTS: usize = 4;
 /// A list or an object is parsed into a tree, and an error quotes its strings whole. Its value may have 1 MiB, and the tag of a
 /// blob takes a few bytes more.
 const VALUE_BYTES_MAX: usize = (1 << 20) + 16;
+/// In that tree, an object of five bytes takes more than 600, and a list of two bytes more than 100.
+const CONTAINERS_MAX: usize = 50_000;
+
+/// The size of the largest parameter so far, by each measure.
+#[derive(Default)]
+struct Largest {
+    /// The least size of a list or an object as a value: its brackets, commas and strings.
+    bytes: usize,
+    /// Its lists and objects, at any depth.
+    containers: usize,
+}
 
 /// Checks the size of `["SQL", ["SQL", parameter, ..], ..]`. The parser reports any fault of the syntax.
 pub(super) fn check(request: &str) -> Result<(), &'static str> {
@@ -21,47 +32,54 @@ pub(super) fn check(request: &str) -> Result<(), &'static str> {
         return Err("the request is one long string: send a JSON list");
     }
 
-    let (mut parts, mut largest) = (0, 0);
+    let (mut parts, mut largest) = (0, Largest::default());
     for_each(request, &mut |statement| {
         parts += STATEMENT_PARTS;
         if statement.starts_with('{') {
-            largest = largest.max(bytes_min(statement));
+            largest.note(statement);
         }
         for_each(statement, &mut |part| {
             parts += 1;
-            largest = largest.max(bytes_min(part));
+            largest.note(part);
         });
     });
 
     if parts > PARTS_MAX {
         return Err("the request has too many statements and parameters: split it");
     }
-    if largest > VALUE_BYTES_MAX {
+    if largest.bytes > VALUE_BYTES_MAX {
         return Err("a parameter exceeds the limit of 1 MiB: split it");
+    }
+    if largest.containers > CONTAINERS_MAX {
+        return Err("a parameter has more than 50,000 lists and objects: send it as a string");
     }
     Ok(())
 }
 
-/// The least size of a list or an object as a value: its brackets, commas and strings. 0 for a plain string.
-fn bytes_min(json: &str) -> usize {
-    if json.starts_with('"') {
-        return 0;
-    }
-
-    let (mut count, mut is_in_string) = (0, false);
-    let mut bytes = json.bytes();
-    while let Some(byte) = bytes.next() {
-        match byte {
-            b'"' => is_in_string = !is_in_string,
-            // An escape stands for at least one byte.
-            b'\\' if bytes.next() == Some(b'u') => _ = bytes.nth(3),
-            b'[' | b']' | b'{' | b'}' | b',' | b':' => {}
-            _ if is_in_string => {}
-            _ => continue,
+impl Largest {
+    /// A plain string does not count.
+    fn note(&mut self, json: &str) {
+        if json.starts_with('"') {
+            return;
         }
-        count += 1;
+
+        let (mut count, mut containers, mut is_in_string) = (0, 0, false);
+        let mut bytes = json.bytes();
+        while let Some(byte) = bytes.next() {
+            match byte {
+                b'"' => is_in_string = !is_in_string,
+                // An escape stands for at least one byte.
+                b'\\' if bytes.next() == Some(b'u') => _ = bytes.nth(3),
+                _ if is_in_string => {}
+                b'[' | b'{' => containers += 1,
+                b']' | b'}' | b',' | b':' => {}
+                _ => continue,
+            }
+            count += 1;
+        }
+        self.bytes = self.bytes.max(count);
+        self.containers = self.containers.max(containers);
     }
-    count
 }
 
 /// Calls `visit` with the text of each element, if `json` is a list.
@@ -91,6 +109,20 @@ impl<'de> Visitor<'de> for Elements<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_parameter_with_too_many_lists_and_objects_is_rejected() {
+        let list = |item: &str, count| format!(r#"[["?", [{}0]]]"#, item.repeat(count));
+
+        assert_eq!(check(&list(r#"{"":"{["},"#, 49_000)), Ok(()));
+        for item in [r#"{"":{"":0}},"#, "[[]],"] {
+            assert!(
+                check(&list(item, 25_000))
+                    .unwrap_err()
+                    .contains("lists and objects")
+            );
+        }
+    }
 
     #[test]
     fn a_bulk_load_and_the_largest_blob_pass_and_more_does_not() {
