@@ -59,7 +59,7 @@ fn start(node: &str) -> String {
     let address = listener.local_addr().unwrap().to_string();
     let node = node.to_owned();
 
-    thread::spawn(move || {
+    in_background(move || {
         for client in listener.incoming().flatten() {
             let server = TcpStream::connect(&node).unwrap();
             copy(&client, &server);
@@ -71,9 +71,14 @@ fn start(node: &str) -> String {
 
 fn copy(from: &TcpStream, to: &TcpStream) {
     let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
-    thread::spawn(move || {
+    in_background(move || {
         // Either end may close the connection at any time.
         let _ = io::copy(&mut from, &mut to);
         let _ = to.shutdown(Shutdown::Write);
     });
+}
+
+fn in_background(work: impl FnOnce() + Send + 'static) {
+    let thread = thread::Builder::new().name("proxy".to_owned());
+    thread.spawn(work).unwrap();
 }

@@ -101,7 +101,8 @@ mod tests {
             let path = place.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             let file = File::create(path).unwrap();
-            file.set_modified(SystemTime::now() - days * DAY).unwrap();
+            let now = file.metadata().unwrap().modified().unwrap();
+            file.set_modified(now - days * DAY).unwrap();
         }
 
         erase_older(place.path(), 7 * DAY).unwrap();
