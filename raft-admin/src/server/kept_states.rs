@@ -87,7 +87,6 @@ fn erase_older(folder: &Path, age_max: Duration) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use std::fs::File;
-    use std::time::SystemTime;
 
     use super::*;
 
