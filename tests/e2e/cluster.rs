@@ -97,7 +97,8 @@ impl Cluster {
     /// Returns whether the running node has accepted it.
     async fn set_election_timeout(&self, id: u64, timeout: Duration) -> bool {
         let change = format!(r#"{{"election_timeout": "{}ms"}}"#, timeout.as_millis());
-        let request = Request::post(self.url(id) + "/raft/settings").extension(AsLocalOperator);
+        let request =
+            Request::post(self.url(id) + "/raft/settings").extension(AsLocalOperator::default());
         let mut request = request.header("content-type", "application/json");
         let proof = self.config(id).client_proof();
         if let Some(token) = &proof.token {

@@ -281,7 +281,7 @@ impl Processes {
         let mut request = Request::builder()
             .method(method)
             .uri(self.url(id) + path)
-            .extension(AsLocalOperator)
+            .extension(AsLocalOperator::default())
             .header("content-type", "application/json");
         for (name, value) in headers {
             request = request.header(*name, *value);

@@ -44,7 +44,9 @@ pub(crate) fn assert_reaches_no_operate_route(address: &str) {
 /// The client runs as the node's user, and tries what `raftctl` does. It names the node as the host, as a bare `proxy_pass` does.
 fn status(node: &str, method: &str, url: &str) -> u16 {
     let request = Request::builder().method(method).uri(url);
-    let request = request.header("host", node).extension(AsLocalOperator);
+    let request = request
+        .header("host", node)
+        .extension(AsLocalOperator::default());
     let request = request.body(Body::empty()).unwrap();
 
     let mut runtime = tokio::runtime::Builder::new_current_thread();

@@ -261,7 +261,7 @@ impl Endpoint {
         if let Some(token) = token {
             request.headers_mut().insert(AUTHORIZATION, token);
         } else {
-            request.extensions_mut().insert(AsLocalOperator);
+            request.extensions_mut().insert(AsLocalOperator::default());
         }
         request
     }

@@ -64,7 +64,9 @@ impl LocalOperators {
 
         let plain = self.plain_client.get_or_init(HttpClient::new);
         if is_from_older_node(plain, client, server, &peers).await {
-            request.extensions_mut().insert(KnownLocalOperator);
+            request
+                .extensions_mut()
+                .insert(KnownLocalOperator::default());
         }
         request
     }

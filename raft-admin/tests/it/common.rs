@@ -82,13 +82,13 @@ pub(crate) async fn serve(routes: Router) -> String {
 }
 
 pub(crate) fn get_request(url: impl AsRef<str>) -> Request {
-    let request = Request::get(url.as_ref()).extension(AsLocalOperator);
+    let request = Request::get(url.as_ref()).extension(AsLocalOperator::default());
     request.body(Body::empty()).unwrap()
 }
 
 pub(crate) fn post_json(url: &str, body: &str) -> Request {
     let request = Request::post(url).header(CONTENT_TYPE, "application/json");
-    let request = request.extension(AsLocalOperator);
+    let request = request.extension(AsLocalOperator::default());
     request.body(Body::from(body.to_owned())).unwrap()
 }
 

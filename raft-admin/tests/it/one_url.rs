@@ -42,7 +42,7 @@ async fn forwarded_port(api: &str) -> String {
     let api = api.to_owned();
     let proxy = move |mut request: Request| {
         request.headers_mut().remove(AUTHORIZATION);
-        request.extensions_mut().insert(AsLocalOperator);
+        request.extensions_mut().insert(AsLocalOperator::default());
         *request.uri_mut() = format!("{api}{}", request.uri()).parse().unwrap();
         async move { HttpClient::new().send(request).await.unwrap() }
     };

@@ -138,7 +138,7 @@ impl Cluster {
         let [_, http] = self.addresses(id);
         let request = Request::builder()
             .method(method)
-            .extension(AsLocalOperator)
+            .extension(AsLocalOperator::default())
             .uri(format!("http://{http}{path}"));
         let answer = HttpClient::new()
             .send(request.body(Body::empty()).unwrap())

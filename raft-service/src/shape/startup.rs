@@ -246,7 +246,7 @@ impl<'a> History<'a> {
 /// `None` if the peer is down, rejects the request, or runs a release before 0.1.4.
 async fn ask(client: HttpClient, url: String) -> Option<Answer> {
     let request = Request::get(format!("{url}/raft{PATH}"))
-        .extension(AsLocalOperator)
+        .extension(AsLocalOperator::default())
         .body(Body::empty())
         .ok()?;
     let response = client.send(request).await.ok()?;

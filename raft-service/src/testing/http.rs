@@ -17,7 +17,7 @@ pub(super) async fn send(url: &str, mut request: Request) -> Result<Response<Str
     let target = format!("{url}{path}");
     let failed = || format!("the request to {target} has failed");
     *request.uri_mut() = target.parse().or_fail(failed)?;
-    request.extensions_mut().insert(AsLocalOperator);
+    request.extensions_mut().insert(AsLocalOperator::default());
 
     let response = HttpClient::new().send(request).await.or_fail(failed)?;
     let (head, body) = response.into_parts();

@@ -6,6 +6,7 @@ use raft_core::internal::text::without_byte_order_mark;
 
 /// A line that is neither empty nor a comment.
 #[derive(Clone, Copy)]
+#[non_exhaustive]
 pub struct Line<'a> {
     /// The first is 1.
     pub number: usize,

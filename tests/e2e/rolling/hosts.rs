@@ -165,7 +165,7 @@ impl Load {
 
     async fn send(&self, method: &str, url: String) -> Result<String, String> {
         let request = Request::builder().method(method).uri(url);
-        let request = request.extension(AsLocalOperator);
+        let request = request.extension(AsLocalOperator::default());
         let response = self.http.send(request.body(Body::empty()).unwrap()).await;
         let (head, body) = response.map_err(|it| it.to_string())?.into_parts();
         let body = to_bytes(body, 1 << 20).await.map_err(|it| it.to_string())?;

@@ -224,7 +224,7 @@ impl Upgrade {
 
     async fn send(&self, (method, url): (&str, &str), body: &str) -> Result<String, String> {
         let request = Request::builder().method(method).uri(url);
-        let request = request.extension(AsLocalOperator);
+        let request = request.extension(AsLocalOperator::default());
         let request = request.header("content-type", "application/json");
         let request = request.body(Body::from(body.to_owned())).unwrap();
         let response = self.http.send(request).await;

@@ -40,11 +40,13 @@ pub(crate) use self::addresses::loopback_addresses;
 ///
 /// It has no effect on a request over TLS, or to an address that is not a loopback address. Never add it to a request
 /// that you pass on for a client whose permission you have not checked.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
 pub struct AsLocalOperator;
 
 /// An extension of a received request: its sender has no local token, and is known to be entitled to one.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
 pub struct KnownLocalOperator;
 
 /// The local token of one server.

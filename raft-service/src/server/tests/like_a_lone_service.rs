@@ -25,7 +25,7 @@ async fn send(client: &HttpClient, (method, url): (&str, &str), token: &str, bod
     let mut retries_left = 20;
     let answer = loop {
         let request = Request::builder().method(method).uri(url);
-        let request = request.extension(AsLocalOperator);
+        let request = request.extension(AsLocalOperator::default());
         let request = request.header("authorization", format!("Bearer {token}"));
         let request = request.header("content-type", "application/json");
         let request = request.body(Body::from(body.to_owned())).unwrap();

@@ -161,7 +161,7 @@ async fn a_retry_through_a_second_traefik_is_recognised_unless_an_older_node_mus
     let news =
         json!({"from": 3, "cluster": ClusterId::from_name("orders").to_string(), "known": {}});
     let announcement = Request::post(format!("http://{}/raft/nodes", cluster.addresses(1)[1]))
-        .extension(AsLocalOperator)
+        .extension(AsLocalOperator::default())
         .header("content-type", "application/json")
         .body(Body::from(news.to_string()));
     let heard = HttpClient::new().send(announcement.unwrap()).await;

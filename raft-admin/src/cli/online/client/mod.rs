@@ -834,7 +834,7 @@ impl Session<'_> {
             // This client retries by itself, at all its nodes and within its own timeout.
             let request = request
                 .header("prefer", "wait=0")
-                .extension(AsLocalOperator);
+                .extension(AsLocalOperator::default());
             let invalid = |error| {
                 let text =
                     format!("{node}: {error}. --nodes takes URLs, as in http://HOST:PORT/raft");

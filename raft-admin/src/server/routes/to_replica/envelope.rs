@@ -76,7 +76,7 @@ pub(super) fn seal(request: &mut Request, hops: Hops) {
     // The local token is valid only here. The next host takes its own, or the word of a host that has a certificate.
     envelope.is_local_operator |= take_local_token(request) && is_local;
     if envelope.is_local_operator {
-        request.extensions_mut().insert(AsLocalOperator);
+        request.extensions_mut().insert(AsLocalOperator::default());
     }
 
     let headers = request.headers_mut();
@@ -183,7 +183,7 @@ impl Envelope {
             extensions.insert(certificate.into_extension());
         }
         if self.is_local_operator {
-            extensions.insert(KnownLocalOperator);
+            extensions.insert(KnownLocalOperator::default());
         }
 
         if let Some((version, _)) = VERSIONS.iter().find(|(_, text)| *text == self.version) {
@@ -327,7 +327,9 @@ mod tests {
         for (sender, expected) in [(certificate("node", Some("orders")), true), (None, false)] {
             let mut request = Request::default();
             connect(&mut request, "127.0.0.1:9", None);
-            request.extensions_mut().insert(KnownLocalOperator);
+            request
+                .extensions_mut()
+                .insert(KnownLocalOperator::default());
             seal(&mut request, Hops::default());
             assert!(request.extensions().get::<AsLocalOperator>().is_some());
 
