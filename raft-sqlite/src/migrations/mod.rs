@@ -91,9 +91,10 @@ use crate::schema::tables;
 /// |---|---|
 /// | `-- Migrate: down to one table` | It is a marker after `-- migrate:up`, if no down marker follows. Otherwise the script fails. |
 /// | `-- migrate:downgrade`, `-- migrate:down_a` | The script fails. |
-/// | any other between two statements whose first word is `down` | The script fails if it has an up marker or begins with a comment such as `-- Up: users`, and no down marker follows. |
+/// | `-- Down` between two statements, where it is not a marker | The script fails if it has an up marker or begins with a comment such as `-- Up: users`, and no down marker follows. |
+/// | any other there whose first word is `down` | The same, except after the up marker of a tool, or if both comments are sentences. |
 ///
-/// A script that only creates, adds and inserts has nothing to undo. There the first of these comments always fails, and the last never does.
+/// A script that only creates, adds and inserts has nothing to undo. There the first of these comments always fails, and the last two never do.
 /// Its `-- Down` is a marker only if `-- Up` is its first line.
 ///
 /// If a release through 0.1.8 has run different lines of a script, that database keeps its result, and the status names the lines.

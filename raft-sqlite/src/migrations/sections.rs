@@ -32,6 +32,8 @@ enum Kind {
     Unclear,
     /// A mere `-- Up` or `-- Down`.
     Plain,
+    /// One of those words with a remark after a colon or in parentheses, as in `-- Down: drop it`.
+    Labelled,
     /// Any other comment whose first word is `up` or `down`.
     Prose,
 }
@@ -44,8 +46,8 @@ struct Reading {
     is_in_down: bool,
     /// Whether the script begins with `-- Up`. Only then is `-- Down` a marker. `None` until the first marker.
     has_plain_markers: Option<bool>,
-    /// Whether a comment may have begun an up section.
-    has_up: bool,
+    /// The first comment that may have begun an up section, or the last marker of a tool that has.
+    up: Option<Kind>,
     has_dbmate_up: bool,
 }
 
@@ -58,7 +60,9 @@ impl Reading {
         match (marker.kind, marker.is_down) {
             (Kind::Tool { is_dbmate }, is_down) => {
                 self.has_plain_markers.get_or_insert(false);
-                self.has_up |= !is_down;
+                if !is_down {
+                    self.up = Some(marker.kind);
+                }
                 self.has_dbmate_up |= is_dbmate && !is_down;
                 self.is_in_down = is_down;
             }
@@ -66,13 +70,23 @@ impl Reading {
                 let is_first = compact(sql).trim_matches('-').is_empty();
                 let is_marker = is_first || (is_preamble(sql) && !self.only_adds);
                 self.has_plain_markers.get_or_insert(is_marker);
-                self.has_up |= is_marker;
+                self.up = self.up.or(is_marker.then_some(marker.kind));
             }
-            (Kind::Prose, false) => self.has_up |= is_preamble(sql),
+            (Kind::Labelled | Kind::Prose, false) => {
+                self.up = self.up.or(is_preamble(sql).then_some(marker.kind));
+            }
             (Kind::Plain, true) if self.has_plain_markers == Some(true) => self.is_in_down = true,
-            (Kind::Plain | Kind::Prose, true) => {
-                let is_in_up = self.has_up && !self.is_in_down;
-                return !(is_in_up && ends_statement(sql) && has_code(rest) && may_begin_down());
+            (Kind::Plain | Kind::Labelled | Kind::Prose, true) => {
+                let may_end_up = match (self.up, marker.kind) {
+                    (Some(_), Kind::Plain) => true,
+                    // A tool takes only its own markers, and two sentences are not a pair of them.
+                    (None | Some(Kind::Tool { .. }), _) | (Some(Kind::Prose), Kind::Prose) => false,
+                    (Some(_), _) => true,
+                };
+                let is_between_statements =
+                    !is_preamble(sql) && ends_statement(sql) && has_code(rest);
+                return self.is_in_down
+                    || !(may_end_up && is_between_statements && may_begin_down());
             }
             (Kind::Remarked, true) if self.has_dbmate_up && may_begin_down() => {
                 self.is_in_down = true;
@@ -108,8 +122,8 @@ pub(super) fn up(script: &str) -> Up {
             up.is_unclear = true;
             up.flaw.get_or_insert_with(|| {
                 format!(
-                    "its line {number} may or may not begin a section: write only the marker there, such as `-- migrate:down`, \
-                     or reword the comment"
+                    "its line {number} may or may not begin a section: reword the comment, or if the lines below it undo the \
+                     script, write only a marker there, such as `-- migrate:down`"
                 )
             });
         }
@@ -159,6 +173,7 @@ fn marker(line: &str) -> Option<Marker> {
         let words = words(&comment);
         let (kind, direction) = match words.as_slice() {
             [direction] | [direction, "migration"] => (Kind::Plain, *direction),
+            [direction, ..] if is_label(&comment, direction) => (Kind::Labelled, *direction),
             words => (Kind::Prose, *words.first()?),
         };
         let is_down = direction == "down";
@@ -191,9 +206,14 @@ fn marker(line: &str) -> Option<Marker> {
     Some(Marker { kind, is_down })
 }
 
+fn is_label(comment: &str, first_word: &str) -> bool {
+    let remark = comment.split_once(first_word).map(|(_, remark)| remark);
+    remark.is_some_and(|remark| remark.trim_start().starts_with([':', '(']))
+}
+
 fn has_down_marker(text: &str) -> bool {
     let mut markers = text.lines().filter_map(marker);
-    markers.any(|marker| marker.is_down && marker.kind != Kind::Prose)
+    markers.any(|marker| marker.is_down && !matches!(marker.kind, Kind::Labelled | Kind::Prose))
 }
 
 fn words(text: &str) -> Vec<&str> {
@@ -232,7 +252,9 @@ fn only_adds(sql: &str) -> bool {
             ..,
         ]
         | ["alter", "table", _, "add", ..] => true,
-        ["insert", "into", rest @ ..] => !rest.contains(&"update"),
+        ["insert", "into", rest @ ..] | ["insert", "or", "ignore", rest @ ..] => {
+            !rest.contains(&"update")
+        }
         _ => false,
     })
 }

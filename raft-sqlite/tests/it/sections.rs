@@ -89,6 +89,7 @@ fn a_comment_that_may_end_an_up_section_fails_by_its_line() {
         ("-- Up", "-- Down: drop the table"),
         ("-- Up", "-- Down (rollback)"),
         ("-- Up: users", "-- Down"),
+        ("-- Up: users", "-- Down: drop the table"),
         ("-- migrate:up", "-- Down"),
         ("-- migrate:up", "-- migrate:down_a"),
         ("-- +goose Up", "-- Migrate: down script"),
@@ -113,6 +114,13 @@ fn the_rest_of_a_script_can_settle_an_unclear_comment() {
         // Nothing is undone.
         format!("-- Votes\n\n-- up\n{FIRST}-- down\n{SECOND}"),
         format!("-- Up votes\n{FIRST}-- Down votes\n{SECOND}"),
+        format!("-- Votes\n-- up\n{FIRST}-- down\n{SECOND}INSERT OR IGNORE INTO b VALUES (1);"),
+        // No statement precedes it.
+        format!("-- Up: two tables\n-- Down: not supported\n{FIRST}{SECOND}{DELETE}"),
+        // The script is written for a tool.
+        format!("-- +migrate Up\n{FIRST}{SECOND}-- Down-sample the old rows\n{DELETE}"),
+        // Both are sentences.
+        format!("-- Up to 3 retries\n{FIRST}{SECOND}-- down to zero for old rows\n{DELETE}"),
         // A down marker follows.
         format!("-- Up\n{FIRST}-- Down votes\n{SECOND}-- Down\n{DROP}"),
         // No statement follows.
