@@ -3,8 +3,9 @@
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use raft_core::checkpoint::{Checkpoint, StateDirectory};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{DigestView, RestoreCheck};
@@ -73,8 +74,7 @@ impl Rocks {
     }
 
     fn database(&self) -> Arc<DB> {
-        let database = self.database.read();
-        Arc::clone(&database.unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.database.read())
     }
 }
 
@@ -158,8 +158,7 @@ impl DurableStateMachine for Rocks {
         set_records(&mut writes, records);
         database.write(writes)?;
         database.flush_wal(true)?;
-        let shared = self.database.write();
-        *shared.unwrap_or_else(PoisonError::into_inner) = Arc::new(database);
+        *self.database.write() = Arc::new(database);
         Ok(new.commit()?)
     }
 }

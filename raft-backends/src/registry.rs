@@ -5,7 +5,9 @@
 use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::mem::discriminant;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::kinds::{StoreKind, TransportKind};
 use crate::provider::{StoreProvider, TransportProvider};
@@ -135,5 +137,5 @@ fn find(name: &str) -> Option<Backend> {
 
 fn backends() -> MutexGuard<'static, Backends> {
     // Each change is one insertion, so a panic leaves the map intact.
-    BACKENDS.lock().unwrap_or_else(PoisonError::into_inner)
+    BACKENDS.lock()
 }

@@ -14,6 +14,5 @@ pub mod kv;
 pub mod linearizability;
 pub mod local;
 pub mod server;
-mod sync;
 
 pub use raft_service::{config, session};

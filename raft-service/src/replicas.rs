@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_admin::cluster::{Directory, HostState};
 use raft_admin::http::Retry;
 use raft_admin::server::{HostAdmin, Problem};
@@ -191,7 +192,7 @@ impl Replicas {
         // The host may hide a replica that a route has used before.
         let node = self.host().node(group)?;
 
-        let mut used = self.used();
+        let mut used = self.0.used.lock();
         if let Some(replica) = used.get(&group).filter(|it| !it.node().is_gone()) {
             return Some(replica.clone());
         }
@@ -206,21 +207,20 @@ impl Replicas {
         let (mut events, mut missed) = (self.host().events(), 0);
         while let Some(event) = events.next().await {
             if std::mem::replace(&mut missed, events.missed()) != missed {
-                self.used().retain(|_, replica| !replica.node().is_gone());
+                self.0
+                    .used
+                    .lock()
+                    .retain(|_, replica| !replica.node().is_gone());
             }
             if let HostEvent::Stopped { group, .. } | HostEvent::Deleted(group) = event {
                 // If the replica has started again meanwhile, that costs one more session.
-                self.used().remove(&group);
+                self.0.used.lock().remove(&group);
             }
         }
     }
 
     pub(crate) fn forget_all(&self) {
-        self.used().clear();
-    }
-
-    fn used(&self) -> MutexGuard<'_, BTreeMap<GroupId, Replica>> {
-        self.0.used.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.used.lock().clear();
     }
 }
 

@@ -1,10 +1,11 @@
 //! A session that is open when it is needed.
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::node::{Outcome, ProposeError};
 use raft_core::sessions::{
     NamedLimits, Proposer, SessionClient, SessionError, SessionLimits, execute_named_with,
@@ -93,7 +94,7 @@ impl<P: Proposer + Clone> LazySession<P> {
         let deadline = Instant::now() + within;
         let mut left = within;
         loop {
-            let open = self.slot().session.clone();
+            let open = self.slot.lock().session.clone();
             let session = match open {
                 Some(session) => session,
                 None => {
@@ -135,7 +136,7 @@ impl<P: Proposer + Clone> LazySession<P> {
     /// Counts a command, and returns its number among the recent ones. `None` if a session is in use.
     fn count_without_session(&self) -> Option<u32> {
         let now = Instant::now();
-        let mut slot = self.slot();
+        let mut slot = self.slot.lock();
 
         // It would take an entry to find out that the session has expired.
         if now - slot.last_command_at > self.limits.lifetime / 2 {
@@ -199,7 +200,7 @@ impl<P: Proposer + Clone> LazySession<P> {
     /// Ends the session, if it is open and no command is in progress. Otherwise it expires some time later.
     pub async fn close(&self, within: Duration) {
         let opening = self.opening_with(self.opening.lock().await);
-        let session = self.slot().session.take();
+        let session = self.slot.lock().session.take();
         drop(opening);
         if let Some(session) = session.and_then(Arc::into_inner) {
             // If this fails, the session expires.
@@ -223,7 +224,7 @@ impl<P: Proposer + Clone> LazySession<P> {
             opened.as_mut().enable();
 
             let opening = self.opening.try_lock().map(|lock| self.opening_with(lock));
-            if let Some(session) = self.slot().session.clone() {
+            if let Some(session) = self.slot.lock().session.clone() {
                 return Ok(session);
             }
             match opening {
@@ -234,7 +235,7 @@ impl<P: Proposer + Clone> LazySession<P> {
 
         let within = deadline.saturating_duration_since(Instant::now());
         let opened = SessionClient::open(self.proposer.clone(), self.limits, within).await?;
-        let session = Arc::clone(self.slot().session.insert(Arc::new(opened)));
+        let session = Arc::clone(self.slot.lock().session.insert(Arc::new(opened)));
         self.opened.notify_waiters();
         Ok(session)
     }
@@ -247,11 +248,10 @@ impl<P: Proposer + Clone> LazySession<P> {
     }
 
     fn forget(&self, expired: &Arc<SessionClient<P>>) {
-        self.slot().session.take_if(|now| Arc::ptr_eq(now, expired));
-    }
-
-    fn slot(&self) -> MutexGuard<'_, Slot<P>> {
-        self.slot.lock().unwrap_or_else(PoisonError::into_inner)
+        self.slot
+            .lock()
+            .session
+            .take_if(|now| Arc::ptr_eq(now, expired));
     }
 }
 

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::Path;
-use std::sync::{PoisonError, RwLock};
 
+use parking_lot::RwLock;
 use raft_core::internal::program::not_understood;
 use rusqlite::Connection;
 
@@ -69,14 +69,14 @@ impl Extensions {
         static KNOWN: RwLock<BTreeMap<usize, &'static Extensions>> = RwLock::new(BTreeMap::new());
 
         let address = options.on_connect as usize;
-        let known = KNOWN.read().unwrap_or_else(PoisonError::into_inner);
+        let known = KNOWN.read();
         if let Some(extensions) = known.get(&address).copied() {
             return Ok(extensions);
         }
         drop(known);
 
         let found = Self::find(options)?;
-        let mut known = KNOWN.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = KNOWN.write();
         Ok(*known
             .entry(address)
             .or_insert_with(|| Box::leak(Box::new(found))))

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::{fmt, fs};
 
+use parking_lot::Mutex;
 use raft_core::host::{GroupInfo, StateMachines};
 use raft_core::id::GroupId;
 use raft_core::store::sync_directory;
@@ -65,7 +66,7 @@ impl<C: Command> Databases<C> {
     /// The reader of a group; `None` if this host has no replica of it. Call it for each read, after the read barrier,
     /// because a replica that restarts gets a new one.
     pub fn reader(&self, group: GroupId) -> Option<Reader> {
-        self.shared.readers().get(&group).cloned()
+        self.shared.readers.lock().get(&group).cloned()
     }
 }
 
@@ -79,12 +80,12 @@ impl<C: Command> StateMachines for Databases<C> {
         let reader = database.reader();
         let machine = Durable::open(database)?;
 
-        self.shared.readers().insert(group.id, reader);
+        self.shared.readers.lock().insert(group.id, reader);
         Ok(Box::new(machine))
     }
 
     fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {
-        self.shared.readers().remove(&group.id);
+        self.shared.readers.lock().remove(&group.id);
         let directory = directory_of(&self.shared.directory, group.id);
         let removed = ignore_missing(fs::remove_dir_all(&directory));
         removed.map_err(|error| Error::from(error).at(&directory))?;
@@ -93,12 +94,6 @@ impl<C: Command> StateMachines for Databases<C> {
             sync_directory(&self.shared.directory).map_err(StateMachineError::new)?;
         }
         Ok(())
-    }
-}
-
-impl Shared {
-    fn readers(&self) -> MutexGuard<'_, BTreeMap<GroupId, Reader>> {
-        self.readers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

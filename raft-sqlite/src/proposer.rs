@@ -1,9 +1,10 @@
 //! The part of a database that its node asks before it proposes a command: for missing migrations, and for the stamp.
 
 use std::any::Any;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_core::internal::stamps::{self, NextPreparation, STAMP_VERSION, Stamper};
 use raft_core::node::ProposeError;
 use raft_core::sessions::machine_command;
@@ -114,7 +115,7 @@ impl Proposer {
 
     /// Withdraws the facts that the former reporters have shown.
     pub(crate) fn set_reporters(&self, reporters: Option<Reporters>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.report_failure(None);
         state.report_edit(None);
         state.reporters = reporters;
@@ -122,7 +123,7 @@ impl Proposer {
 
     /// Call it after the commit of each batch.
     pub(crate) fn on_batch(&self, effect: Effect) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         match effect {
             Effect::Changed if state.is_blocked() => state.reset(None),
             Effect::Migrated => {
@@ -143,7 +144,7 @@ impl Proposer {
     }
 
     pub(crate) fn on_restore(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.report_failure(None);
         state.report_edit(None);
         state.reset(None);
@@ -155,13 +156,13 @@ impl Proposer {
     }
 
     fn obstacle(&self) -> Option<Rejection> {
-        let state = self.state();
+        let state = self.state.lock();
         Some(state.obstacle.as_ref()?.reason.clone())
     }
 
     /// A migration that has failed by the rules of an earlier format is tried again.
     fn is_prepared_for(&self, format: u16) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         let obstacle = state.obstacle.as_ref();
         self.scripts().is_empty()
             || (state.is_settled && obstacle.is_none_or(|obstacle| obstacle.format >= format))
@@ -176,7 +177,7 @@ impl Proposer {
             program.map(|program| bytes_max.saturating_sub(HEADER_BYTES_MAX + program.len()));
 
         while !self.is_prepared_for(format) {
-            let generation = self.state().generation;
+            let generation = self.state.lock().generation;
             let options = Arc::clone(&self.options);
             let read = move |sql: &Connection| Survey::of(sql, &options, room);
 
@@ -204,7 +205,7 @@ impl Proposer {
 
     /// Returns the first missing migration instead, if it may succeed. The database may have further ones, from a newer program.
     fn settle(&self, survey: &Survey, generation: u64, format: u16) -> Option<Script> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.generation != generation {
             return None;
         }
@@ -253,10 +254,6 @@ impl Proposer {
 
     fn scripts(&self) -> &[Script] {
         self.options.migrations.scripts()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,10 +5,11 @@
 
 use std::collections::VecDeque;
 use std::panic::{self, AssertUnwindSafe};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::internal::tasks::go_to_end_of_queue;
 use tokio::runtime::{self, Handle};
 use tokio::sync::{Semaphore, oneshot};
@@ -268,7 +269,7 @@ impl<T: 'static> ReadQueue<T> {
     }
 
     fn lock(&self) -> MutexGuard<'_, State<T>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

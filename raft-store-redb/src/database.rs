@@ -3,8 +3,8 @@
 use std::fmt;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use raft_core::entry::{Entry, LogOutline};
 use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::records::{self, StableRecords};
@@ -102,13 +102,12 @@ impl Database {
         })
     }
 
-    /// A panic inside a commit leaves the counter marked as failed, so a poisoned lock says nothing more.
     fn commits(&self) -> Result<MutexGuard<'_, SyncCounter>, StoreError> {
         let commits = self.commits.as_ref().ok_or_else(|| StoreError::Misuse {
             place: self.place.clone(),
             detail: "the database is open for reading only".to_owned(),
         })?;
-        Ok(commits.lock().unwrap_or_else(PoisonError::into_inner))
+        Ok(commits.lock())
     }
 
     /// Lets commits fail once the database is no longer the file at `path`.
@@ -131,13 +130,13 @@ impl Database {
 
     /// A panic inside a compaction leaves the counter marked as failed.
     fn redb(&self) -> RwLockReadGuard<'_, redb::Database> {
-        self.redb.read().unwrap_or_else(PoisonError::into_inner)
+        self.redb.read()
     }
 
     /// Gives free space back to the file system.
     pub(crate) fn compact(&self) -> Result<bool, StoreError> {
         self.commits()?.tidy("compact", || {
-            let mut redb = self.redb.write().unwrap_or_else(PoisonError::into_inner);
+            let mut redb = self.redb.write();
             guarded(&self.place, "compact", || Ok(redb.compact()?))
         })
     }

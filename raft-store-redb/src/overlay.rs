@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use redb::StorageBackend;
 
 /// Keeps redb's writes in memory. redb has to write to a database while it opens it, and the file must
@@ -39,7 +39,7 @@ impl Overlay {
 
     fn image(&self) -> MutexGuard<'_, Image> {
         // A panic leaves at worst a partly written block, and the database is not used after it.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -182,7 +182,7 @@ mod tests {
             assert_eq!(read(&overlay, offset + 1, length - 2), data[2..]);
         }
         let mut below = vec![0; 10_000];
-        let image = overlay.0.into_inner().unwrap();
+        let image = overlay.0.into_inner();
         let mut file = image.file;
         file.seek(SeekFrom::Start(0)).unwrap();
         file.read_exact(&mut below).unwrap();

@@ -16,8 +16,8 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use raft_core::internal::stores::unless_corrupt;
 use raft_core::store::StoreError;
 use xxhash_rust::xxh3::xxh3_128;
@@ -173,7 +173,7 @@ impl Pages {
             return Ok(Vec::new());
         }
         let mut bytes = vec![0; usize::try_from(length).unwrap_or_default()];
-        let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut file = self.file.lock();
         let read = file
             .seek(SeekFrom::Start(offset))
             .and_then(|_| file.read_exact(&mut bytes));

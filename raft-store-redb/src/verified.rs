@@ -3,8 +3,8 @@
 use std::io::{self, ErrorKind};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use parking_lot::{Mutex, RwLock};
 use raft_core::internal::stores::unreadable_as_invalid;
 use redb::{BackendError, StorageBackend};
 
@@ -41,28 +41,14 @@ impl<B: StorageBackend> Verified<B> {
 
     /// Forgets the bytes that were read ahead before it unlocks, so a read finds each write either waiting or in the medium.
     fn flush(&self) -> io::Result<()> {
-        let mut gathered = self.gathered();
+        let mut gathered = self.gathered.lock();
         self.ahead.change(|| gathered.flush(&self.medium))
-    }
-
-    fn gathered(&self) -> MutexGuard<'_, GatheredWrites> {
-        self.gathered.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn read_checksums(&self) -> RwLockReadGuard<'_, Vec<Option<u32>>> {
-        let checksums = self.checksums.read();
-        checksums.unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn write_checksums(&self) -> RwLockWriteGuard<'_, Vec<Option<u32>>> {
-        let checksums = self.checksums.write();
-        checksums.unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Compares the data that were read with the known checksums. Returns whether a block has no checksum
     /// yet.
     fn check(&self, first: usize, data: &[u8]) -> io::Result<bool> {
-        let checksums = self.read_checksums();
+        let checksums = self.checksums.read();
         let mut unknown = false;
         for (block, bytes) in (first..).zip(data.chunks_exact(BLOCK)) {
             match checksums.get(block) {
@@ -118,7 +104,7 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        if self.gathered().overlaps(offset, out.len()) {
+        if self.gathered.lock().overlaps(offset, out.len()) {
             self.flush()?;
         }
 
@@ -128,7 +114,7 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
             return Ok(());
         };
         if self.check(first, out)? {
-            learn(&mut self.write_checksums(), first, out);
+            learn(&mut self.checksums.write(), first, out);
         }
         Ok(())
     }
@@ -136,7 +122,7 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
     fn set_len(&self, length: u64) -> io::Result<()> {
         self.flush()?;
         self.ahead.change(|| self.medium.set_len(length))?;
-        self.write_checksums().truncate(block_at(length));
+        self.checksums.write().truncate(block_at(length));
         Ok(())
     }
 
@@ -147,15 +133,15 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         // redb does not read a page while it writes it, so these steps need not be atomic.
-        forget(&mut self.write_checksums(), offset, data.len());
+        forget(&mut self.checksums.write(), offset, data.len());
 
-        let mut gathered = self.gathered();
+        let mut gathered = self.gathered.lock();
         self.ahead
             .change(|| gathered.write(&self.medium, offset, data))?;
         drop(gathered);
 
         if let Some(first) = whole_blocks(offset, data.len()) {
-            learn(&mut self.write_checksums(), first, data);
+            learn(&mut self.checksums.write(), first, data);
         }
         Ok(())
     }
@@ -223,7 +209,7 @@ const IN_ORDER_MIN: u32 = 4;
 impl ReadAhead {
     /// As [`StorageBackend::read`].
     fn read(&self, medium: &dyn StorageBackend, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let Ok(mut window) = self.window.try_lock() else {
+        let Some(mut window) = self.window.try_lock() else {
             return medium.read(offset, out);
         };
         let changes = self.changes.load(Ordering::SeqCst);

@@ -4,10 +4,10 @@ use std::fmt;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogIndex};
 use raft_core::internal::stores::private_directory;
@@ -168,7 +168,7 @@ impl Database {
     /// tables. If that fails, the state of the list is unknown, and the use of the store has ended.
     fn drop_tables(&self, key: GroupId, purged: LogIndex) -> Result<(), StoreError> {
         const OPERATION: &str = "drop purged tables";
-        let mut commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut commits = self.commits.lock();
         commits.tidy(OPERATION, || {
             guarded(&self.place, OPERATION, || {
                 let entries = family(&self.rocks, &self.place, ENTRIES)?;
@@ -245,15 +245,13 @@ impl KeyedDatabase for Database {
         if free_bytes < entry_bytes.saturating_add(entry_bytes / 4 + MARGIN_BYTES) {
             return Ok(false);
         }
-        let mut commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut commits = self.commits.lock();
         commits.tidy("compact", || self.compact())?;
         Ok(true)
     }
 
     fn write(&self, operation: &'static str, commit: &Commit<'_>) -> Result<(), StoreError> {
-        // A panic inside a commit leaves the counter marked as failed, so a poisoned lock says nothing
-        // more.
-        let mut commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut commits = self.commits.lock();
         commits.commit(operation, commit.mark(), |number| {
             guarded(&self.place, operation, || {
                 self.when_there_is_room(|| {

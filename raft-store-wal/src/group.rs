@@ -1,9 +1,10 @@
 //! One group's part of the log, on which its log store and its stable store run.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use raft_core::entry::{Entry, LogOutline};
 use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::records::StableRecords;
@@ -40,7 +41,7 @@ impl Group {
     }
 
     fn take_outline(&self) -> LogOutline {
-        std::mem::take(&mut self.outline.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.outline.lock())
     }
 
     fn group_reader(&self) -> GroupReader {

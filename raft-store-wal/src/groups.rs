@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::{fmt, fs};
 
+use parking_lot::Mutex;
 use raft_core::id::GroupId;
 use raft_core::internal::stores::{WriteSize, with_reserve};
 use raft_core::store::records::{self, StableRecords};
@@ -70,7 +71,7 @@ impl WalGroups {
     /// [`StoreError::InUse`] if stores of the group exist already, [`StoreError::Damaged`] if the group has
     /// snapshots here but was never in this log, [`StoreError::Io`].
     pub fn open(&self, group: GroupId) -> Result<Stores, StoreError> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         self.check_closed(&open, group)?;
         let snapshots = snapshots_of(&self.directory, group);
         let snapshots = FileSnapshotStore::open(&snapshots)?.within(&self.directory);
@@ -102,7 +103,7 @@ impl WalGroups {
     /// [`StoreError::Io`].
     pub fn remove(&self, group: GroupId) -> Result<(), StoreError> {
         let place = self.wal.place();
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         self.check_closed(&open, group)?;
         open.remove(&group);
         if group == FIRST_GROUP {

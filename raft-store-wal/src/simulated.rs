@@ -6,11 +6,10 @@ use std::cell::RefCell;
 use std::fmt::Debug;
 use std::fs::File;
 use std::io;
-use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
 /// A simulated disk below real files.
-pub trait Device: Debug + RefUnwindSafe + Send + Sync {
+pub trait Device: Debug + Send + Sync {
     /// Writes whole sectors at the byte offset `at`.
     ///
     /// # Errors

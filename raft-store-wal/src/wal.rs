@@ -2,10 +2,8 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{
-    Condvar, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
-};
 
+use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 use raft_core::entry::{Entry, LogOutline};
 use raft_core::id::GroupId;
 use raft_core::store::{
@@ -130,22 +128,22 @@ impl Wal {
 
     /// The outline of a group that is in the log, as it was found. Later calls get an empty one.
     pub(crate) fn take_outline(&self, group: GroupId) -> LogOutline {
-        std::mem::take(&mut self.state_mut().group_mut(group).outline)
+        std::mem::take(&mut self.state.write().group_mut(group).outline)
     }
 
     /// The groups that are in the log.
     pub(crate) fn groups(&self) -> Vec<GroupId> {
-        self.state().groups().map(|(group, _)| group).collect()
+        self.state.read().groups().map(|(group, _)| group).collect()
     }
 
     /// Whether a group is in the log.
     pub(crate) fn holds(&self, group: GroupId) -> bool {
-        self.state().holds(group)
+        self.state.read().holds(group)
     }
 
     /// Looks at the state of a group.
     pub(crate) fn look<T>(&self, group: GroupId, with: impl FnOnce(&GroupState) -> T) -> T {
-        self.state().of(group, with)
+        self.state.read().of(group, with)
     }
 
     /// Makes a change durable. The sync is also that of all groups that wait meanwhile.
@@ -166,7 +164,7 @@ impl Wal {
     /// Adds a draft, and waits until no other thread makes a commit. Returns all drafts that wait then, and the
     /// number of the last one. `None` if another thread has committed this one meanwhile.
     fn wait_for_turn(&self, draft: Draft) -> Option<(Turn<'_>, Vec<Draft>, u64)> {
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         queue.drafts.push(draft);
         queue.added += 1;
         let number = queue.added;
@@ -178,10 +176,7 @@ impl Wal {
                 return Some((Turn(self), drafts, queue.added));
             }
             queue.waiting += 1;
-            queue = self
-                .committed
-                .wait(queue)
-                .unwrap_or_else(PoisonError::into_inner);
+            self.committed.wait(&mut queue);
             queue.waiting -= 1;
         }
         None
@@ -207,8 +202,8 @@ impl Wal {
 
         let segment = writer.newest_segment();
         commits.commit(operation, mark, |number| {
-            let written = writer.write(number, &mut drafts, &self.state())?;
-            let mut state = self.state_mut();
+            let written = writer.write(number, &mut drafts, &self.state.read())?;
+            let mut state = self.state.write();
             for frame in written {
                 let log = &mut state.group_mut(frame.group).log;
                 log.bounds = frame.part.bounds.unwrap_or(log.bounds);
@@ -237,7 +232,7 @@ impl Wal {
         if committer.writer.has_begun() {
             self.write_idle_groups_again(committer)?;
         }
-        let first = self.state().first_segment();
+        let first = self.state.read().first_segment();
         let Committer {
             commits, writer, ..
         } = committer;
@@ -249,7 +244,7 @@ impl Wal {
     fn write_idle_groups_again(&self, committer: &mut Committer) -> Result<(), StoreError> {
         let newest = committer.writer.newest_segment();
         // A group that has the log to itself keeps no segments but its own, so a copy would only delay its writes.
-        let is_alone = self.state().groups().count() == 1;
+        let is_alone = self.state.read().groups().count() == 1;
         let is_idle = |group: &GroupState| {
             let segment = match is_alone {
                 true => group.log.index.last_segment(),
@@ -258,7 +253,7 @@ impl Wal {
             segment.is_some_and(|segment| newest.saturating_sub(segment) >= IDLE_SEGMENTS)
         };
         let mut idle: Vec<_> = {
-            let state = self.state();
+            let state = self.state.read();
             let idle = state.groups().filter(|(_, group)| is_idle(group));
             idle.map(|(id, group)| (id, group.log.clone())).collect()
         };
@@ -320,7 +315,7 @@ impl Wal {
 
     /// Whether the segments take [`WASTE_FACTOR`] times the space of all entries, or more.
     fn is_wasteful(&self, writer: &Writer) -> bool {
-        let (state, newest) = (self.state(), writer.newest_segment());
+        let (state, newest) = (self.state.read(), writer.newest_segment());
         let segments = newest - state.first_segment().unwrap_or(newest);
         let needed: u64 = state.groups().map(|(_, it)| it.log.index.bytes()).sum();
         segments.saturating_mul(writer.segment_bytes()) / WASTE_FACTOR >= needed
@@ -328,30 +323,16 @@ impl Wal {
 
     /// A panic inside a commit leaves the counter marked as failed, so a poisoned lock says nothing more.
     fn committer(&self) -> MutexGuard<'_, Committer> {
-        self.committer
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.committer.lock()
     }
 
     /// Changes what other threads wait for.
     fn change_queue(&self, change: impl FnOnce(&mut Queue)) {
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         change(&mut queue);
         if queue.waiting > 0 {
             self.committed.notify_all();
         }
-    }
-
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn state_mut(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn state(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -421,7 +402,7 @@ mod tests {
         let range = log.bounds().unwrap().range();
         let (sender, read) = std::sync::mpsc::channel();
         thread::scope(|scope| {
-            let _locks = (wal.queue(), wal.committer(), wal.state_mut());
+            let _locks = (wal.queue.lock(), wal.committer(), wal.state.write());
             scope.spawn(move || sender.send(reader.read(range, usize::MAX).unwrap()));
             let patience = std::time::Duration::from_secs(60);
             assert_eq!(read.recv_timeout(patience), Ok(entries));
@@ -444,7 +425,7 @@ mod tests {
             for mut stable in groups {
                 scope.spawn(move || stable.set(StableKey::HardState, b"vote").unwrap());
             }
-            while wal.queue().drafts.len() < 5 {
+            while wal.queue.lock().drafts.len() < 5 {
                 thread::yield_now();
             }
             drop(busy);

@@ -4,9 +4,10 @@ use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
+use parking_lot::Mutex;
 use raft_core::Identity;
 use raft_core::id::NodeId;
 use raft_core::wire::Lane;
@@ -55,12 +56,8 @@ impl GrpcStreams {
         }
     }
 
-    fn incoming(&self) -> MutexGuard<'_, Option<mpsc::Receiver<IncomingStream>>> {
-        self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn next_call(&self) -> io::Result<IncomingStream> {
-        let next = poll_fn(|cx| match &mut *self.incoming() {
+        let next = poll_fn(|cx| match &mut *self.incoming.lock() {
             Some(incoming) => incoming.poll_recv(cx),
             // The transport has stopped, and this task is about to end.
             None => Poll::Pending,
@@ -87,7 +84,7 @@ impl Streams for GrpcStreams {
         let _ = self.dialer.set(dialer);
 
         let (listener, incoming) = mpsc::channel(BACKLOG);
-        *self.incoming() = Some(incoming);
+        *self.incoming.lock() = Some(incoming);
         let credentials = Arc::clone(&self.credentials);
         let acceptor = Acceptor::new(local, credentials, &self.config, tasks.clone(), listener);
         self.service.attach(acceptor)
@@ -114,7 +111,7 @@ impl Streams for GrpcStreams {
     }
 
     fn stop(&self) {
-        *self.incoming() = None;
+        *self.incoming.lock() = None;
         if let Some(server) = &self.server {
             server.stop();
         }

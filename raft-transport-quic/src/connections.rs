@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use quinn::{ClientConfig, Connection, Endpoint};
 use raft_core::id::NodeId;
 use raft_core::wire::Lane;
@@ -74,7 +75,7 @@ impl Connections {
     }
 
     fn place(&self, peer: NodeId, address: &str) -> Place {
-        let mut places = self.places();
+        let mut places = self.places.lock();
         if let Some(known) = places.get(&(peer, address.to_owned())) {
             return Arc::clone(known);
         }
@@ -89,16 +90,12 @@ impl Connections {
 
     /// Makes new streams to `peer` use a new connection. Open streams keep theirs.
     pub(crate) fn abandon(&self, peer: NodeId) {
-        for (_, place) in self.places().iter().filter(|((id, _), _)| *id == peer) {
+        for (_, place) in self.places.lock().iter().filter(|((id, _), _)| *id == peer) {
             // If the lock is taken, the connection is being dialed and so is new already.
             if let Ok(mut lease) = place.try_lock() {
                 *lease = Weak::new();
             }
         }
-    }
-
-    fn places(&self) -> MutexGuard<'_, BTreeMap<(NodeId, String), Place>> {
-        self.places.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn dial(&self, endpoint: &Endpoint, peer: NodeId, address: &str) -> io::Result<Lease> {

@@ -4,8 +4,9 @@ use std::future::Future;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quinn::Endpoint;
 use raft_core::Identity;
 use raft_core::id::NodeId;
@@ -123,16 +124,12 @@ impl QuicStreams {
     }
 
     fn endpoint(&self) -> io::Result<Endpoint> {
-        match &*self.state() {
+        match &*self.state.lock() {
             State::Running(running) => Ok(running.endpoint.clone()),
             State::Bound(_) | State::Stopped(_) => {
                 Err(io::Error::other("the transport is not running"))
             }
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -153,7 +150,7 @@ fn with_room_to_be_told(config: &TransportConfig) -> TransportConfig {
 impl Streams for QuicStreams {
     fn start(&self, local: Identity, tasks: &Tasks) -> io::Result<()> {
         self.credentials.begin(local, tasks)?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let State::Bound(socket) = &*state else {
             return Err(io::Error::other("the transport was started or stopped"));
         };
@@ -182,7 +179,7 @@ impl Streams for QuicStreams {
     }
 
     fn stop(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         match std::mem::replace(&mut *state, State::Stopped(None)) {
             State::Bound(_) => {}
             State::Running(running) => {
@@ -205,7 +202,7 @@ impl Streams for QuicStreams {
             let mut callers = self.callers.lock().await;
             callers.close();
             while callers.try_recv().is_ok() {}
-            let drivers = match &*self.state() {
+            let drivers = match &*self.state.lock() {
                 State::Stopped(Some(drivers)) => drivers.clone(),
                 State::Bound(_) | State::Running(_) | State::Stopped(None) => return,
             };

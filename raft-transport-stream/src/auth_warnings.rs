@@ -1,9 +1,9 @@
 //! Limits the warnings of failed handshakes. A peer with wrong credentials retries several times a second, without end.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The time of the latest warning for each reason.
@@ -17,7 +17,7 @@ const REASONS_MAX: usize = 16;
 impl AuthWarnings {
     /// Whether to warn of this reason now.
     pub(crate) fn is_due(&self, reason: String, now: Instant) -> bool {
-        let mut given = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut given = self.0.lock();
         given.retain(|_, at| now.duration_since(*at) < REPEAT_AFTER);
 
         let is_due = given.len() < REASONS_MAX && !given.contains_key(&reason);

@@ -1,9 +1,10 @@
 //! Accepts incoming connections, completes their handshakes, and reads from them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_core::message::Message;
 use raft_core::transport::HOST_MESSAGE_BYTES_MAX;
 use raft_core::wire::{
@@ -185,7 +186,7 @@ impl IncomingStreams {
         let (newest, replaced) = oneshot::channel();
         let is_of_group = !link.joins_hosts || hello.lane == Lane::Snapshot;
         let group = is_of_group.then_some(link.local.group);
-        let mut current = self.current();
+        let mut current = self.current.lock();
         current.retain(|_, replaces| !replaces.is_closed());
         current.insert(((hello.from.node, group), hello.lane), newest);
         replaced
@@ -422,10 +423,6 @@ impl IncomingStreams {
         } else {
             tracing::debug!(%node, peer, %from, ?lane, "an incoming connection closed: {error}");
         }
-    }
-
-    fn current(&self) -> MutexGuard<'_, BTreeMap<(Caller, Lane), oneshot::Sender<()>>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

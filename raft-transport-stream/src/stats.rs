@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::auth_failure::{AuthFailure, HandshakeFailed};
 use raft_core::wire::{Refusal, RefusalReason};
@@ -121,7 +122,12 @@ impl Drop for Raised<'_> {
 
 impl Counters {
     pub(crate) fn refused(&self, refusal: &Refusal) {
-        *self.by_reason().refused.entry(refusal.reason).or_default() += 1;
+        *self
+            .by_reason
+            .lock()
+            .refused
+            .entry(refusal.reason)
+            .or_default() += 1;
     }
 
     pub(crate) fn refused_by_peer(&self, refusal: &Refusal) {
@@ -130,7 +136,12 @@ impl Counters {
             RefusalReason::Other(_) => RefusalReason::Other(0),
             known => known,
         };
-        *self.by_reason().refused_by_peers.entry(reason).or_default() += 1;
+        *self
+            .by_reason
+            .lock()
+            .refused_by_peers
+            .entry(reason)
+            .or_default() += 1;
     }
 
     /// Counts an error of a stream if it is one of trust.
@@ -138,7 +149,7 @@ impl Counters {
         let Some(failed) = HandshakeFailed::within(error) else {
             return;
         };
-        let mut counts = self.by_reason();
+        let mut counts = self.by_reason.lock();
         let side = if failed.by_peer {
             &mut counts.distrusted_by_peers
         } else {
@@ -153,7 +164,7 @@ impl Counters {
     }
 
     pub(crate) fn snapshot(&self) -> TransportStats {
-        let by_reason = self.by_reason().clone();
+        let by_reason = self.by_reason.lock().clone();
         TransportStats {
             inbound_open: self.inbound_open.value(),
             outbound_open: self.outbound_open.value(),
@@ -175,11 +186,5 @@ impl Counters {
             unknown: self.unknown.value(),
             ..by_reason
         }
-    }
-
-    fn by_reason(&self) -> MutexGuard<'_, TransportStats> {
-        self.by_reason
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }

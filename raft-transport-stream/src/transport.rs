@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::Identity;
 use raft_core::id::{GroupId, Incarnation, NodeId, RecoveryEpoch};
 use raft_core::internal::tasks::keep_running;
@@ -96,7 +97,7 @@ impl StreamTransport {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // No code panics while it holds the lock and has changed half of the state.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn begin(&self, local: Identity, is_host: bool, inbox: Inbox) -> io::Result<()> {

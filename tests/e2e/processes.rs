@@ -5,13 +5,13 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::StatusCode;
+use parking_lot::Mutex;
 use raft_admin::http::{AsLocalOperator, HttpClient};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -90,13 +90,13 @@ impl Processes {
             .stderr(log);
 
         let process = Killed(command.spawn().unwrap());
-        self.running.lock().unwrap().insert(id, process);
+        self.running.lock().insert(id, process);
         self.last_started.store(id, Ordering::Relaxed);
     }
 
     /// Closes the standard input of a server that has `--stop-with-parent`. It must end without an error.
     pub(crate) async fn stop(&self, id: u64) {
-        let mut process = self.running.lock().unwrap().remove(&id).unwrap();
+        let mut process = self.running.lock().remove(&id).unwrap();
         drop(process.0.stdin.take());
         let ended = async || {
             process
@@ -110,15 +110,15 @@ impl Processes {
     }
 
     pub(crate) fn kill(&self, id: u64) {
-        self.running.lock().unwrap().remove(&id).unwrap();
+        self.running.lock().remove(&id).unwrap();
     }
 
     pub(crate) fn kill_all(&self) {
-        self.running.lock().unwrap().clear();
+        self.running.lock().clear();
     }
 
     pub(crate) fn signal(&self, id: u64, signal: Signal) {
-        let pid = Pid::from_child(&self.running.lock().unwrap()[&id].0);
+        let pid = Pid::from_child(&self.running.lock()[&id].0);
         kill_process(pid, signal).unwrap();
     }
 

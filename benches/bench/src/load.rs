@@ -2,12 +2,13 @@
 //!
 //! The program that measures the peers compiles this file, too, so that every contender gets the same load.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinSet};
@@ -143,7 +144,7 @@ pub(crate) async fn measure_during<T>(
 
     // A machine may pause for the whole of a short measurement. That is a slow run, not a failed one.
     let give_up = Instant::now() + FIRST_CALL_WITHIN;
-    while lock(&shared.latency).is_empty() && Instant::now() < give_up {
+    while shared.latency.lock().is_empty() && Instant::now() < give_up {
         match callers.try_join_next() {
             Some(caller) => caller.map_err(|error| error.to_string())??,
             None => sleep(RETRY_PAUSE).await,
@@ -159,7 +160,7 @@ pub(crate) async fn measure_during<T>(
 
     let measured = shared.measured(took, usage.with(counts.other_processes), counts);
     if measured.calls == 0 {
-        let last = lock(&shared.last_failure);
+        let last = shared.last_failure.lock();
         return Err(format!("no call succeeded; the last failure: {last:?}"));
     }
     Ok((measured, done))
@@ -167,7 +168,7 @@ pub(crate) async fn measure_during<T>(
 
 impl<O> Shared<O> {
     fn measured(&self, took: Duration, usage: Usage, counts: Counts) -> Measured {
-        let latency = lock(&self.latency);
+        let latency = self.latency.lock();
         let at = |quantile| Duration::from_nanos(latency.value_at_quantile(quantile));
         Measured {
             took,
@@ -199,11 +200,11 @@ impl<O: Operation> Shared<O> {
         match &answer {
             Ok(()) if is_measured => {
                 let nanos = u64::try_from(due.elapsed().as_nanos()).unwrap_or(u64::MAX);
-                lock(&self.latency).saturating_record(nanos);
+                self.latency.lock().saturating_record(nanos);
             }
             Err(CallError::Retryable(error)) if is_measured => {
                 self.failed.fetch_add(1, Ordering::Relaxed);
-                lock(&self.last_failure).clone_from(error);
+                self.last_failure.lock().clone_from(error);
             }
             Ok(()) | Err(_) => {}
         }
@@ -300,10 +301,6 @@ impl Counts {
             other_processes: self.other_processes.since(earlier.other_processes),
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const WARMING_UP: u8 = 0;

@@ -2,7 +2,9 @@
 
 use std::collections::VecDeque;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// The log and the vote of one node. A clone is a handle to the same store.
 #[derive(Clone)]
@@ -29,7 +31,7 @@ impl<E, Id, Vote> MemoryStore<E, Id, Vote> {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Stored<E, Id, Vote>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

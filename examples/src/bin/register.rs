@@ -5,10 +5,11 @@
 
 use std::error::Error;
 use std::io::Read;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::id::{ClusterId, LogIndex};
 use raft_core::node::ProposeOptions;
 use raft_core::snapshot::SnapshotMeta;
@@ -25,28 +26,22 @@ const IDS: [u64; 3] = [1, 2, 3];
 #[derive(Clone, Default)]
 struct Register(Arc<Mutex<Bytes>>);
 
-impl Register {
-    fn value(&self) -> MutexGuard<'_, Bytes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl StateMachine for Register {
     /// Responds to each command with the previous value.
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        let mut value = self.value();
+        let mut value = self.0.lock();
         let write = |entry: &Committed| std::mem::replace(&mut *value, entry.command.clone());
         Ok(batch.iter().map(write).collect())
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        Ok(SnapshotView::of_bytes(self.value().clone()))
+        Ok(SnapshotView::of_bytes(self.0.lock().clone()))
     }
 
     fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {
         let mut value = Vec::new();
         from.read_to_end(&mut value)?;
-        *self.value() = value.into();
+        *self.0.lock() = value.into();
         Ok(())
     }
 }
@@ -95,7 +90,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     for (node, register) in &nodes {
         node.read_barrier(ReadMode::AtLeast(written)).await?;
-        let value = register.value().clone();
+        let value = register.0.lock().clone();
         println!(
             "node {} reads {}",
             node.id(),

@@ -10,8 +10,9 @@ use std::net::SocketAddr;
 use std::os::unix::fs::FileTypeExt as _;
 use std::os::unix::net::UnixListener as BoundListener;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_core::id::NodeId;
 use raft_core::wire::Lane;
 use raft_core::{Identity, Transport};
@@ -100,7 +101,7 @@ impl UnixStreams {
     }
 
     fn take_bound(&self) -> Option<BoundListener> {
-        let mut bound = self.bound.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut bound = self.bound.lock();
         bound.take()
     }
 }

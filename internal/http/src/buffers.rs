@@ -1,12 +1,13 @@
 //! The memory budget that the requests of a server share.
 
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_cluster::api::Problem;
 use raft_core::units::ByteSize;
 use tokio::sync::watch;
@@ -84,7 +85,7 @@ impl Buffers {
     /// Whether the request holds more than its allowance, as a handler that collects its body soon does.
     pub(crate) fn is_beyond_allowance(&self) -> bool {
         let account = self.0.as_ref();
-        account.is_some_and(|account| lock(&account.usage).counted() > 0)
+        account.is_some_and(|account| account.usage.lock().counted() > 0)
     }
 
     /// Assumes that the handler copies the buffers that it holds now, and counts them until [`Self::release_body`].
@@ -112,7 +113,7 @@ impl Buffers {
 
 impl Account {
     fn resize(&self, change: impl FnOnce(&mut Usage)) -> Result<(), Problem> {
-        let mut usage = lock(&self.usage);
+        let mut usage = self.usage.lock();
         let mut changed = *usage;
         change(&mut changed);
 
@@ -120,7 +121,7 @@ impl Account {
         let after = changed.counted();
         if after != before {
             let max = self.budget.limits.borrow().buffer_bytes_max;
-            let mut used = lock(&self.budget.used);
+            let mut used = self.budget.used.lock();
             let others = *used - before;
             if after > before && others > 0 && (others + after) as u64 > max.0 {
                 return Err(exhausted(max));
@@ -133,11 +134,11 @@ impl Account {
 
     /// Makes a change that does not raise [`Usage::counted`].
     fn shrink(&self, change: impl FnOnce(&mut Usage)) {
-        let mut usage = lock(&self.usage);
+        let mut usage = self.usage.lock();
         let before = usage.counted();
         change(&mut usage);
         if before > usage.counted() {
-            *lock(&self.budget.used) -= before - usage.counted();
+            *self.budget.used.lock() -= before - usage.counted();
         }
     }
 }
@@ -182,8 +183,4 @@ fn exhausted(max: ByteSize) -> Problem {
          or use a different node"
     );
     Problem::new(StatusCode::TOO_MANY_REQUESTS, "unavailable", &text)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

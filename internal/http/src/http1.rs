@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -16,6 +16,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -50,12 +51,8 @@ impl Activity {
         }
     }
 
-    fn last(&self) -> MutexGuard<'_, LastRequest> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn note_request(&self, request: &Request<Incoming>) {
-        *self.last() = LastRequest {
+        *self.last.lock() = LastRequest {
             asked_at: Instant::now(),
             is_running: true,
             asks_for_upgrade: request.headers().contains_key(UPGRADE),
@@ -64,7 +61,7 @@ impl Activity {
     }
 
     fn note_response(&self) {
-        let mut last = self.last();
+        let mut last = self.last.lock();
         last.is_running = false;
         last.asks_for_upgrade = false;
     }
@@ -75,8 +72,10 @@ impl Activity {
             // Until then, requests must not pay for this loop.
             capacity.crowded().await;
 
-            let asked_at = self.last().asked_at;
-            let can_announce = capacity.place_wanted().map(|()| self.last().is_running);
+            let asked_at = self.last.lock().asked_at;
+            let can_announce = capacity
+                .place_wanted()
+                .map(|()| self.last.lock().is_running);
             tokio::select! {
                 biased;
                 true = can_announce => break,
@@ -86,7 +85,7 @@ impl Activity {
         }
 
         // A shutdown would replace `Connection: upgrade` in the response.
-        while self.last().asks_for_upgrade {
+        while self.last.lock().asks_for_upgrade {
             sleep(FIRST_REQUEST_WITHIN).await;
         }
     }

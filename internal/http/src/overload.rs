@@ -7,9 +7,10 @@
 //! that leaves a request which has never waited, such as a long poll, shows nothing. After many lost requests the server lets
 //! none wait for a while: it rejects those that find no place, or find the application's runtime behind.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_cluster::internal::erased::boxed;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
@@ -54,7 +55,7 @@ impl Overload {
     /// Counts a lost request. Call it on the application's runtime.
     pub(crate) fn note_lost_request(&self) {
         let now = Instant::now();
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         if state
             .counted_since
             .is_none_or(|since| now - since >= LOST_WITHIN)
@@ -82,7 +83,7 @@ impl Overload {
 
     /// The time since the runtime has last got to the task. `None` unless the latest sign was `within` this time.
     fn lag(&self, within: Duration) -> Option<Duration> {
-        let state = lock(&self.0);
+        let state = self.0.lock();
         let watch = state.watch.as_ref()?;
         let now = Instant::now();
         (now < watch.latest_sign + within).then(|| now - watch.woken)
@@ -94,7 +95,7 @@ async fn wake_regularly(state: Arc<Mutex<State>>) {
         sleep(WAKE_EVERY).await;
 
         let now = Instant::now();
-        let mut state = lock(&state);
+        let mut state = state.lock();
         state
             .watch
             .take_if(|watch| watch.latest_sign + WATCHED_FOR <= now);
@@ -103,10 +104,6 @@ async fn wake_regularly(state: Arc<Mutex<State>>) {
         };
         watch.woken = now;
     }
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -1,12 +1,13 @@
 //! The Raft transport on the port of an HTTP server.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::extract::Request;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use raft_cluster::internal::erased::boxed;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -103,7 +104,7 @@ impl PeerRoute {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Mount>> {
-        self.mount.lock().unwrap_or_else(PoisonError::into_inner)
+        self.mount.lock()
     }
 }
 

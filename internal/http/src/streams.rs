@@ -2,10 +2,11 @@
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::limits::HttpLimits;
@@ -103,7 +104,7 @@ impl Streams {
             return Ok(OpenStream(Some(server.take_slot()?)));
         };
 
-        let mut of_call = of_call.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut of_call = of_call.lock();
         let slot = of_call.upgrade().map_or_else(|| server.take_slot(), Ok)?;
         *of_call = Arc::downgrade(&slot);
         Ok(OpenStream(Some(slot)))

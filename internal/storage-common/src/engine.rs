@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use raft_core::entry::{Entries, Entry, LogOutline};
 use raft_core::id::{ChainLink, GroupId, LogIndex};
 use raft_core::internal::stores::is_reserve_in_use;
@@ -151,7 +152,7 @@ impl<E: Engine> Shared<E> {
     /// Commits the changes of the log and the pending stable records, if there are any.
     fn commit(&self, operation: &'static str, log: Option<&WriteBuffer>) -> Result<(), StoreError> {
         // Locked during the commit, so that older records never overtake newer ones.
-        let mut pending = self.pending();
+        let mut pending = self.pending.lock();
         match (log, pending.take()) {
             (None, None) => self.engine.settle(),
             (log, stable) => self.engine.commit(operation, log, stable),
@@ -160,7 +161,7 @@ impl<E: Engine> Shared<E> {
 
     /// As [`Self::commit`], for [`Engine::stage`].
     fn stage(&self, log: Option<WriteBuffer>) -> Result<(), StoreError> {
-        let mut pending = self.pending();
+        let mut pending = self.pending.lock();
         match (log, pending.take()) {
             (None, None) => Ok(()),
             (log, stable) => self.engine.stage(log, stable),
@@ -174,11 +175,6 @@ impl<E: Engine> Shared<E> {
             Some(entry) => Ok(entry.link()),
             None => Err(self.engine.load()?.0.missing(index, self.engine.place())),
         }
-    }
-
-    /// A panic inside a commit leaves the engine marked as failed, so a poisoned lock says nothing more.
-    fn pending(&self) -> MutexGuard<'_, Option<StableUpdate>> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -271,7 +267,7 @@ impl<E: Engine> StableStore for Stable<E> {
         self.records.insert(key.name().to_owned(), value.to_vec());
         let engine = &self.shared.engine;
         let encoded = records::encode_stable(engine.place(), engine.group(), &self.records)?;
-        *self.shared.pending() = Some((self.records.clone(), encoded));
+        *self.shared.pending.lock() = Some((self.records.clone(), encoded));
         Ok(())
     }
 }

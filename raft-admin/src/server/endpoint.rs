@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
@@ -63,7 +63,7 @@ pub(crate) struct Endpoint {
     client: HttpClient,
     credentials: Option<Arc<Credentials>>,
     /// The time at which the current rejection of the TLS files was first seen, in milliseconds since 1970.
-    rejected_since: std::sync::Mutex<Option<u64>>,
+    rejected_since: parking_lot::Mutex<Option<u64>>,
     /// Reads the certificates again when they change, until the API is dropped.
     _follows_files: JoinSet<()>,
     /// It has the token for requests to other nodes.
@@ -169,10 +169,7 @@ impl Endpoint {
     /// The event with the reason why the changed TLS files are rejected. `None` if they are in use.
     pub(super) fn tls_rejection(&self) -> Option<EventReport> {
         let reason = self.credentials.as_ref()?.rejection();
-        let mut since = self
-            .rejected_since
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut since = self.rejected_since.lock();
         *since = reason.is_some().then(|| since.unwrap_or_else(now));
         Some(EventReport {
             at: (*since)?,

@@ -1,9 +1,9 @@
 //! The recovery epochs that the nodes of one group announce.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::api::NodeReport;
@@ -55,7 +55,7 @@ impl Epochs {
     }
 
     fn heard(&self) -> MutexGuard<'_, Heard> {
-        let mut epochs = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut epochs = self.heard.lock();
         epochs.retain(|_, (_, last)| last.elapsed() < EPOCH_LASTS);
         epochs
     }

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
+use parking_lot::Mutex;
 use raft_core::config::SettingChange;
 use raft_core::consensus::Leadership;
 use raft_core::host::{GroupInfo, Host, HostEvent};
@@ -93,14 +94,14 @@ impl RecentEvents {
 
     /// The text of the latest panic of a background task, unless that was long ago.
     pub(super) fn task_panic(&self) -> Option<String> {
-        let events = self.events();
+        let events = self.events.lock();
         let last = events.iter().rfind(|it| it.report.kind == TASK_PANICKED)?;
         (last.at.elapsed() < PANIC_COUNTS_FOR).then(|| last.report.text.clone())
     }
 
     /// Adds an event that happens now.
     pub(super) fn add(&self, node: u64, kind: &str, text: String) {
-        let mut events = self.events();
+        let mut events = self.events.lock();
         if events.len() == RECENT_EVENTS {
             make_room(&mut events);
         }
@@ -156,14 +157,10 @@ impl RecentEvents {
 
     /// The events after the first `seen` ones, as far as they are still here, and the number of all events.
     fn after(&self, seen: usize) -> (Vec<EventReport>, usize) {
-        let events = self.events();
+        let events = self.events.lock();
         let added = *self.added.borrow();
         let new = events.iter().filter(|it| it.number >= seen);
         (new.map(|it| it.report.clone()).collect(), added)
-    }
-
-    fn events(&self) -> MutexGuard<'_, VecDeque<Kept>> {
-        self.events.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

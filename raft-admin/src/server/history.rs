@@ -1,9 +1,9 @@
 //! The recent throughput and latency of a node or a host, so that the charts of the web UI are filled when it is opened.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_core::host::HostStatus;
 use raft_core::node::{Histogram, Status, StopReason};
 use serde::Serialize;
@@ -64,20 +64,16 @@ impl History {
             Replicas::Lone(node) => Counters::of_node(&node.status().await?),
             Replicas::Hosted(host) => Counters::of_host(&host.status().await?),
         };
-        self.samples().add(counters);
+        self.0.lock().add(counters);
         Ok(())
     }
 
     pub(super) fn report(&self) -> HistoryReport {
         HistoryReport {
-            samples: self.samples().samples.iter().copied().collect(),
+            samples: self.0.lock().samples.iter().copied().collect(),
             now: now(),
             interval: INTERVAL.as_millis(),
         }
-    }
-
-    fn samples(&self) -> MutexGuard<'_, Samples> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use axum::http::StatusCode;
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::host::{GroupError, GroupQuery, GroupState, Host, HostStatus};
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::HostLayer;
@@ -211,9 +212,7 @@ impl HostShared {
     }
 
     pub(super) fn readiness(&self) -> MutexGuard<'_, HostProbe> {
-        self.readiness
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.readiness.lock()
     }
 }
 

@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::host::GroupState;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::{HostLayer, LossHook, StateLoss, set_loss_hook};
@@ -336,7 +337,7 @@ impl Tasks {
 
     /// Forgets the tasks that have ended.
     fn running(&self) -> MutexGuard<'_, BTreeMap<Key, watch::Receiver<Progress>>> {
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.running.lock();
         running.retain(|_, it| it.has_changed().is_ok() && it.borrow().deadline().is_some());
         running
     }

@@ -1,8 +1,9 @@
 //! Tells whether a rolling upgrade from 0.1.6 or earlier is under way.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The last time that a node of 0.1.6 or earlier has announced itself, or has answered an announcement. Clones share it. Only
@@ -17,15 +18,11 @@ const GONE_AFTER: Duration = Duration::from_secs(120);
 impl OlderPeers {
     /// Whether such a node was heard recently.
     pub fn are_running(&self) -> bool {
-        self.heard().is_some_and(|at| at.elapsed() < GONE_AFTER)
+        self.0.lock().is_some_and(|at| at.elapsed() < GONE_AFTER)
     }
 
     pub(super) fn note(&self) {
-        *self.heard() = Some(Instant::now());
-    }
-
-    fn heard(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock() = Some(Instant::now());
     }
 }
 

@@ -1,8 +1,9 @@
 //! The groups of this process that were recovered, with it or without it. Other groups need no memory here.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::id::GroupId;
 use tokio::sync::Notify;
 
@@ -46,7 +47,8 @@ impl Recoveries {
     }
 
     pub(super) fn fence(&self, group: GroupId) -> Fence {
-        self.all()
+        self.heard
+            .lock()
             .get(&group)
             .map(|it| it.fence.clone())
             .unwrap_or_default()
@@ -54,28 +56,30 @@ impl Recoveries {
 
     /// The newest recovery epoch that the replica with the report `own` has heard of, unless it is that of a copy.
     pub(super) fn newest_epoch(&self, own: &NodeReport) -> u64 {
-        self.all()
+        self.heard
+            .lock()
             .get(&GroupId::new(own.group))
             .map_or(0, |it| it.epochs.newest(own))
     }
 
     /// Whether a later epoch was announced, and no round has shown it to be that of a copy. This precedes the fence.
     pub(super) fn seems_given_up(&self, group: GroupId) -> bool {
-        self.all()
+        self.heard
+            .lock()
             .get(&group)
             .is_some_and(|it| it.was_current != Some(true))
     }
 
     /// The groups whose replica on this host was given up.
     pub(super) fn fenced(&self) -> Vec<GroupId> {
-        let all = self.all();
+        let all = self.heard.lock();
         let fenced = all.iter().filter(|(_, it)| it.fence.check().is_err());
         fenced.map(|(group, _)| *group).collect()
     }
 
     /// Records the epoch that `node` has announced to the replica with the report `own`.
     pub(super) fn learn(&self, node: u64, epoch: u64, own: &NodeReport) -> Learnt {
-        let mut all = self.all();
+        let mut all = self.heard.lock();
         let group = GroupId::new(own.group);
         let is_new = epoch > own.recovery_epoch && !all.contains_key(&group);
         if is_new {
@@ -90,7 +94,7 @@ impl Recoveries {
 
     /// Sets the fence of the replica with the report `own`, after all members were asked for their epochs.
     pub(super) fn end_round(&self, own: &NodeReport) {
-        if let Some(recovery) = self.all().get_mut(&GroupId::new(own.group)) {
+        if let Some(recovery) = self.heard.lock().get_mut(&GroupId::new(own.group)) {
             let is_current = recovery.epochs.newest(own) <= own.recovery_epoch;
             let was_current = recovery.was_current.replace(is_current);
             // Only a whole round after the news tells a recovery from a recovered copy.
@@ -102,7 +106,7 @@ impl Recoveries {
 
     /// Forgets the group, unless a later epoch than `own` was announced recently. Returns whether it has.
     pub(super) fn forget_if_over(&self, group: GroupId, own: u64) -> bool {
-        let mut all = self.all();
+        let mut all = self.heard.lock();
         let goes_on = (all.get(&group)).is_some_and(|it| it.epochs.has_later_than(own));
         if !goes_on && let Some(recovery) = all.remove(&group) {
             recovery.fence.set(false);
@@ -110,13 +114,9 @@ impl Recoveries {
         !goes_on
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<GroupId, Recovery>> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The recovery epochs that this host announces, by group.
     pub(super) fn announced(&self) -> MutexGuard<'_, BTreeMap<u64, u64>> {
-        (self.announced.lock()).unwrap_or_else(PoisonError::into_inner)
+        self.announced.lock()
     }
 }
 
@@ -131,7 +131,7 @@ mod tests {
     async fn a_group_is_remembered_only_while_a_later_epoch_is_announced() {
         let (recoveries, own) = (Recoveries::default(), leader([0, 0]));
         let group = GroupId::new(own.group);
-        assert!(!recoveries.learn(3, 0, &own).is_new && recoveries.all().is_empty());
+        assert!(!recoveries.learn(3, 0, &own).is_new && recoveries.heard.lock().is_empty());
         assert!(recoveries.learn(3, 7, &own).is_new && !recoveries.learn(2, 7, &own).is_new);
         let fence = recoveries.fence(group);
         recoveries.end_round(&own);
@@ -141,6 +141,6 @@ mod tests {
         assert!(!recoveries.forget_if_over(group, 0));
         tokio::time::advance(Duration::from_secs(90)).await;
         assert!(recoveries.forget_if_over(group, 0));
-        assert!(recoveries.all().is_empty() && fence.check().is_ok());
+        assert!(recoveries.heard.lock().is_empty() && fence.check().is_ok());
     }
 }

@@ -5,8 +5,8 @@
 //! report shows its effect.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use raft_core::id::GroupId;
 
 use crate::api::About;
@@ -36,11 +36,7 @@ impl Reservations {
     }
 
     pub(super) fn contains(&self, group: GroupId) -> bool {
-        self.groups().contains(&group)
-    }
-
-    fn groups(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().contains(&group)
     }
 }
 
@@ -50,7 +46,7 @@ impl Reservation<'_> {
         &mut self,
         ask: impl Future<Output = (ClusterReport, BTreeMap<u64, About>)>,
     ) -> Result<ClusterReport, String> {
-        self.is_held = self.is_held || self.all.groups().insert(self.group);
+        self.is_held = self.is_held || self.all.0.lock().insert(self.group);
         if !self.is_held {
             return Err(conflict_with(self.node));
         }
@@ -76,7 +72,7 @@ impl Reservation<'_> {
 
     pub(super) fn release(&mut self) {
         if std::mem::take(&mut self.is_held) {
-            self.all.groups().remove(&self.group);
+            self.all.0.lock().remove(&self.group);
         }
     }
 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::http::Uri;
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::id::NodeId;
 use raft_transport_stream::dns::Resolver;
 use serde::{Deserialize, Serialize};
@@ -153,7 +153,7 @@ impl Urls {
     }
 
     pub(super) fn known(&self) -> MutexGuard<'_, BTreeMap<u64, Entry>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 }
 

@@ -264,9 +264,9 @@ async fn a_probe_is_answered_however_many_connections_are_ahead_of_it() {
 async fn a_server_that_stops_finishes_its_requests() {
     let (begun, has_begun) = oneshot::channel();
     let (finish, may_finish) = oneshot::channel::<()>();
-    let once = Arc::new(std::sync::Mutex::new(Some((begun, may_finish))));
+    let once = Arc::new(parking_lot::Mutex::new(Some((begun, may_finish))));
     let slow = get(|| async move {
-        let (begun, may_finish) = once.lock().unwrap().take().unwrap();
+        let (begun, may_finish) = once.lock().take().unwrap();
         begun.send(()).unwrap();
         may_finish.await.unwrap();
         "finished"

@@ -3,13 +3,14 @@
 #![cfg(feature = "metrics")]
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use metrics::{
     Counter, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };
+use parking_lot::Mutex;
 use raft_admin::http::HttpClient;
 use raft_admin::server::{Access, AdminOptions, router};
 use raft_core::consensus::TransferTarget;
@@ -36,7 +37,7 @@ impl Memory {
     fn describe(&self, key: &KeyName, text: &SharedString) {
         assert!(text.ends_with('.'), "{text}");
         assert!(!self.panics_once.swap(false, Ordering::SeqCst), "injected");
-        let mut described = self.described.lock().unwrap();
+        let mut described = self.described.lock();
         described.insert(key.as_str().to_owned());
     }
 
@@ -45,12 +46,12 @@ impl Memory {
             .labels()
             .map(|label| format!("{}={}", label.key(), label.value()));
         let name = format!("{}{{{}}}", key.name(), Vec::from_iter(labels).join(","));
-        let mut values = self.values.lock().unwrap();
+        let mut values = self.values.lock();
         Gauge::from_arc(values.entry(name).or_default().clone())
     }
 
     fn values(&self) -> Values {
-        let values = self.values.lock().unwrap().clone().into_iter();
+        let values = self.values.lock().clone().into_iter();
         let values = values.map(|(name, it)| (name, f64::from_bits(it.load(Ordering::SeqCst))));
         values.collect()
     }
@@ -127,7 +128,7 @@ async fn a_recorder_gets_the_metrics_of_the_page() {
     until(async || memory.values(), is_complete).await;
     let names = names_on_page(&client, &url).await;
     assert!(names.len() > 30, "{names:?}");
-    assert_eq!(*memory.described.lock().unwrap(), names);
+    assert_eq!(*memory.described.lock(), names);
 
     // A node that no longer leads does not know how many failures the group tolerates.
     assert_eq!(value(&memory.values(), "raft_failure_tolerance"), Some(1.0));
@@ -150,7 +151,7 @@ async fn a_recorder_gets_the_metrics_of_a_host() {
     let url = serve(group.router(1, options)).await + "/metrics";
     let names = names_on_page(&HttpClient::new(), &url).await;
     assert!(names.len() > 10, "{names:?}");
-    let described = async || memory.described.lock().unwrap().clone();
+    let described = async || memory.described.lock().clone();
     until(described, |described| described.is_superset(&names)).await;
 }
 

@@ -2,8 +2,8 @@
 
 use std::fmt;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::{
@@ -61,8 +61,8 @@ impl<E: KeyValueEngine> Database<E> {
     }
 
     fn contents(&self) -> MutexGuard<'_, Contents<E>> {
-        let _next = locked(&self.next);
-        locked(&self.contents)
+        let _next = self.next.lock();
+        self.contents.lock()
     }
 }
 
@@ -109,10 +109,12 @@ impl<E: KeyValueEngine> KeyedDatabase for Database<E> {
     }
 
     fn write(&self, operation: &'static str, commit: &Commit<'_>) -> Result<(), StoreError> {
-        locked(&self.commits).commit(operation, commit.mark(), |number| {
-            let store = records::encode_store(self.layout.version(), number);
-            self.contents().write(operation, commit, store)
-        })
+        self.commits
+            .lock()
+            .commit(operation, commit.mark(), |number| {
+                let store = records::encode_store(self.layout.version(), number);
+                self.contents().write(operation, commit, store)
+            })
     }
 }
 
@@ -134,9 +136,4 @@ fn check_log<E: KeyValueEngine>(
     check_ends(place, &records::log_name(key), &bounds, |index| {
         stored_entry(place, index, contents.entry(key, index)?.as_deref())
     })
-}
-
-/// A panic inside a commit leaves the store marked as failed, so a poisoned lock says nothing more.
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

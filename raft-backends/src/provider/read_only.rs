@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::id::{GroupId, LogIndex};
 use raft_core::internal::stores::{
     Salvage, scan_files, share_host_directory, unless_corrupt, with_salvage,
@@ -103,7 +104,7 @@ struct CopiedHost {
 
 impl CopiedHost {
     fn open(&self, group: GroupId) -> Result<Stores, StoreError> {
-        let mut store = self.store.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut store = self.store.lock();
         let stores = self.copy.open(|folder| match store.as_mut() {
             Some(store) if self.groups.contains(&group) => store.open(group),
             Some(_) | None => Err(StoreError::damaged(

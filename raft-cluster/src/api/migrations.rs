@@ -1,9 +1,10 @@
 //! The databases that lack a migration because it has failed, or have one that was edited since.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::id::GroupId;
 use serde::{Deserialize, Serialize};
 
@@ -103,6 +104,6 @@ impl Reasons {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

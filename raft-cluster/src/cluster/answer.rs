@@ -11,7 +11,7 @@ use super::permits::Room;
 use super::readmission::readmit;
 use super::report::own_waits;
 use super::restore;
-use super::state::{Command, HostChange, Profile, lock};
+use super::state::{Command, HostChange, Profile};
 use crate::api::Problem;
 use crate::api::directory::HostState;
 use crate::autopilot::dead_hosts::HostObservation;
@@ -50,7 +50,7 @@ pub(super) async fn answer(local: &Local, request: Request) -> Answer {
 
 fn greet(local: &Local, hello: &Hello) -> Answer {
     let own = local.hello();
-    if lock(&local.contacts).hear(&own, hello) {
+    if local.contacts.lock().hear(&own, hello) {
         local.inboxes.formation.wake();
     }
     Answer::Hello(own)
@@ -152,7 +152,7 @@ async fn permit(
     }
 
     wanted.retain(|claim| obstacles.iter().all(|(group, _)| *group != claim.group));
-    let mut grant = lock(&local.permits).grant(leader, running, &wanted, &room);
+    let mut grant = local.permits.lock().grant(leader, running, &wanted, &room);
     grant.obstacles.extend(obstacles);
     Ok(Answer::Permits(grant))
 }

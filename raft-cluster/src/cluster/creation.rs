@@ -19,7 +19,7 @@ use super::options::check_replicas;
 use super::permits::Room;
 use super::placement::{fill, is_silent};
 use super::reserved::check_creation;
-use super::state::{Command, GroupChange, GroupEntry, Phase, State, lock};
+use super::state::{Command, GroupChange, GroupEntry, Phase, State};
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, HostState, NewPlacedGroup};
 use crate::erased::join_all;
@@ -229,7 +229,10 @@ impl<'a> Creation<'a> {
             .zip(join_all(voters.iter().copied().map(ask)).await)
         {
             if let Answer::Rejected(reason) = answer {
-                lock(&local.full_hosts).insert(*id, (Instant::now(), reason.clone()));
+                local
+                    .full_hosts
+                    .lock()
+                    .insert(*id, (Instant::now(), reason.clone()));
                 obstacle = Some(reason);
             }
         }
@@ -260,7 +263,7 @@ pub(super) fn initial_voters(
         )));
     }
 
-    let mut full = lock(&local.full_hosts);
+    let mut full = local.full_hosts.lock();
     full.retain(|_, (since, _)| since.elapsed() < FULL_LASTS);
     hosts.retain(|it| !it.is_silent && !full.contains_key(&it.id));
     let voters = fill(&hosts, group, kept, replicas.into());

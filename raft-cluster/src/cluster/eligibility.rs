@@ -5,7 +5,7 @@ use raft_core::id::{FoundingId, GroupId};
 use super::directory_id::are_related;
 use super::local::Local;
 use super::messages::Hello;
-use super::state::{Phase, lock, was_removed};
+use super::state::{Phase, was_removed};
 use crate::api::Problem;
 use crate::api::directory::HostState;
 use crate::group_name::may_be_named;
@@ -17,14 +17,14 @@ pub(super) fn outsider_reason(local: &Local) -> Option<String> {
     }
 
     let view = local.view();
-    let Some(disk) = lock(&local.contacts).disk else {
+    let Some(disk) = local.contacts.lock().disk else {
         return Some("it has not read its cluster from its disk yet".to_owned());
     };
     if view.leader().is_none() && !disk.is_in_use {
         if view.directory.is_none() && (disk.was_removed || local.options.only_joins) {
             return Some(local.absence());
         }
-        if let Some(exclusion) = &lock(&local.contacts).exclusion {
+        if let Some(exclusion) = &local.contacts.lock().exclusion {
             return Some(exclusion.reason.clone());
         }
     }
@@ -39,14 +39,14 @@ pub(super) fn outsider_reason(local: &Local) -> Option<String> {
 /// Whether anything tells this host that its cluster has a directory, or has had one.
 pub(super) fn expects_directory(local: &Local) -> bool {
     let own = local.hello();
-    let contacts = lock(&local.contacts);
+    let contacts = local.contacts.lock();
     let mut all = contacts.hellos.values().chain([&own]);
     own.ties.only_joins || all.any(|it| it.recorded_directory().is_some())
 }
 
 /// Fails while this host is in contact with a second cluster of the same name, which may have any name that this one lacks.
 pub(super) fn check_sole_cluster(local: &Local) -> Result<(), Problem> {
-    let mut foreign = Vec::from_iter(lock(&local.contacts).foreign.values().cloned());
+    let mut foreign = Vec::from_iter(local.contacts.lock().foreign.values().cloned());
     foreign.retain(|it| it.is_led && !is_retired_here(local, it));
 
     match foreign.first().filter(|_| local.view().directory.is_some()) {

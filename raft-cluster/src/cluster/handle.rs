@@ -32,7 +32,7 @@ use super::reserved;
 use super::restore::Restores;
 use super::search::{Shortfall, select};
 use super::startup::{await_first_refresh, await_formation};
-use super::state::{Command, GroupChange, lock};
+use super::state::{Command, GroupChange};
 use super::{tasks, verdict};
 use crate::api::directory::{
     DirectoryReport, DirectoryState, GroupRecord, HostRecord, MoveList, NewHost, NewPlacedGroup,
@@ -187,7 +187,7 @@ impl Directory {
     fn find_elsewhere<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Option<GroupRecord>> {
         Box::pin(async move {
             let local = &self.local;
-            let hosts = Vec::from_iter(lock(&local.contacts).hellos.keys().copied());
+            let hosts = Vec::from_iter(local.contacts.lock().hellos.keys().copied());
             let ask = |id| local.ask(id, Question::Find(name.to_owned()), ANSWER_WITHIN);
             let mut found = Vec::from_iter(local.find_in_copies(name));
             for answer in join_all(hosts.into_iter().map(ask)).await {

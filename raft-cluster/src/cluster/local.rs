@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use parking_lot::Mutex;
 use raft_core::host::{GroupState, Host, LinkState};
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::{Holding, HostLayer, ReplicaView};
@@ -20,7 +21,7 @@ use super::directory_id::are_related;
 use super::messages::{Answer, Environment, Hello, Question, Request, Ties};
 use super::options::DirectoryOptions;
 use super::permits::Permits;
-use super::state::{Backlog, Command, LocalCopy, Profile, lock, was_removed};
+use super::state::{Backlog, Command, LocalCopy, Profile, was_removed};
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, HostRecord, HostState};
 
@@ -120,7 +121,7 @@ impl Local {
     }
 
     pub(super) fn view(&self) -> Arc<View> {
-        Arc::clone(&lock(&self.view))
+        Arc::clone(&self.view.lock())
     }
 
     /// The deadline of a step that needs a quorum. It allows for an election.
@@ -163,7 +164,7 @@ impl Local {
 
     /// Set if this host's directory must decide nothing, because a different one is the cluster's.
     pub(super) fn outranked(&self) -> Option<Exclusion> {
-        let exclusion = lock(&self.contacts).exclusion.clone()?;
+        let exclusion = self.contacts.lock().exclusion.clone()?;
         let view = self.view();
         let own = view
             .directory_id()
@@ -176,7 +177,7 @@ impl Local {
 
     /// The reason why this host has no directory, with the remedy.
     pub(super) fn absence(&self) -> String {
-        let contacts = lock(&self.contacts);
+        let contacts = self.contacts.lock();
         let mut hellos = contacts.hellos.values();
         let disk = contacts.disk.unwrap_or_default();
 
@@ -265,7 +266,7 @@ impl Local {
     /// The group of a name in the newest copy that has one.
     pub(super) fn find_in_copies(&self, name: &str) -> Option<GroupRecord> {
         // The copy of a retired host is never updated, and that of a host which has begun alone has different groups.
-        let disk = lock(&self.contacts).disk.unwrap_or_default();
+        let disk = self.contacts.lock().disk.unwrap_or_default();
         let lost = disk.former.filter(|_| !disk.is_retired());
         let newest = self
             .view()
@@ -303,7 +304,9 @@ impl Local {
             directory: view.directory_id(),
             epoch: view.directory.as_ref().map_or(0, |it| it.epoch.get()),
             is_led: view.leader().is_some(),
-            reaches_all: lock(&self.contacts)
+            reaches_all: self
+                .contacts
+                .lock()
                 .unanswered
                 .as_ref()
                 .is_some_and(Vec::is_empty),
@@ -312,7 +315,7 @@ impl Local {
     }
 
     fn ties(&self, view: &View) -> Ties {
-        let disk = lock(&self.contacts).disk.unwrap_or_default();
+        let disk = self.contacts.lock().disk.unwrap_or_default();
         let mut ties = Ties {
             knows_rejoin: true,
             former: disk.former,
@@ -329,7 +332,7 @@ impl Local {
         };
 
         if self.options.only_joins && view.directory.is_none() {
-            ties.listed.clone_from(&lock(&self.contacts).listed);
+            ties.listed.clone_from(&self.contacts.lock().listed);
         }
 
         if let Some(copy) = self.copy().filter(|it| it.read().census_epoch.is_some()) {
@@ -344,7 +347,9 @@ impl Local {
 
     /// Asks a different host.
     pub(super) async fn ask(&self, host: u64, question: Question, within: Duration) -> Answer {
-        let greeted = lock(&self.contacts)
+        let greeted = self
+            .contacts
+            .lock()
             .hellos
             .get(&host)
             .and_then(|it| it.profile.url.clone());
@@ -398,7 +403,7 @@ impl Inbox {
     }
 
     pub(super) fn add(&self, news: &Backlog) {
-        let mut backlog = lock(&self.backlog);
+        let mut backlog = self.backlog.lock();
         backlog.has_all |= news.has_all;
         backlog.groups.extend(&news.groups);
         if news.has_all || !news.groups.is_empty() {
@@ -408,7 +413,7 @@ impl Inbox {
 
     /// Moves the news to the task's own backlog.
     pub(super) fn drain_into(&self, own: &mut Backlog) {
-        let news = std::mem::take(&mut *lock(&self.backlog));
+        let news = std::mem::take(&mut *self.backlog.lock());
         own.has_all |= news.has_all;
         own.groups.extend(news.groups);
     }

@@ -13,7 +13,7 @@ use super::local::{Local, NO_QUORUM, SLICE};
 use super::messages::{Answer, Question, Waits};
 use super::placement::{is_silent, needs_zone, without};
 use super::reserved;
-use super::state::{GroupEntry, LocalCopy, Members, Phase, lock};
+use super::state::{GroupEntry, LocalCopy, Members, Phase};
 use super::step::Gap;
 use crate::api::Problem;
 use crate::api::directory::{
@@ -288,7 +288,7 @@ async fn all_waits(local: &Local, groups: &[u64]) -> Vec<Waits> {
 
 /// Answers [`Question::Waits`].
 pub(super) fn own_waits(local: &Local, groups: &[u64]) -> Waits {
-    let waits = lock(&local.waits);
+    let waits = local.waits.lock();
     let mut by_reason = BTreeMap::new();
     for (group, reason) in waits.iter() {
         let first = || WaitReport {

@@ -10,7 +10,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::directory_id::is_rebuilt;
 use super::local::Local;
 use super::messages::Hello;
-use super::state::lock;
 use crate::erased::boxed;
 
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -61,7 +60,7 @@ fn is_forming(local: &Local) -> bool {
     }
 
     let own = local.hello();
-    let contacts = lock(&local.contacts);
+    let contacts = local.contacts.lock();
     let all = || contacts.hellos.values().chain([&own]);
 
     let can_join = all().any(|it| it.is_led);
@@ -72,7 +71,7 @@ fn is_forming(local: &Local) -> bool {
 /// Whether the last greetings have not found a host that the formation needs.
 fn lacks_host(local: &Local) -> bool {
     let own = local.hello();
-    let contacts = lock(&local.contacts);
+    let contacts = local.contacts.lock();
     let Some(unanswered) = &contacts.unanswered else {
         return false;
     };

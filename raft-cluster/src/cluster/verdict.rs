@@ -12,7 +12,7 @@ use super::directory_id;
 use super::local::{Local, SLICE};
 use super::readmission::is_superseded;
 use super::report::{condition, scan};
-use super::state::{Phase, lock};
+use super::state::Phase;
 use crate::api::directory::HostState;
 use crate::api::{HostVerdict, Problem};
 use crate::erased::spawn_blocking;
@@ -27,7 +27,7 @@ pub(super) fn complete(local: &Local, status: &HostStatus, verdict: &mut HostVer
     verdict.directory_problem = problem.or_else(|| {
         lacks_vote.then(|| "it gets its vote back, so wait before you stop another host".to_owned())
     });
-    verdict.forgotten = lock(&local.forgotten).len();
+    verdict.forgotten = local.forgotten.lock().len();
     verdict.has_groups_max = status.groups.total() >= local.host.limits().groups_max;
 
     verdict.retired_hosts = local

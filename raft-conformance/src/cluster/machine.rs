@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::io::Read;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::{Committed, SnapshotView, StateMachine, StateMachineError};
 
@@ -18,7 +19,7 @@ impl Numbers {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, BTreeSet<u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

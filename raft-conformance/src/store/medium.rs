@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::vec;
 
+use parking_lot::{Mutex, MutexGuard};
 use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64;
 
@@ -188,7 +189,7 @@ impl Medium {
 
     fn disk(&self) -> MutexGuard<'_, Disk> {
         // No operation leaves the disk half changed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

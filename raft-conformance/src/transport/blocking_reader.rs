@@ -1,7 +1,8 @@
 //! Blocks a thread at a chosen byte until the test lets it continue.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
 
 /// The test's end. Dropping it opens the valve for good, so no thread is left behind.
@@ -60,8 +61,7 @@ impl Pipe {
         self.note(offset);
         let mut open_to = self.shared.lock();
         while *open_to <= offset {
-            let moved = self.shared.moved.wait(open_to);
-            open_to = moved.unwrap_or_else(PoisonError::into_inner);
+            self.shared.moved.wait(&mut open_to);
         }
         *open_to - offset
     }
@@ -78,7 +78,7 @@ impl Pipe {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, u64> {
-        self.open_to.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open_to.lock()
     }
 }
 

@@ -1,8 +1,9 @@
 //! The receiver's snapshot store. It can be slow or full, or discard its data.
 
 use std::io::{self, Read, Write};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::id::{LogId, LogIndex};
 use raft_core::memory::MemoryStores;
 use raft_core::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
@@ -124,7 +125,7 @@ impl Shelf {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<SnapshotMeta>> {
-        self.finished.lock().unwrap_or_else(PoisonError::into_inner)
+        self.finished.lock()
     }
 }
 

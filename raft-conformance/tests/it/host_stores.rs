@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_conformance::{HostStoreBackend, directory};
 use raft_core::id::GroupId;
 use raft_core::memory::{MemoryHostStores, MemoryStores};
@@ -22,9 +23,9 @@ fn on_directories() -> impl HostStoreBackend {
     let (root, disks) = (directory(), Arc::<Mutex<Vec<MemoryStores>>>::default());
     move || -> Box<dyn HostStore> {
         let disks = Arc::clone(&disks);
-        disks.lock().unwrap().iter().for_each(MemoryStores::crash);
+        disks.lock().iter().for_each(MemoryStores::crash);
         let open = move |path: &Path| {
-            let (mut disks, file) = (disks.lock().unwrap(), path.join("number"));
+            let (mut disks, file) = (disks.lock(), path.join("number"));
             if !file.exists() {
                 fs::write(&file, disks.len().to_string()).unwrap();
                 disks.push(MemoryStores::new());

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use raft_conformance::TestedMachine;
 use raft_conformance::state_machine::*;
 use raft_core::sessions::Sessions;
@@ -50,7 +51,7 @@ struct List {
 
 impl List {
     fn contents(&self) -> Contents {
-        self.contents.lock().unwrap().clone()
+        self.contents.lock().clone()
     }
 
     fn commit(&self, mut contents: Contents, records: Records) {
@@ -61,7 +62,7 @@ impl List {
                 None => contents.1.remove(&key),
             };
         }
-        *self.contents.lock().unwrap() = contents.clone();
+        *self.contents.lock() = contents.clone();
         match self.bug {
             Bug::WritesRecordsWhenClosed => contents.1.clear(),
             Bug::WritesSessionsWhenClosed => contents.1.retain(|key, _| *key == 0),
@@ -111,7 +112,7 @@ impl DurableStateMachine for List {
         let (bug, mut frozen, live) = (self.bug, self.contents(), Arc::clone(&self.contents));
         Ok(SnapshotView::new(move |out| {
             match bug {
-                Bug::ViewIsNotFrozen => frozen = live.lock().unwrap().clone(),
+                Bug::ViewIsNotFrozen => frozen = live.lock().clone(),
                 Bug::SnapshotForgetsANumber => drop(frozen.0.pop()),
                 _ => {}
             }
@@ -126,7 +127,7 @@ impl DurableStateMachine for List {
         let file = self.file.display().to_string();
         Ok(Some(DigestView::new(move |hasher| {
             match bug {
-                Bug::DigestIsNotFrozen => numbers.clone_from(&live.lock().unwrap().0),
+                Bug::DigestIsNotFrozen => numbers.clone_from(&live.lock().0),
                 Bug::DigestHasTheFileName => hasher.add(&[file.as_bytes()])?,
                 Bug::DigestForgetsNumbers => numbers.truncate(9),
                 _ => {}
@@ -149,7 +150,7 @@ impl DurableStateMachine for List {
         }
         match self.bug {
             Bug::RestoreKeepsTheSnapshotsRecords => {
-                *self.contents.lock().unwrap() = (numbers, of_snapshot);
+                *self.contents.lock() = (numbers, of_snapshot);
             }
             _ => self.commit((numbers, BTreeMap::new()), records),
         }

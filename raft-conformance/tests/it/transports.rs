@@ -1,7 +1,8 @@
 //! The transport of this crate fulfils its contract.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_conformance::transport::{Delivery, Endpoint, Heal, TransportBackend};
 use raft_core::Identity;
 use raft_core::id::NodeId;
@@ -31,7 +32,7 @@ impl TransportBackend for Memory {
         let network = self.0.clone();
         let chance = Mutex::new(Pcg32::seed_from_u64(seed));
         network.lose_when(move |_| {
-            let mut chance = chance.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut chance = chance.lock();
             chance.next_u32() % 4 == 0
         });
         Some(Box::new(move || network.heal()))

@@ -17,8 +17,10 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::SystemTime;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::files::{
     Digester, FileDigest, Temporary, at, copy, corrupt, link_or_copy, names, remove_needless,
@@ -125,7 +127,7 @@ impl StateDirectory {
     /// The directory of the database. It exists, and is empty at first. It is a different one after each
     /// [restore](Self::restore).
     pub fn current(&self) -> PathBuf {
-        lock(&self.0.current).clone()
+        self.0.current.lock().clone()
     }
 
     /// Takes a checkpoint. `create` gets a path that does not exist. It makes a directory there with the files of
@@ -236,7 +238,7 @@ impl StateDirectory {
             return Ok(());
         }
         // A checkpoint is held until a snapshot names it, so the holds are looked at first.
-        let holds = lock(&self.0.holds);
+        let holds = self.0.holds.lock();
         let held: Vec<u64> = holds.iter().filter_map(|it| Some(*it.upgrade()?)).collect();
         let named = named().map_err(io::Error::other)?;
         needless.retain(|number| !held.contains(number) && !named.contains(number));
@@ -256,7 +258,7 @@ impl StateDirectory {
     }
 
     fn hold(&self, number: u64) -> Hold {
-        let (hold, mut holds) = (Arc::new(number), lock(&self.0.holds));
+        let (hold, mut holds) = (Arc::new(number), self.0.holds.lock());
         holds.retain(|hold| hold.strong_count() > 0);
         holds.push(Arc::downgrade(&hold));
         hold
@@ -274,9 +276,9 @@ impl StateDirectory {
     /// Reads a file for its digest, unless that is known.
     fn digest(&self, path: &Path, stamp: &Stamp) -> io::Result<FileDigest> {
         if self.0.doubt.swap(false, Ordering::Relaxed) {
-            lock(&self.0.known).clear();
+            self.0.known.lock().clear();
         }
-        let known = lock(&self.0.known).get(stamp).copied();
+        let known = self.0.known.lock().get(stamp).copied();
         known.map_or_else(|| Ok(Digester::of_file(path)?.digest()), Ok)
     }
 
@@ -313,7 +315,7 @@ impl StateDirectory {
 
     /// Locks the directory `incoming`. The value is the number of the latest receiver.
     pub(super) fn receiver(&self) -> MutexGuard<'_, u64> {
-        lock(&self.0.receiver)
+        self.0.receiver.lock()
     }
 
     pub(super) fn is(&self, other: &Self) -> bool {
@@ -382,7 +384,7 @@ impl Checkpoint {
                 known.insert(stamp(&files, name)?, *digest);
             }
         }
-        *lock(&self.home.0.known) = known;
+        *self.home.0.known.lock() = known;
         self.keep(manifest)
     }
 
@@ -424,7 +426,7 @@ impl NewState {
         let (home, new) = (&self.home.0, &self.directory.path);
         let name = new.file_name().unwrap_or_default().to_string_lossy();
         write_active(&home.path, &name)?;
-        let former = std::mem::replace(&mut *lock(&home.current), new.clone());
+        let former = std::mem::replace(&mut *home.current.lock(), new.clone());
         remove_needless(&former);
         Ok(())
     }
@@ -486,8 +488,4 @@ fn stamp(directory: &Path, name: &str) -> io::Result<Stamp> {
     let inode = 0;
     let changed = found.modified().map_err(at(&path))?;
     Ok((changed, name.to_owned(), found.len(), inode))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,8 +1,9 @@
 //! A [`Node`] without an event loop, so that the simulator runs subscriptions, leader tasks and waits as programs do.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::groups::Parts;

@@ -4,8 +4,10 @@
 //! write to them, because the group may be started again, or be deleted and created again.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Weak};
 use std::{fmt, io};
+
+use parking_lot::{Mutex, RwLock};
 
 use crate::id::{LogId, LogIndex};
 use crate::node::workers::loan::stopped;
@@ -42,16 +44,16 @@ impl SnapshotGate {
     /// Waits for the calls in progress, and drops the store and its sinks. A sink may hold the store's lock, and changes
     /// files when it is dropped.
     pub fn close(&self) {
-        let mut store = self.0.store.write().unwrap_or_else(PoisonError::into_inner);
-        for sink in lock(&self.0.sinks).drain(..).filter_map(|it| it.upgrade()) {
-            *lock(&sink) = None;
+        let mut store = self.0.store.write();
+        for sink in self.0.sinks.lock().drain(..).filter_map(|it| it.upgrade()) {
+            *sink.lock() = None;
         }
         *store = None;
     }
 
     fn gated(&self, sink: Box<dyn SnapshotSink>) -> Box<dyn SnapshotSink> {
         let (gate, sink) = (Arc::clone(&self.0), Arc::new(Mutex::new(Some(sink))));
-        let mut sinks = lock(&self.0.sinks);
+        let mut sinks = self.0.sinks.lock();
         sinks.retain(|it| it.strong_count() > 0);
         sinks.push(Arc::downgrade(&sink));
         Box::new(GatedSink { gate, sink })
@@ -66,7 +68,7 @@ impl Drop for GateGuard {
 
 impl GatedSink {
     fn with<T>(&self, call: impl FnOnce(&mut dyn SnapshotSink) -> io::Result<T>) -> io::Result<T> {
-        let called = pass(&self.gate, |_| match lock(&self.sink).as_mut() {
+        let called = pass(&self.gate, |_| match self.sink.lock().as_mut() {
             Some(sink) => call(sink.as_mut()),
             None => Err(io::Error::other(stopped())),
         });
@@ -74,18 +76,14 @@ impl GatedSink {
     }
 
     fn end<T>(&self, call: impl FnOnce(Box<dyn SnapshotSink>) -> T) -> Result<T, StoreError> {
-        pass(&self.gate, |_| lock(&self.sink).take().map(call))?.ok_or_else(stopped)
+        pass(&self.gate, |_| self.sink.lock().take().map(call))?.ok_or_else(stopped)
     }
 }
 
 /// Makes a call, unless the gate is closed. The gate stays open meanwhile.
 fn pass<T>(gate: &Gate, call: impl FnOnce(&dyn SnapshotStore) -> T) -> Result<T, StoreError> {
-    let store = gate.store.read().unwrap_or_else(PoisonError::into_inner);
+    let store = gate.store.read();
     Ok(call(store.as_deref().ok_or_else(stopped)?))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl SnapshotStore for SnapshotGate {
@@ -142,7 +140,7 @@ impl io::Write for GatedSink {
 
 impl SnapshotSink for GatedSink {
     fn kept(&self) -> ContentDigest {
-        let sink = lock(&self.sink);
+        let sink = self.sink.lock();
         sink.as_ref().map_or(ContentDigest::NOTHING, |it| it.kept())
     }
 

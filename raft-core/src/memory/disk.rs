@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::log_image::{LogImage, PLACE};
 use crate::id::LogId;
@@ -81,5 +82,5 @@ impl Handle {
 
 pub(super) fn lock(disk: &Mutex<Disk>) -> MutexGuard<'_, Disk> {
     // No call leaves the disk half changed, so a panic elsewhere does not damage it.
-    disk.lock().unwrap_or_else(PoisonError::into_inner)
+    disk.lock()
 }

@@ -1,10 +1,11 @@
 //! The stores of a host in memory.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::{fmt, io};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::log_image::PLACE;
 use super::stores::MemoryStores;
@@ -72,7 +73,7 @@ impl MemoryHostStores {
 
     fn lock(&self) -> MutexGuard<'_, Disk> {
         // No call leaves the disk half changed.
-        self.disk.lock().unwrap_or_else(PoisonError::into_inner)
+        self.disk.lock()
     }
 }
 

@@ -1,7 +1,9 @@
 //! The stores of a node in memory: they outlive the node, and they can crash.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::disk::{Disk, Handle, lock};
 use super::log::MemoryLog;

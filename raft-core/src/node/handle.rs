@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::backup::{BackupDescription, BackupMeta};
@@ -118,7 +119,7 @@ impl Surroundings {
 
 impl Shared {
     pub(crate) fn config(&self) -> Arc<Config> {
-        Arc::clone(&self.config.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.config.lock())
     }
 }
 
@@ -278,7 +279,7 @@ impl Node {
             DELEGATED => {
                 let leader = self.shared.leadership.get().leader?;
                 let links = self.shared.host.links_heard.lock();
-                *links.unwrap_or_else(PoisonError::into_inner).get(&leader)?
+                *links.get(&leader)?
             }
             _ => Timestamp::from_nanos(heard.checked_sub(1)?),
         };

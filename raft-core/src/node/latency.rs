@@ -1,9 +1,10 @@
 //! Measures how long the parts of a node's work take.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use crate::id::{LogIndex, NodeId};
@@ -93,7 +94,7 @@ pub(crate) struct SharedLatencies(Arc<Mutex<Latencies>>);
 
 impl SharedLatencies {
     pub(crate) fn lock(&self) -> MutexGuard<'_, Latencies> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

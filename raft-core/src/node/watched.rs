@@ -1,7 +1,6 @@
 //! A value that tasks can watch. Most replicas of a host have no watcher, so the channel is made for the first one.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// Has one writer.
@@ -27,12 +26,12 @@ impl<T: Clone> Watched<T> {
     }
 
     pub(crate) fn get(&self) -> T {
-        self.state().value.clone()
+        self.0.lock().value.clone()
     }
 
     /// Tells the watchers, and returns the former value.
     pub(crate) fn replace(&self, value: T) -> T {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let channel = state.channel.clone();
         state.has_changed = true;
         let former = std::mem::replace(&mut state.value, value.clone());
@@ -46,7 +45,7 @@ impl<T: Clone> Watched<T> {
 
     /// A receiver that has seen only the first value.
     pub(crate) fn subscribe(&self) -> watch::Receiver<T> {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let known = state.channel.take();
         let channel = known.unwrap_or_else(|| watch::Sender::new(state.value.clone()));
         let mut receiver = channel.subscribe();
@@ -59,12 +58,8 @@ impl<T: Clone> Watched<T> {
 
     /// Tells present and future watchers that the value stays as it is.
     pub(crate) fn close(&self) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         (state.channel, state.is_closed) = (None, true);
-    }
-
-    fn state(&self) -> MutexGuard<'_, State<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,8 +1,8 @@
 //! The concurrent commands of a client. Callers beyond the window wait in a [line](crate::waiting_line).
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -62,7 +62,7 @@ impl Window {
 
     /// Takes a place, unless the caller would have to wait.
     pub(super) fn try_enter(&self) -> Option<Ticket<'_>> {
-        let sequence = self.taken().take()?;
+        let sequence = self.taken.lock().take()?;
         Some(self.ticket(sequence))
     }
 
@@ -70,7 +70,7 @@ impl Window {
     pub(super) async fn enter(&self) -> Ticket<'_> {
         let origin = Origin::current();
         let mut waiter = {
-            let mut taken = self.taken();
+            let mut taken = self.taken.lock();
             if let Some(sequence) = taken.take() {
                 return self.ticket(sequence);
             }
@@ -94,7 +94,7 @@ impl Window {
 
     /// Passes the places that become free straight to waiting callers.
     fn settle(&self, sequence: u64) {
-        let mut taken = self.taken();
+        let mut taken = self.taken.lock();
         taken.settle(sequence);
         if taken.waiting.is_empty() {
             return;
@@ -120,10 +120,6 @@ impl Window {
 
     fn now(&self) -> Timestamp {
         Timestamp::ZERO + self.start.elapsed()
-    }
-
-    fn taken(&self) -> MutexGuard<'_, Taken> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -164,7 +160,7 @@ impl Ticket<'_> {
 
     /// Every command below this number is settled.
     pub(super) fn acknowledged_below(&self) -> Sequence {
-        Sequence(self.window.taken().floor)
+        Sequence(self.window.taken.lock().floor)
     }
 }
 
@@ -172,7 +168,7 @@ impl Drop for Ticket<'_> {
     fn drop(&mut self) {
         if let Some(place) = self.waited {
             let now = self.window.now();
-            let mut taken = self.window.taken();
+            let mut taken = self.window.taken.lock();
             taken.waiting.note_late_turn(place, now);
         }
         self.window.settle(self.sequence);
@@ -186,7 +182,7 @@ impl Drop for Waiter<'_> {
         }
 
         let now = self.window.now();
-        self.window.taken().waiting.give_up(self.place, now);
+        self.window.taken.lock().waiting.give_up(self.place, now);
         if let Ok(sequence) = self.turn.try_recv() {
             self.window.settle(sequence);
         }

@@ -5,8 +5,10 @@
 
 use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe, PanicHookInfo, catch_unwind};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::thread;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::sample::MAY_SAMPLE;
 
@@ -64,7 +66,7 @@ pub fn try_made_up<T>(trial: impl FnOnce() -> T) -> Option<T> {
 }
 
 fn lock_filter() -> MutexGuard<'static, Filter> {
-    FILTER.lock().unwrap_or_else(PoisonError::into_inner)
+    FILTER.lock()
 }
 
 fn address_of(hook: &Hook) -> usize {

@@ -1,6 +1,8 @@
 //! The size of a machine's session tables, for the node's status.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// The size of the tables of [`Sessions`](crate::sessions::Sessions) after the last applied command. Entries
 /// expire only when a command is applied, so the numbers do not fall while the group is idle.
@@ -37,10 +39,10 @@ impl SessionMeter {
     }
 
     pub(crate) fn reading(&self) -> Reading {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 
     pub(crate) fn set(&self, reading: Reading) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = reading;
+        *self.0.lock() = reading;
     }
 }

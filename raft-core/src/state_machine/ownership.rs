@@ -6,8 +6,8 @@
 
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::StateMachine;
@@ -101,7 +101,7 @@ impl Ownership {
 
     /// Notes the facts that a service knows when it has opened the database.
     pub(crate) fn place(&self, data_directory: PathBuf, standing: Standing) {
-        let mut facts = self.facts();
+        let mut facts = self.0.lock();
         facts.data_directory = Some(data_directory);
         facts.standing = standing;
     }
@@ -109,7 +109,7 @@ impl Ownership {
     /// Makes this replica the owner from the next transaction on. Fails for the database of a different cluster, group or node.
     pub(crate) fn bind(&self, binding: Binding) -> Result<(), StateMachineError> {
         let replica = binding.replica;
-        let mut facts = self.facts();
+        let mut facts = self.0.lock();
         facts.group = replica.group;
         facts.is_hosted = binding.is_hosted;
         facts.data_directory = facts.data_directory.take().or(binding.data_directory);
@@ -138,12 +138,12 @@ impl Ownership {
 
     /// The owner to store.
     pub(crate) fn current(&self) -> Option<Owner> {
-        self.facts().current
+        self.0.lock().current
     }
 
     /// Whether the database is that of an earlier replica of this node and group. Its position then means nothing.
     pub(crate) fn is_left_over(&self) -> bool {
-        self.facts().is_left_over
+        self.0.lock().is_left_over
     }
 
     /// Fails if the records name `stored`, and that is a different replica than the one which has found them empty.
@@ -157,7 +157,7 @@ impl Ownership {
     /// Fails unless the database may have a state of the group that was bootstrapped as `founding`. That is `None` for a state from
     /// before the group's first election, which is not enough to replace a database that is left over.
     pub(crate) fn check(&self, founding: Option<FoundingId>) -> Result<(), StateMachineError> {
-        let facts = self.facts();
+        let facts = self.0.lock();
         let Some(found) = facts.found else {
             return Ok(());
         };
@@ -177,7 +177,7 @@ impl Ownership {
     /// As [`Self::check`], and stores `founding` from the next transaction on.
     pub(crate) fn enter(&self, founding: Option<FoundingId>) -> Result<(), StateMachineError> {
         self.check(founding)?;
-        if let Some(current) = &mut self.facts().current {
+        if let Some(current) = &mut self.0.lock().current {
             current.founding = founding.or(current.founding);
         }
         Ok(())
@@ -185,7 +185,7 @@ impl Ownership {
 
     /// Fails if the database may not become the first state of its group.
     pub(crate) fn check_adoption(&self) -> Result<(), StateMachineError> {
-        let facts = self.facts();
+        let facts = self.0.lock();
         match facts.found.filter(|_| facts.is_left_over) {
             Some(found) => Err(StateMachineError::new(format!(
                 "its database has the records of an earlier replica of {found}, through entry {}, and no member has the state of \
@@ -198,13 +198,13 @@ impl Ownership {
 
     /// A snapshot has replaced the state and the records.
     pub(crate) fn note_replaced(&self) {
-        let mut facts = self.facts();
+        let mut facts = self.0.lock();
         facts.found = None;
         facts.is_left_over = false;
     }
 
     pub(crate) fn standing(&self) -> Standing {
-        let facts = self.facts();
+        let facts = self.0.lock();
         // The node that a group grew from may keep that configuration, and return with a new disk.
         match facts.is_named_alone && facts.standing != Standing::Created {
             true => Standing::Named,
@@ -220,7 +220,7 @@ impl Ownership {
         replaced_at: LogIndex,
     ) -> Result<(), StateMachineError> {
         let has_position = machine.last_applied().is_some();
-        let facts = self.facts();
+        let facts = self.0.lock();
         // An earlier replica that has applied no command has only rows from before the group, which it may never have sent.
         let is_of_group = has_position || (facts.is_left_over && facts.found_at.index > BOOTSTRAP);
         let Some(data_directory) = facts.data_directory.clone().filter(|_| !is_of_group) else {
@@ -235,10 +235,6 @@ impl Ownership {
         };
         drop(facts);
         copy.keep(machine.snapshot()?, replaced_at)
-    }
-
-    fn facts(&self) -> MutexGuard<'_, Facts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::hard_state::Identity;
@@ -204,7 +205,10 @@ impl Inbox {
         snapshots: Arc<dyn SnapshotStore>,
     ) -> Self {
         let replica = Recipient::new(snapshots, Some((identity, serial)));
-        self.groups().insert(identity.group, Arc::clone(&replica));
+        self.lanes
+            .groups
+            .write()
+            .insert(identity.group, Arc::clone(&replica));
         self.of(replica)
     }
 
@@ -216,14 +220,17 @@ impl Inbox {
         snapshots: Arc<dyn SnapshotStore>,
     ) -> Self {
         let replica = Recipient::new(snapshots, Some((identity, serial)));
-        *replica.admission() = Admission::Nothing;
-        self.groups().insert(identity.group, Arc::clone(&replica));
+        *replica.admission.lock() = Admission::Nothing;
+        self.lanes
+            .groups
+            .write()
+            .insert(identity.group, Arc::clone(&replica));
         self.of(replica)
     }
 
     /// Undoes [`Inbox::add_group`].
     pub fn remove_group(&self, group: GroupId) {
-        self.groups().remove(&group);
+        self.lanes.groups.write().remove(&group);
     }
 
     /// In a host: the identity and the inbox of the group's replica, if one is running. A replica that is started again
@@ -231,7 +238,6 @@ impl Inbox {
     /// one handshake, notice or snapshot takes.
     pub fn of_group(&self, group: GroupId) -> Option<(Identity, Self)> {
         let groups = self.lanes.groups.read();
-        let groups = groups.unwrap_or_else(PoisonError::into_inner);
         let replica = groups.get(&group)?;
         let (identity, _) = replica.hosted?;
         Some((identity, self.of(Arc::clone(replica))))
@@ -381,7 +387,7 @@ impl Inbox {
     #[doc(hidden)]
     pub fn admit_snapshots(&self, founding: Option<FoundingId>) {
         if let Some(replica) = &self.replica {
-            *replica.admission() = founding.map_or(Admission::Nothing, Admission::Only);
+            *replica.admission.lock() = founding.map_or(Admission::Nothing, Admission::Only);
         }
     }
 
@@ -458,11 +464,6 @@ impl Inbox {
         }
     }
 
-    fn groups(&self) -> RwLockWriteGuard<'_, Recipients> {
-        let groups = self.lanes.groups.write();
-        groups.unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn permits(&self, message: &Message) -> u32 {
         // A message larger than the whole inbox passes alone (rule 5).
         u32::try_from(message.bytes())
@@ -496,7 +497,7 @@ impl Recipient {
     }
 
     pub(super) fn admits(&self, meta: &SnapshotMeta) -> bool {
-        match *self.admission() {
+        match *self.admission.lock() {
             Admission::All => true,
             Admission::Nothing => false,
             // A snapshot from before the bootstrap has no id.
@@ -505,13 +506,7 @@ impl Recipient {
     }
 
     pub(super) fn lineage(&self) -> MutexGuard<'_, Lineage> {
-        self.lineage.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn admission(&self) -> MutexGuard<'_, Admission> {
-        self.admission
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.lineage.lock()
     }
 }
 

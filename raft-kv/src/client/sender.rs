@@ -2,12 +2,13 @@
 //! together in the next one.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::http::Method;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::codec;
 use raft_core::node::{Applied, ProposeError};
 use raft_core::sessions::Proposer;
@@ -18,7 +19,6 @@ use super::error::CallError;
 use super::server::Server;
 use super::servers::Servers;
 use crate::api::{CommandAnswer, join_commands};
-use crate::sync::lock;
 
 /// Makes one attempt for each command.
 #[derive(Clone, Debug)]
@@ -70,7 +70,7 @@ impl Sender {
 
     /// The first commands that wait. `None` if the command `own` does not wait any more.
     fn take(&self, own: u64) -> Option<Vec<Command>> {
-        let mut waiting = lock(&self.0.waiting);
+        let mut waiting = self.0.waiting.lock();
         waiting.get(&own)?;
         let (mut taken, mut bytes) = (Vec::new(), 0);
         while taken.len() < COMMANDS_TOGETHER_MAX
@@ -134,7 +134,7 @@ impl Proposer for Sender {
         let (answer, mut answered) = oneshot::channel();
         let own = self.0.next_number.fetch_add(1, Ordering::Relaxed);
         let bytes = command;
-        lock(&self.0.waiting).insert(own, Command { bytes, answer });
+        self.0.waiting.lock().insert(own, Command { bytes, answer });
         let exchange = async {
             loop {
                 let request = tokio::select! {
@@ -152,7 +152,7 @@ impl Proposer for Sender {
         };
         match timeout_at(deadline, exchange).await {
             Ok(Ok(answer)) => answer,
-            Err(_) if lock(&self.0.waiting).remove(&own).is_some() => Err(NOBODY),
+            Err(_) if self.0.waiting.lock().remove(&own).is_some() => Err(NOBODY),
             // The command was sent.
             Ok(Err(_)) | Err(_) => Err(ProposeError::ForwardLost),
         }

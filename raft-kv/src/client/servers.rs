@@ -9,7 +9,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::server::{Channel, Server};
-use crate::sync::lock;
 
 /// Every known server. All parts of a client share this.
 #[derive(Debug)]
@@ -17,7 +16,7 @@ pub(super) struct Servers {
     all: Vec<Arc<Server>>,
     best: Mutex<Option<Best>>,
     /// The reason why the last failed attempt failed.
-    trouble: std::sync::Mutex<String>,
+    trouble: parking_lot::Mutex<String>,
     channel: Channel,
 }
 
@@ -39,7 +38,7 @@ impl Servers {
         let mut servers = Self {
             all: Vec::new(),
             best: Mutex::default(),
-            trouble: std::sync::Mutex::default(),
+            trouble: parking_lot::Mutex::default(),
             channel,
         };
         let all = addresses.into_iter();
@@ -94,11 +93,11 @@ impl Servers {
 
     /// The reason why the last failed attempt failed.
     pub(super) fn trouble(&self) -> String {
-        lock(&self.trouble).clone()
+        self.trouble.lock().clone()
     }
 
     pub(super) fn note(&self, reason: String) {
-        *lock(&self.trouble) = reason;
+        *self.trouble.lock() = reason;
     }
 
     /// Asks all servers at once for the leader. Two servers may both lead, one of them in the cluster as it was

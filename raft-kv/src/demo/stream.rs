@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use indicatif::ProgressBar;
+use parking_lot::Mutex;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::terminal::say;
 use tokio::sync::Notify;
@@ -15,7 +16,6 @@ use tokio::time::Instant;
 
 use super::input::Input;
 use crate::client::Client;
-use crate::sync::lock;
 
 /// The running stream. Its writers share it.
 #[derive(Debug)]
@@ -87,7 +87,7 @@ impl Stream {
         self.bar.finish_and_clear();
         Ok(Measured {
             took,
-            latency: lock(&self.latency).clone(),
+            latency: self.latency.lock().clone(),
             outage: self.recovered.get().copied(),
         })
     }
@@ -115,7 +115,7 @@ impl Stream {
     /// Records that the leader is killed now.
     pub(super) fn leader_killed(&self) {
         let (began, term) = (Instant::now(), self.client.acknowledged_term());
-        *lock(&self.outage) = Some(Outage { began, term });
+        *self.outage.lock() = Some(Outage { began, term });
     }
 
     /// One writer: takes the next entry, writes it, waits for the answer, and repeats this.
@@ -134,7 +134,7 @@ impl Stream {
 
     fn count(&self, took: Duration, term: u64) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        lock(&self.latency).saturating_record(micros);
+        self.latency.lock().saturating_record(micros);
         let acknowledged = self.acknowledged.fetch_add(1, Ordering::Relaxed) + 1;
         let entries = self.input.entries();
         if acknowledged == entries / 2 {
@@ -145,7 +145,7 @@ impl Stream {
         }
         self.bar.inc(1);
         if self.recovered.get().is_none() {
-            let outage = lock(&self.outage);
+            let outage = self.outage.lock();
             // Answers that the killed leader had sent may still arrive.
             if let Some(outage) = outage.as_ref().filter(|outage| outage.term < term) {
                 // Only one task runs at a time here, and the first one counts.

@@ -2,10 +2,11 @@
 
 use std::io::{self, Read, Write};
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use immutable_chunkmap::map::Map;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use raft_core::id::LogId;
 use raft_core::state_machine::{StateHasher, StateMachineError};
 use tokio::sync::watch;
@@ -14,7 +15,6 @@ use xxhash_rust::xxh3::Xxh3;
 use super::command::{Command, Condition, Effect};
 use super::history::{History, HistoryGone};
 use super::transaction::{Transaction, without_guards};
-use crate::sync::lock;
 
 /// The state of a replica after some entry. A clone takes constant time, because it shares all that does not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -209,10 +209,7 @@ impl KvState {
 impl SharedState {
     /// Locks the state for reading. Hold the lock only briefly, because the machine waits for it.
     pub fn read(&self) -> RwLockReadGuard<'_, KvState> {
-        // A poisoned lock means that a writer panicked. `apply` and `restore` change the state in their
-        // last step, so it is still valid.
-        let state = self.0.state.read();
-        state.unwrap_or_else(PoisonError::into_inner)
+        self.0.state.read()
     }
 
     /// The first commands after an entry that have changed something, with their indices and without their guards.
@@ -220,7 +217,7 @@ impl SharedState {
     /// # Errors
     /// [`HistoryGone`] if not all of them are known any more.
     pub fn changes_after(&self, index: u64) -> Result<Vec<(u64, Bytes)>, HistoryGone> {
-        lock(&self.0.history).after(index)
+        self.0.history.lock().after(index)
     }
 
     /// Changes with each new command in [`SharedState::changes_after`].
@@ -233,7 +230,7 @@ impl SharedState {
         &self,
         commands: impl Iterator<Item = (LogId, &'a Bytes)>,
     ) -> Vec<Effect> {
-        let (mut state, mut history) = (self.write(), lock(&self.0.history));
+        let (mut state, mut history) = (self.write(), self.0.history.lock());
         let mut news = None;
         let apply = |(id, command): (LogId, &Bytes)| {
             let effect = state.apply(id, command);
@@ -255,13 +252,12 @@ impl SharedState {
     pub(super) fn restore(&self, restored: KvState) {
         let index = restored.applied.index.get();
         *self.write() = restored;
-        lock(&self.0.history).restart(index);
+        self.0.history.lock().restart(index);
         self.0.news.send_replace(index);
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, KvState> {
-        let state = self.0.state.write();
-        state.unwrap_or_else(PoisonError::into_inner)
+        self.0.state.write()
     }
 }
 

@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::process;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 
+use parking_lot::Mutex;
 use raft_admin::failure::Failure;
 
 const FIRST: u16 = 12_000;
@@ -26,7 +27,7 @@ pub fn free_ports(count: usize) -> Result<Vec<u16>, Failure> {
     static ALLOCATOR: LazyLock<Mutex<Allocator>> =
         LazyLock::new(|| Mutex::new(Allocator::new(process::id())));
 
-    let mut allocator = ALLOCATOR.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut allocator = ALLOCATOR.lock();
     allocator.take(count)
 }
 

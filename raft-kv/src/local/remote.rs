@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
 use raft_admin::failure::{Failure, OrFail};
 use raft_core::wire::{Frame, HANDSHAKE_LIMITS};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
@@ -18,7 +19,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::config::{Address, NodeName, ServerConfig};
-use crate::sync::lock;
 
 /// Connects all servers of a cluster to each other. The data to and from one of them, the remote one,
 /// passes a link with these limits; the others are not affected. Only for the transport `"tcp"`, because
@@ -102,7 +102,7 @@ impl RemoteServer {
     /// Makes a server reachable through the link. Call this for each server.
     pub fn lead_to(&self, config: &mut ServerConfig) {
         let listen = config.raft.listen.clone();
-        lock(&self.shared.servers).insert(config.id, listen);
+        self.shared.servers.lock().insert(config.id, listen);
         for (id, address) in &self.addresses {
             if let Some(peer) = config.peers.get_mut(&NodeName(*id)) {
                 peer.raft = address.clone();
@@ -122,7 +122,7 @@ impl Direction {
         let bytes = bytes as u64;
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         let turn = {
-            let mut next = lock(&self.next);
+            let mut next = self.next.lock();
             // A delay of the timer is made up for.
             let earliest = Instant::now().checked_sub(LATE_MAX);
             let begins = earliest.map_or(*next, |earliest| earliest.max(*next));
@@ -146,7 +146,7 @@ async fn accept(listener: TcpListener, id: u64, shared: Arc<Shared>) {
 }
 
 async fn connect(mut caller: TcpStream, id: u64, shared: &Shared) -> io::Result<()> {
-    let address = lock(&shared.servers).get(&id).cloned();
+    let address = shared.servers.lock().get(&id).cloned();
     let address = address.ok_or(io::ErrorKind::NotFound)?;
     let (first, from) = first_frame(&mut caller).await?;
     let mut called = TcpStream::connect(address.as_str()).await?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -12,6 +12,7 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, unfold};
 use futures_util::{Stream, StreamExt as _};
+use parking_lot::Mutex;
 use raft_admin::http::{Buffers, OpenStream, Retry, Streams};
 use raft_admin::server::Problem;
 use raft_core::node::ReadMode;
@@ -21,7 +22,6 @@ use tokio::time::sleep;
 
 use crate::api::{Made, MadeChange, WatchLine};
 use crate::kv::{Change, Command, HistoryGone, PART_BYTES, SharedState};
-use crate::sync::lock;
 
 /// One client that watches.
 pub(super) struct Watcher {
@@ -189,7 +189,7 @@ impl SharedLines {
         name: (u64, String),
         render: impl FnOnce() -> Result<Bytes, Problem>,
     ) -> Result<Bytes, Problem> {
-        let mut lines = lock(&self.0);
+        let mut lines = self.0.lock();
         let line = match lines.get(&name).and_then(Weak::upgrade) {
             Some(line) => line,
             None => {
@@ -310,7 +310,7 @@ mod tests {
         let lines = [(); 2].map(|()| watch(&state, &shared, Vec::new())().unwrap());
         assert_eq!(lines[0].as_ptr(), lines[1].as_ptr());
         drop(lines);
-        let kept = shared.0.lock().unwrap();
+        let kept = shared.0.lock();
         assert!(kept.values().all(|line| line.strong_count() == 0));
     }
 }

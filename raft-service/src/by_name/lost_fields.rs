@@ -2,7 +2,9 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
+
+use parking_lot::RwLock;
 
 /// The names of those fields in one service. Clones share them.
 #[derive(Clone, Default)]
@@ -18,7 +20,7 @@ thread_local! {
 
 impl LostFields {
     pub(crate) fn set(&self, names: BTreeSet<String>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = names;
+        *self.0.write() = names;
     }
 
     /// Lets the commands that are decoded within `decode` drop these fields.
@@ -28,10 +30,7 @@ impl LostFields {
     }
 
     fn contains(&self, name: &str) -> bool {
-        self.0
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains(name)
+        self.0.read().contains(name)
     }
 }
 

@@ -3,9 +3,10 @@
 //! A handle exists before its service starts, and outlasts the restarts by which a node repairs itself.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use axum::http::StatusCode;
+use parking_lot::Mutex;
 use raft_admin::failure::Failure;
 use raft_admin::http::Retry;
 use raft_admin::server::Problem;
@@ -148,12 +149,12 @@ impl Link {
     }
 
     pub(super) fn runtime(&self) -> Option<Handle> {
-        let runtime = self.runtime.lock().unwrap_or_else(PoisonError::into_inner);
+        let runtime = self.runtime.lock();
         runtime.clone()
     }
 
     fn set(&self, stage: Stage) {
-        *self.runtime.lock().unwrap_or_else(PoisonError::into_inner) = Handle::try_current().ok();
+        *self.runtime.lock() = Handle::try_current().ok();
         if let Stage::Host(former) = self.stage.send_replace(stage) {
             former.machines.close_views();
         }

@@ -6,8 +6,9 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use raft_core::host::{GroupInfo, StateMachines};
 use raft_core::id::GroupId;
 use raft_core::internal::states::{Standing, place_database};
@@ -336,7 +337,7 @@ impl Machines {
 
     /// The view of the machine that was opened last for a group.
     pub(crate) fn view(&self, group: GroupId) -> Option<View> {
-        match self.views().get(&group)? {
+        match self.0.views.lock().get(&group)? {
             KeptView::State(state) => state.upgrade(),
             KeptView::Reader(reader) => Some(Arc::clone(reader)),
         }
@@ -344,18 +345,14 @@ impl Machines {
 
     /// A reader may keep its database open and locked.
     fn close_view(&self, group: GroupId) {
-        let view = self.views().remove(&group);
+        let view = self.0.views.lock().remove(&group);
         // It may block, so the lock is released first.
         drop(view);
     }
 
     pub(super) fn close_views(&self) {
-        let views = std::mem::take(&mut *self.views());
+        let views = std::mem::take(&mut *self.0.views.lock());
         drop(views);
-    }
-
-    fn views(&self) -> MutexGuard<'_, BTreeMap<GroupId, KeptView>> {
-        self.0.views.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -387,7 +384,7 @@ impl StateMachines for Machines {
         } else {
             KeptView::State(Arc::downgrade(&view))
         };
-        self.views().insert(group.id, kept);
+        self.0.views.lock().insert(group.id, kept);
         Ok(watch(machine, &opener.sampler, &opener.lost_fields))
     }
 

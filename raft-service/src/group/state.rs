@@ -3,8 +3,8 @@
 use std::any::Any;
 use std::fmt;
 use std::marker::PhantomData;
-use std::sync::{PoisonError, RwLock};
 
+use parking_lot::RwLock;
 use raft_core::{DurableStateMachine, TypedStateMachine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -70,8 +70,7 @@ impl<S: Replicated> TypedState for S {
 
     fn with_view<T>(shared: &dyn Any, read: impl FnOnce(&S) -> T) -> T {
         let state: &RwLock<S> = shared.downcast_ref().expect(SAME_TYPE);
-        // Only a panic in `apply` poisons the lock, and that stops the replica.
-        read(&state.read().unwrap_or_else(PoisonError::into_inner))
+        read(&state.read())
     }
 }
 

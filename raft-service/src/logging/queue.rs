@@ -1,8 +1,9 @@
 //! The bounded queue between the threads that log and the one that writes.
 
 use std::io::{self, Write};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// Lines that wait to be written. A line that does not fit is dropped and counted.
 #[derive(Debug, Default)]
@@ -21,7 +22,7 @@ struct State {
 
 impl Queue {
     pub(super) fn push(&self, line: Vec<u8>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.bytes >= BYTES_MAX {
             state.dropped += 1;
             return;
@@ -38,7 +39,7 @@ impl Queue {
             // Nobody could be told that the log is gone.
             let _ = out.write_all(line);
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.bytes -= lines.iter().map(Vec::len).sum::<usize>();
         self.changed.notify_all();
         std::mem::take(&mut state.dropped)
@@ -50,14 +51,9 @@ impl Queue {
     }
 
     fn wait(&self, within: Duration, during: fn(&mut State) -> bool) -> MutexGuard<'_, State> {
-        let waited = self
-            .changed
-            .wait_timeout_while(self.state(), within, during);
-        waited.unwrap_or_else(PoisonError::into_inner).0
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut state = self.state.lock();
+        self.changed.wait_while_for(&mut state, during, within);
+        state
     }
 }
 

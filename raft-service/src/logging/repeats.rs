@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
@@ -21,7 +22,7 @@ struct Seen {
 
 impl Repeats {
     fn admit(&self, text: String) -> bool {
-        let mut kinds = self.kinds();
+        let mut kinds = self.0.lock();
         let mut kind = text.replace(|char: char| char.is_ascii_digit(), "");
         if kinds.len() >= KINDS_MAX && !kinds.contains_key(&kind) {
             kind.clear();
@@ -34,15 +35,11 @@ impl Repeats {
 
     /// Begins the next period. Returns the number of suppressed messages of each kind, and the last one.
     pub(super) fn next_period(&self) -> Vec<(u64, String)> {
-        let kinds = std::mem::take(&mut *self.kinds()).into_values();
+        let kinds = std::mem::take(&mut *self.0.lock()).into_values();
         let suppressed = kinds.filter(|seen| seen.count > BURST);
         suppressed
             .map(|seen| (seen.count - BURST, seen.last))
             .collect()
-    }
-
-    fn kinds(&self) -> MutexGuard<'_, BTreeMap<String, Seen>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -106,6 +103,6 @@ mod tests {
         let repeats = Repeats::default();
         let admitted = (1..1000).filter(|length| repeats.admit("x".repeat(*length)));
         assert_eq!(admitted.count(), KINDS_MAX + 5);
-        assert_eq!(repeats.kinds().len(), KINDS_MAX + 1);
+        assert_eq!(repeats.0.lock().len(), KINDS_MAX + 1);
     }
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use raft_core::codec;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::BuildId;
@@ -45,7 +45,7 @@ impl Loading {
 
     /// `accepted` is the key `accept_loss`, or `None` if the program reads no configuration.
     pub(crate) fn begin(&self, build: BuildId, accepted: Option<Vec<String>>) {
-        *self.known() = Known {
+        *self.known.lock() = Known {
             build: Some(self.build_of(&encoded(build))),
             accepted,
             ..Known::default()
@@ -55,31 +55,31 @@ impl Loading {
     /// The groups that have loaded a snapshot with a field or a retirement that this program lacks. A later program could not tell those
     /// from its own edits, so they need a new snapshot, even if they are idle.
     pub(crate) fn outdated_groups(&self) -> BTreeSet<GroupId> {
-        self.known().outdated.clone()
+        self.known.lock().outdated.clone()
     }
 
     /// Whether the program has failed to load the state of a group. The former program is then likely to return, and might reject
     /// the snapshots of this one in turn. So no snapshot is taken without need.
     pub(crate) fn has_rejected(&self) -> bool {
-        self.known().has_rejected
+        self.known.lock().has_rejected
     }
 
     pub(super) fn note_rejection(&self) {
-        self.known().has_rejected = true;
+        self.known.lock().has_rejected = true;
     }
 
     /// The checks of snapshots track paths once one of them has failed.
     pub(super) fn paths(&self) -> Paths {
-        self.known().paths
+        self.known.lock().paths
     }
 
     pub(super) fn note_unloadable(&self) {
-        self.known().paths = Paths::Tracked;
+        self.known.lock().paths = Paths::Tracked;
     }
 
     /// The spellings for a state with this outline. `None` if it needs a trial first.
     pub(super) fn spellings_for(&self, outline: &Outline) -> Option<Spellings> {
-        let known = self.known();
+        let known = self.known.lock();
         outline
             .doubts()
             .is_subset(&known.tried)
@@ -88,7 +88,7 @@ impl Loading {
 
     /// Learns from the outlines of a state before and after a trial, and returns all spellings.
     pub(super) fn learn(&self, written: &Outline, read: Option<&Outline>) -> Spellings {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         if known.tried.len() > TRIED_MAX {
             known.tried.clear();
         }
@@ -102,19 +102,19 @@ impl Loading {
 
     /// A state has not been loaded as it was saved, so its next snapshot begins with a trial.
     pub(super) fn note_misreading(&self) {
-        self.known().tried.clear();
+        self.known.lock().tried.clear();
     }
 
     pub(super) fn note_snapshot(&self, group: GroupId) {
-        self.known().outdated.remove(&group);
+        self.known.lock().outdated.remove(&group);
     }
 
     pub(super) fn note_outdated(&self, group: GroupId) {
-        self.known().outdated.insert(group);
+        self.known.lock().outdated.insert(group);
     }
 
     pub(super) fn accepted(&self) -> Option<Vec<String>> {
-        self.known().accepted.clone()
+        self.known.lock().accepted.clone()
     }
 
     pub(super) fn build(&self) -> BuildId {
@@ -124,16 +124,12 @@ impl Loading {
             Err(_) => self.build_of(&RandomState::new().hash_one(()).to_le_bytes()),
         };
 
-        *self.known().build.get_or_insert_with(of_executable)
+        *self.known.lock().build.get_or_insert_with(of_executable)
     }
 
     /// A program may choose its type of state at run time, so the type is a part of the build.
     fn build_of(&self, code: &[u8]) -> BuildId {
         BuildId::of(&[code, self.state_type.as_bytes()].concat())
-    }
-
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -47,8 +47,9 @@ pub(crate) use trials::Decoder;
 use std::any::{Any, type_name};
 use std::io::Read;
 use std::ops::Deref;
-use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
+use std::sync::Arc;
 
+use parking_lot::{RwLock, RwLockWriteGuard};
 use raft_core::id::GroupId;
 use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
@@ -355,12 +356,11 @@ impl<S> InMemory<S> {
     /// assert_eq!(machine.read().len(), 1);
     /// ```
     pub fn read(&self) -> impl Deref<Target = S> + '_ {
-        // Only a panic in `apply` poisons the lock, and that stops the node.
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, S> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write()
     }
 }
 

@@ -1,7 +1,7 @@
 //! The hash by which a client's retry is recognised. All nodes and releases must compute the same one.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use axum::body::Body;
@@ -9,6 +9,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName};
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
+use parking_lot::Mutex;
 use raft_admin::server::OlderPeers;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64, xxh3_64_with_seed};
 
@@ -63,26 +64,23 @@ impl RequestHash {
     }
 
     pub(super) fn stored(&self) -> u64 {
-        self.hashers().stored.digest()
+        self.0.lock().stored.digest()
     }
 
     pub(super) fn alternative(&self) -> Option<u64> {
-        self.hashers()
+        self.0
+            .lock()
             .alternative
             .as_deref()
             .map(Xxh3Default::digest)
     }
 
     fn update(&self, data: &[u8]) {
-        let mut hashers = self.hashers();
+        let mut hashers = self.0.lock();
         hashers.stored.update(data);
         if let Some(alternative) = &mut hashers.alternative {
             alternative.update(data);
         }
-    }
-
-    fn hashers(&self) -> MutexGuard<'_, Hashers> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

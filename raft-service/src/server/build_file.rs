@@ -3,10 +3,11 @@
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_cluster::internal::erased::spawn_blocking;
 use raft_core::internal::cluster::{BuildId, BuildLedger};
 use raft_core::store::publish;
@@ -91,7 +92,7 @@ impl BuildFile {
     }
 
     fn save_now(&self) -> bool {
-        let mut is_stale = self.is_stale.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut is_stale = self.is_stale.lock();
         if self.ledger.is_saved() && !*is_stale {
             return true;
         }

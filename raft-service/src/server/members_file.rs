@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_admin::server::{KnownMembers, LastMembers};
 use raft_cluster::internal::erased::spawn_blocking;
 use raft_core::store::publish;
@@ -84,7 +85,7 @@ impl MembersFile {
     }
 
     fn save_now(&self) -> bool {
-        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut written = self.written.lock();
         let members = self.known.borrow().clone();
         let Some(path) = self.path.as_ref().filter(|_| members != written.members) else {
             return true;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::future::ready;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::program::{Admission, LastVersions, ProgramHooks, Variants};
 use raft_core::node::ProposeError;
@@ -102,7 +103,7 @@ impl Gate {
     pub(super) fn follow(&self, record: &Record) {
         let next = Known::of(record, self.is_host);
 
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.write();
         self.holds_any
             .store(!next.held.is_empty(), Ordering::Relaxed);
         self.holds_optional_field
@@ -119,7 +120,7 @@ impl Gate {
         }
         let command = machine_command(payload).ok()??;
 
-        let known = self.known();
+        let known = self.known.read();
         let mut variants = Variants::new();
         scan(&known.shape.0.command, &command, &mut |variant| {
             if known.held.contains(&variant) {
@@ -132,10 +133,6 @@ impl Gate {
             shape: known.shape.clone(),
             variants,
         })
-    }
-
-    fn known(&self) -> RwLockReadGuard<'_, Known> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -218,7 +215,7 @@ impl ProgramHooks for Gate {
         }
         let command = machine_command(payload).ok()??;
 
-        let known = self.known();
+        let known = self.known.read();
         let member = known.without_marks?;
         has_marks(&known.shape.0.command, &command).then(|| ProposeError::NewVariant {
             variant: "a `Some` around `None` or null in `ByName`".into(),
@@ -270,7 +267,7 @@ impl ProgramHooks for Gate {
     }
 
     fn can_run_on(&self, process: NodeId, command_version: u16) -> bool {
-        let known = self.known();
+        let known = self.known.read();
         let Some(lacked) = known.lacked.get(&process) else {
             // A release before 0.1.4 announces nothing.
             return command_version == 0;
@@ -281,7 +278,7 @@ impl ProgramHooks for Gate {
     }
 
     fn last_versions(&self) -> Arc<LastVersions> {
-        Arc::clone(&self.known().versions)
+        Arc::clone(&self.known.read().versions)
     }
 }
 

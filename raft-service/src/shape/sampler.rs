@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use parking_lot::RwLock;
 use raft_core::Committed;
 use raft_core::internal::program::{Gaps, RealSamples, TypeReader};
 use raft_core::sessions::machine_command;
@@ -47,7 +47,7 @@ impl Sampler {
 
     /// Begins with the samples of earlier starts and of peers. Writes nothing.
     pub(crate) fn begin(&self, samples: RealSamples, directory: Option<&Path>) {
-        let mut taken = self.write();
+        let mut taken = self.taken.write();
         *taken = Taken {
             samples,
             directory: directory.map(Path::to_owned),
@@ -67,7 +67,7 @@ impl Sampler {
 
     /// Stores the samples with this program's shape. Blocks.
     pub(crate) fn save(&self) {
-        self.save_taken(&self.write());
+        self.save_taken(&self.taken.write());
     }
 
     /// All samples, each time that one is taken.
@@ -87,12 +87,12 @@ impl Sampler {
     }
 
     fn observe(&self, command: &[u8]) {
-        let is_wanted = self.read().wanted_in(command).is_some();
+        let is_wanted = self.taken.read().wanted_in(command).is_some();
         let Some(reader) = self.shape.0.reader().filter(|_| is_wanted) else {
             return;
         };
 
-        let mut taken = self.write();
+        let mut taken = self.taken.write();
         while let Some((type_name, sample)) = taken.wanted_in(command) {
             taken.add(type_name, sample);
             self.find_gaps(reader, &mut taken);
@@ -118,14 +118,6 @@ impl Sampler {
         {
             Sampled::new(taken.samples.clone(), reader.shape(&taken.samples)).save(directory);
         }
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, Taken> {
-        self.taken.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, Taken> {
-        self.taken.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

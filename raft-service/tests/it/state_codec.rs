@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::io::Read;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use parking_lot::RwLock;
 use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::typed::DurableError;
 use raft_core::{SnapshotView, StateMachineError, TypedStateMachine};
@@ -46,20 +47,20 @@ impl<T: Stored, const CHECKS: bool> TypedStateMachine for Register<T, CHECKS> {
     type Response = ();
 
     fn apply(&mut self, _: EntryMeta, json: String) {
-        *self.state.write().unwrap() = serde_json::from_str(&json).unwrap();
+        *self.state.write() = serde_json::from_str(&json).unwrap();
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        self.codec.snapshot(&self.state.read().unwrap())
+        self.codec.snapshot(&self.state.read())
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
-        *self.state.write().unwrap() = self.codec.restore(from)?;
+        *self.state.write() = self.codec.restore(from)?;
         Ok(())
     }
 
     fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
-        self.codec.digest_view(&self.state.read().unwrap())
+        self.codec.digest_view(&self.state.read())
     }
 
     fn restore_check(&self) -> Option<RestoreCheck> {
@@ -141,7 +142,7 @@ async fn a_value_is_dropped_only_if_it_is_retired_or_its_loss_is_accepted() {
 
         cluster.deploy(1, &Build::new(plain)).await.unwrap();
         let register = group::<Plain>(&cluster, is_hosted).await;
-        let count = async || register.read(|it| it.read().unwrap().count).await;
+        let count = async || register.read(|it| it.read().count).await;
         assert_eq!(until(count, Result::is_ok).await, Ok(7));
         cluster.shutdown().await.unwrap();
     }

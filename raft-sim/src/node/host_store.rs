@@ -1,9 +1,10 @@
 //! The store of a host: the disks of its replicas, while they are lent.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::id::GroupId;
 use raft_core::store::{HostStore, LogStore, StoreError, Stores};
 
@@ -23,21 +24,17 @@ struct Contents {
 impl Store {
     /// Makes the disk of a group available, until [`Store::end_loans`].
     pub(crate) fn add_loan(&self, group: GroupId, disk: LentDisk) {
-        self.contents().lent.insert(group, disk);
+        self.0.lock().lent.insert(group, disk);
     }
 
     pub(crate) fn end_loans(&self) {
-        let mut contents = self.contents();
+        let mut contents = self.0.lock();
         contents.measure();
         contents.lent.clear();
     }
 
-    fn contents(&self) -> MutexGuard<'_, Contents> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn of(&self, group: GroupId) -> LentDisk {
-        let lent = self.contents().lent.get(&group).cloned();
+        let lent = self.0.lock().lent.get(&group).cloned();
         lent.expect("the disk of each group with a job is lent")
     }
 }
@@ -60,7 +57,7 @@ impl HostStore for Store {
             let unrecorded = filing.identity.map(|_| Bytes::new());
             Some((*group, filing.record.clone().or(unrecorded)?))
         };
-        Ok(self.contents().lent.iter().filter_map(listed).collect())
+        Ok(self.0.lock().lent.iter().filter_map(listed).collect())
     }
 
     fn put(&mut self, group: GroupId, record: &[u8]) -> Result<(), StoreError> {
@@ -84,10 +81,7 @@ impl HostStore for Store {
     }
 
     fn commit(&mut self) -> Result<(), StoreError> {
-        self.contents()
-            .lent
-            .values_mut()
-            .try_for_each(LogStore::sync)
+        self.0.lock().lent.values_mut().try_for_each(LogStore::sync)
     }
 
     fn may_repair(&self) -> bool {
@@ -95,7 +89,7 @@ impl HostStore for Store {
     }
 
     fn oldest_groups(&mut self, log_bytes_max: u64) -> Vec<GroupId> {
-        let mut contents = self.contents();
+        let mut contents = self.0.lock();
         contents.measure();
         if contents.log_bytes.values().sum::<u64>() <= log_bytes_max {
             return Vec::new();

@@ -1,9 +1,10 @@
 //! The simulator's own state machine in the form that a node's applier uses.
 
 use std::io::Read;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::id::{LogId, LogIndex};
 use raft_core::internal::program::not_understood;
 use raft_core::internal::sim::Position;
@@ -63,37 +64,33 @@ impl OwnMachine {
         }
     }
 
-    fn told(&self) -> MutexGuard<'_, Told> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The state at this position in the log.
     pub(crate) fn at(&self, position: &Position) -> Machine {
-        let mut machine = self.told().machine.clone();
+        let mut machine = self.told.lock().machine.clone();
         machine.move_to(position);
         machine
     }
 
     /// The commands that were executed since the last call.
     pub(crate) fn take_executed(&self) -> Vec<Executed> {
-        std::mem::take(&mut self.told().executed)
+        std::mem::take(&mut self.told.lock().executed)
     }
 
     /// Gives the state a value that no command determines, as a clock would. Only the digest shows it, so the checkers can
     /// still compare the rest.
     pub(crate) fn set_local_value(&self, value: Option<u64>) {
-        self.told().local_value = value;
+        self.told.lock().local_value = value;
     }
 
     /// The membership that it considers to be in force.
     pub(crate) fn membership(&self) -> Option<LogId> {
-        self.told().membership
+        self.told.lock().membership
     }
 }
 
 impl StateMachine for OwnMachine {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        let told = &mut *self.told();
+        let told = &mut *self.told.lock();
         let execute = |one: &Committed| {
             let is_relaxed = one
                 .command
@@ -116,7 +113,7 @@ impl StateMachine for OwnMachine {
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        Ok(SnapshotView::of_bytes(self.told().machine.encode()))
+        Ok(SnapshotView::of_bytes(self.told.lock().machine.encode()))
     }
 
     fn restore(
@@ -128,13 +125,13 @@ impl StateMachine for OwnMachine {
         from.read_to_end(&mut bytes)?;
         let machine = Machine::default().decoded(&bytes.into());
         let unreadable = || StateMachineError::new(format!("{meta} is no state of this machine"));
-        self.told().machine = machine.ok_or_else(unreadable)?.restored();
+        self.told.lock().machine = machine.ok_or_else(unreadable)?.restored();
         Ok(())
     }
 
     fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
-        let state = self.told().machine.encode();
-        let local = self.told().local_value.unwrap_or(0).to_le_bytes();
+        let state = self.told.lock().machine.encode();
+        let local = self.told.lock().local_value.unwrap_or(0).to_le_bytes();
         Ok(Some(DigestView::new(move |hasher| {
             hasher.add(&[&state, &local])
         })))
@@ -145,7 +142,7 @@ impl StateMachine for OwnMachine {
     }
 
     fn membership_changed(&mut self, at: LogId, _: &Membership) {
-        self.told().membership = Some(at);
+        self.told.lock().membership = Some(at);
     }
 
     fn may_block(&self) -> bool {

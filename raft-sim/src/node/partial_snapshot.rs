@@ -5,9 +5,10 @@
 //! the others, which may have any value.
 
 use std::io::{self, Write};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::id::{LogId, LogIndex};
 use raft_core::internal::sim::{Found, MARK_BYTES, encode_mark, marks_head};
 use raft_core::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
@@ -68,7 +69,7 @@ impl Parts {
 
     fn slot(&self) -> MutexGuard<'_, Slot> {
         // No thread panics while it holds the lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The power fails. The sinks are not told, and their next writes fail.

@@ -6,9 +6,10 @@
 
 use std::io::{self, Cursor};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::FormerIncarnations;
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, LogId, LogIndex};
@@ -58,7 +59,7 @@ impl LentDisk {
     }
 
     pub(crate) fn disk(&self) -> MutexGuard<'_, Disk> {
-        self.disk.lock().unwrap_or_else(PoisonError::into_inner)
+        self.disk.lock()
     }
 }
 

@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::entry::Proposal;
 use raft_core::id::NodeId;
 use raft_core::internal::sim::ProposeResult;
@@ -81,7 +82,7 @@ const PATIENCE_MS: u64 = 60_000;
 impl Proposer for Door {
     async fn propose(&self, command: Bytes, within: Duration) -> Result<Applied, ProposeError> {
         let (reply, answer) = oneshot::channel();
-        self.asked.lock().unwrap().push_back(Asked {
+        self.asked.lock().push_back(Asked {
             client: self.client.clone(),
             command,
             reply,
@@ -266,7 +267,7 @@ impl Clients {
 
     /// Sends the requests of the clients to their nodes. Returns whether there were any.
     fn send(&mut self, script: &mut Script) -> bool {
-        let asked = std::mem::take(&mut *self.asked.lock().unwrap());
+        let asked = std::mem::take(&mut *self.asked.lock());
         let is_any = !asked.is_empty();
         for one in asked {
             let Asked {

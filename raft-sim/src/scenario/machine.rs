@@ -1,9 +1,10 @@
 //! The state machine of the scenarios. It is a list of the applied commands, with or without sessions.
 
 use std::io::Read;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::entry::{Entry, Payload};
 use raft_core::id::{LogId, LogIndex};
 use raft_core::restoration::Restoration;
@@ -39,7 +40,7 @@ struct State {
 impl SharedList {
     /// Makes the machine empty.
     pub(crate) fn reset(&self, in_sessions: bool) {
-        *self.state.lock().unwrap() = State {
+        *self.state.lock() = State {
             plain: List::default(),
             sessions: in_sessions.then(|| Sessions::new(List::default())),
         };
@@ -47,13 +48,13 @@ impl SharedList {
 
     /// The commands, in order.
     pub(crate) fn commands(&self) -> Vec<String> {
-        let State { plain, sessions } = &*self.state.lock().unwrap();
+        let State { plain, sessions } = &*self.state.lock();
         sessions.as_ref().map_or(plain, Sessions::machine).0.clone()
     }
 
     /// The number of open sessions.
     pub(crate) fn sessions(&self) -> usize {
-        let state = self.state.lock().unwrap();
+        let state = self.state.lock();
         state.sessions.as_ref().map_or(0, Sessions::count)
     }
 
@@ -63,19 +64,16 @@ impl SharedList {
         let mut bytes = Vec::new();
         let written = view.expect("it can always be frozen").write(&mut bytes);
         written.expect("memory takes everything");
-        self.states
-            .lock()
-            .unwrap()
-            .push((index, crc32c::crc32c(&bytes)));
+        self.states.lock().push((index, crc32c::crc32c(&bytes)));
     }
 
     /// The states that were recorded since the last call.
     pub(crate) fn take_states(&self) -> Vec<(LogIndex, u32)> {
-        std::mem::take(&mut self.states.lock().unwrap())
+        std::mem::take(&mut self.states.lock())
     }
 
     fn with<T>(&self, call: impl FnOnce(&mut dyn StateMachine) -> T) -> T {
-        let State { plain, sessions } = &mut *self.state.lock().unwrap();
+        let State { plain, sessions } = &mut *self.state.lock();
         match sessions {
             Some(sessions) => call(sessions),
             None => call(plain),

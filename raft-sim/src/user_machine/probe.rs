@@ -3,8 +3,9 @@
 use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::checkpoint::StateDirectory;
 use raft_core::state_machine::StateMachineError;
 
@@ -36,7 +37,7 @@ pub(super) enum Moment {
 
 impl Probe {
     pub(super) fn watch(&self) -> MutexGuard<'_, Watch> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Calls the machine's `restore`. Fails if the process is killed within it.

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io::Read;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::checkpoint::StateDirectory;
 use raft_core::entry::{Entry, Payload};
 use raft_core::id::{LogId, LogIndex, NodeId};
@@ -235,7 +236,7 @@ struct Shared<M>(Arc<Mutex<M>>, Probe);
 
 impl<M> Shared<M> {
     fn lock(&self) -> MutexGuard<'_, M> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,8 +3,8 @@
 use std::fs::{self, File};
 use std::io::{self, Seek, SeekFrom, Write};
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use raft_store_wal::simulated::Device;
 
 use crate::rng::Chance;
@@ -50,17 +50,17 @@ impl SimDevice {
 
     /// Also brings the power back.
     pub(super) fn set(&self, hazards: Hazards) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.hazards = hazards;
         state.has_power = true;
     }
 
     pub(super) fn allow_overwrites(&self) {
-        self.state().hazards.rejects_overwrite = false;
+        self.state.lock().hazards.rejects_overwrite = false;
     }
 
     pub(super) fn has_power(&self) -> bool {
-        self.state().has_power
+        self.state.lock().has_power
     }
 
     fn used_bytes(&self) -> io::Result<u64> {
@@ -73,7 +73,7 @@ impl SimDevice {
         let files = fs::read_dir(&self.directory)?.map(|file| Ok(file?.path()));
         let mut files = files.collect::<io::Result<Vec<_>>>()?;
         files.sort();
-        let chance = &mut self.state().chance;
+        let chance = &mut self.state.lock().chance;
         let path = chance.pick(&files).ok_or(io::ErrorKind::NotFound)?;
         let mut bytes = fs::read(path)?;
         let block = chance.below(bytes.len() as u64 / BLOCK_BYTES);
@@ -83,10 +83,6 @@ impl SimDevice {
             *byte ^= 1 << chance.below(8);
         }
         fs::write(path, bytes)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The part of a write for which a disk of this size has room.
@@ -111,7 +107,7 @@ impl SimDevice {
 
 impl Device for SimDevice {
     fn write(&self, file: &File, bytes: &[u8], at: u64) -> io::Result<()> {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         if std::mem::take(&mut state.hazards.rejects_overwrite) {
             return Err(io::ErrorKind::StorageFull.into());
         }

@@ -1,9 +1,10 @@
 //! The starts, stops and deletions of single replicas.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_core::consensus::Event;
 use raft_core::host::{GroupError, GroupInfo, HostEvent, StateMachines};
 use raft_core::id::NodeId;
@@ -281,7 +282,7 @@ impl Cluster {
 
 impl StateMachines for Machines {
     fn open(&self, _: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
-        let mut opened = self.opened.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut opened = self.opened.lock();
         opened.take().ok_or_else(simulated_failure)
     }
 

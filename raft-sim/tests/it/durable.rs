@@ -7,9 +7,10 @@ use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_core::sessions::Sessions;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::typed::{Batch, Durable, DurableError, DurableStateMachine, Records};
@@ -62,7 +63,7 @@ impl Till {
 
 impl Drop for Till {
     fn drop(&mut self) {
-        *self.closed.lock().unwrap() = Some(self.sum);
+        *self.closed.lock() = Some(self.sum);
     }
 }
 
@@ -132,7 +133,7 @@ fn a_correct_machine_passes_although_crashes_lose_transactions() {
         let till = Till::open(directory, false, Arc::clone(&closed));
         if till.last_applied().is_some() {
             let sum = till.machine().machine().sum;
-            seen.borrow_mut().push((Some(sum), *closed.lock().unwrap()));
+            seen.borrow_mut().push((Some(sum), *closed.lock()));
         }
         till
     };

@@ -4,8 +4,8 @@
 //! directory of any running migration, and is the application's again after the last one.
 
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use rusqlite::{Connection, OptionalExtension as _};
 
 use super::runner::Runner;
@@ -80,5 +80,5 @@ impl Drop for Listed {
 }
 
 fn lock() -> MutexGuard<'static, Vec<String>> {
-    DIRECTORIES.lock().unwrap_or_else(PoisonError::into_inner)
+    DIRECTORIES.lock()
 }

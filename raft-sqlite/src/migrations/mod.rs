@@ -14,9 +14,10 @@ pub(crate) mod timeline;
 pub(crate) mod tools;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use include_dir::Dir;
+use parking_lot::Mutex;
 use rusqlite::Connection;
 
 use self::folder::Contents;
@@ -314,7 +315,7 @@ impl Migrations {
 
     /// Logs each warning once. A program reads its folder before it has set up its log.
     pub(crate) fn log_warnings(&self) {
-        let mut warnings = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warnings = self.warnings.lock();
         for warning in warnings.drain(..) {
             tracing::warn!("{warning}");
         }

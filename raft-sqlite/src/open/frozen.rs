@@ -13,8 +13,9 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_core::StateMachineError;
 use rusqlite::Connection;
 
@@ -48,7 +49,7 @@ impl Frozen {
             if let Some(offset) = in_wal.get(&number) {
                 read_page(&mut self.wal, *offset, page_bytes, &mut page)?;
             } else {
-                let mut main = self.main.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut main = self.main.lock();
                 read_page(
                     &mut main,
                     u64::from(number - 1) * page_bytes,

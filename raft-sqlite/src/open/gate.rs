@@ -1,6 +1,8 @@
 //! A counting semaphore for threads.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Condvar, Mutex};
 
 pub(super) struct Gate {
     free: Mutex<usize>,
@@ -19,19 +21,16 @@ impl Gate {
 
     /// Blocks until a permit is free.
     pub(super) fn enter(self: &Arc<Self>) -> Permit {
-        let waited = self.freed.wait_while(self.free(), |free| *free == 0);
-        *waited.unwrap_or_else(PoisonError::into_inner) -= 1;
+        let mut free = self.free.lock();
+        self.freed.wait_while(&mut free, |free| *free == 0);
+        *free -= 1;
         Permit(Arc::clone(self))
-    }
-
-    fn free(&self) -> MutexGuard<'_, usize> {
-        self.free.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        *self.0.free() += 1;
+        *self.0.free.lock() += 1;
         self.0.freed.notify_one();
     }
 }

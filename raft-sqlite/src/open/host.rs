@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::path::{self, Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, TryRecvError};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_core::id::GroupId;
 use raft_core::internal::tasks::catch_panic;
 use raft_core::store::{create_directory, sync_directory};
@@ -71,7 +72,7 @@ impl Claim {
         options: &Options,
     ) -> Result<Self, Error> {
         let directory = path::absolute(layout.groups)?;
-        let mut hosts = lock(&HOSTS);
+        let mut hosts = HOSTS.lock();
         let running = match hosts.remove(&directory) {
             Some(running) => running,
             None => Running::start(&path::absolute(layout.home)?, &directory, options)?,
@@ -79,7 +80,7 @@ impl Claim {
         let host = Arc::clone(&running.host);
         hosts.insert(directory, running);
 
-        if !lock(&host.running).insert(group) {
+        if !host.running.lock().insert(group) {
             return Err(in_use());
         }
         Ok(Self { host, group })
@@ -95,8 +96,8 @@ impl Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        let mut hosts = lock(&HOSTS);
-        let mut groups = lock(&self.host.running);
+        let mut hosts = HOSTS.lock();
+        let mut groups = self.host.running.lock();
         groups.remove(&self.group);
         let was_last = groups.is_empty();
         drop(groups);
@@ -156,14 +157,14 @@ impl Host {
             .sweep(|| stopped.try_recv() == Err(TryRecvError::Empty));
 
         if let Some(cache) = &self.cache
-            && let Err(error) = lock(cache).compact(|group| self.has(group))
+            && let Err(error) = cache.lock().compact(|group| self.has(group))
         {
             tracing::warn!(%error, "failed to compact sqlite.cache");
         }
     }
 
     fn has(&self, group: GroupId) -> bool {
-        let is_running = lock(&self.running).contains(&group);
+        let is_running = self.running.lock().contains(&group);
         is_running || directory_of(&self.groups_directory, group).exists()
     }
 }
@@ -172,14 +173,14 @@ impl HostLink {
     /// The group's last entry in the cache, unless its files have changed since.
     pub(super) fn cached(&self, files: &Files) -> Option<Entry> {
         let host = self.host.upgrade()?;
-        let entry = lock(host.cache.as_ref()?).get(self.group)?;
+        let entry = host.cache.as_ref()?.lock().get(self.group)?;
         entry.is_current(files).then_some(entry)
     }
 
     pub(super) fn cache(&self, entry: &Entry) -> std::io::Result<()> {
         let host = self.host.upgrade();
         match host.as_ref().and_then(|host| host.cache.as_ref()) {
-            Some(cache) => lock(cache).insert(self.group, entry),
+            Some(cache) => cache.lock().insert(self.group, entry),
             None => Ok(()),
         }
     }
@@ -187,8 +188,4 @@ impl HostLink {
 
 pub(crate) fn directory_of(groups_directory: &Path, group: GroupId) -> PathBuf {
     groups_directory.join(group.get().to_string())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

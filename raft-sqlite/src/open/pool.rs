@@ -1,9 +1,10 @@
 //! A bounded pool of connections for reads.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use rusqlite::{Connection, InterruptHandle};
 
 use super::files::Files;
@@ -174,10 +175,8 @@ impl Pool {
         let mut timeout = self.options.read_grace;
         for _ in 0..INTERRUPTS_MAX {
             state.waiters += 1;
-            let waited = self
-                .changed
-                .wait_timeout_while(state, timeout, |state| !state.running.is_empty());
-            state = waited.unwrap_or_else(PoisonError::into_inner).0;
+            self.changed
+                .wait_while_for(&mut state, |state| !state.running.is_empty(), timeout);
             state.waiters -= 1;
 
             if state.running.is_empty() {
@@ -192,12 +191,12 @@ impl Pool {
     fn take(self: &Arc<Self>) -> Result<(Place, Pooled), Error> {
         let mut state = self.lock();
         state.waiters += 1;
-        let waited = self.changed.wait_while(state, |state| match state.mode {
-            Mode::Open => state.running.len() >= self.options.readers_max.get(),
-            Mode::Paused => true,
-            Mode::Closed => false,
-        });
-        let mut state = waited.unwrap_or_else(PoisonError::into_inner);
+        self.changed
+            .wait_while(&mut state, |state| match state.mode {
+                Mode::Open => state.running.len() >= self.options.readers_max.get(),
+                Mode::Paused => true,
+                Mode::Closed => false,
+            });
         state.waiters -= 1;
 
         if state.mode == Mode::Closed {
@@ -225,7 +224,7 @@ impl Pool {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -6,7 +6,9 @@
 //! that a backup of all databases does not displace those in use.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::gate::{Gate, Permit};
 
@@ -166,7 +168,7 @@ impl OpenSet {
         loop {
             let entry = state.entries.get(&key);
             if entry.is_some_and(|entry| entry.is_closing) {
-                state = self.wait(state);
+                self.wait(&mut state);
                 continue;
             }
 
@@ -177,12 +179,12 @@ impl OpenSet {
                 return state;
             }
 
-            state = match state.least_recently_used(key) {
-                Some(unused) => self.close(state, unused, |member| member.close()),
+            match state.least_recently_used(key) {
+                Some(unused) => state = self.close(state, unused, |member| member.close()),
                 // The caller may hold the earlier copy, so waiting could be a deadlock.
                 None if purpose == Purpose::Copy && leases.copies > 0 => return state,
-                None => self.wait(state),
-            };
+                None => self.wait(&mut state),
+            }
         }
     }
 
@@ -211,14 +213,10 @@ impl OpenSet {
         state
     }
 
-    fn wait<'a>(&self, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
+    fn wait(&self, state: &mut MutexGuard<'_, State>) {
         state.waiting_threads += 1;
-        state = self
-            .changed
-            .wait(state)
-            .unwrap_or_else(PoisonError::into_inner);
+        self.changed.wait(state);
         state.waiting_threads -= 1;
-        state
     }
 
     /// A notification is a system call even if nobody waits.
@@ -229,7 +227,7 @@ impl OpenSet {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -3,10 +3,11 @@
 use std::fs::{self, File};
 use std::ops::Deref;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{io, mem};
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::checkpoint::{ScratchDirectory, ScratchFile};
 use raft_core::id::GroupId;
 use raft_core::internal::stores::private_directory;
@@ -316,7 +317,7 @@ impl Slot {
 
     /// The directory is opened only once, because that removes the files in it.
     fn scratch(&self) -> Result<ScratchDirectory, Error> {
-        let mut scratch = self.scratch.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut scratch = self.scratch.lock();
         let directory = match scratch.take() {
             Some(directory) => directory,
             None => ScratchDirectory::open(self.files.scratch())?,
@@ -325,12 +326,12 @@ impl Slot {
     }
 
     fn remove_scratch(&self) -> io::Result<()> {
-        *self.scratch.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.scratch.lock() = None;
         ignore_missing(fs::remove_dir_all(self.files.scratch()))
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

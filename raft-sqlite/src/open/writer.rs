@@ -3,9 +3,10 @@
 use std::fs::{self, File};
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_core::typed::{Batch, DurableStateMachine};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OptionalExtension as _};

@@ -2,9 +2,10 @@
 
 use std::fmt::{Debug, Write as _};
 use std::fs;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::Router;
+use parking_lot::Mutex;
 use raft_service::Service;
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
@@ -18,7 +19,7 @@ struct Messages(Mutex<String>);
 
 impl Subscriber for Messages {
     fn event(&self, event: &Event<'_>) {
-        let mut text = self.0.lock().unwrap();
+        let mut text = self.0.lock();
         event.record(&mut |_: &Field, value: &dyn Debug| writeln!(text, "{value:?}").unwrap());
     }
 
@@ -66,7 +67,7 @@ fn check_warns_of_each_script_that_was_misread_or_would_fail() {
         let messages = Arc::new(Messages::default());
         tracing::subscriber::with_default(Arc::clone(&messages), || service.check(&file)).unwrap();
 
-        let text = messages.0.lock().unwrap();
+        let text = messages.0.lock();
         assert!(
             text.contains("misread migration 1 (they skipped its line 3)"),
             "{text}"

@@ -5,9 +5,10 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogId, LogIndex};
 use raft_core::store::{LogBounds, StoreError, StoredRange};
@@ -30,11 +31,6 @@ pub(super) struct Files {
 
 const OPEN_FILES_MAX: usize = 32;
 
-/// A panic inside a commit leaves the log marked as failed, so a poisoned lock says nothing more.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Files {
     pub(super) fn new(directory: &Path, state: State) -> Self {
         Self {
@@ -46,11 +42,11 @@ impl Files {
     }
 
     pub(super) fn state(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 
     pub(super) fn state_mut(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write()
     }
 
     /// Looks at the state of a group. That of an unknown one is empty.
@@ -66,7 +62,7 @@ impl Files {
         self.state_mut()
             .segments
             .retain(|number, _| *number >= first);
-        lock(&self.open).retain(|number, _| *number >= first);
+        self.open.lock().retain(|number, _| *number >= first);
     }
 
     /// As [`raft_core::store::LogReader::read`].
@@ -210,13 +206,13 @@ impl Files {
     }
 
     fn file(&self, number: u64) -> io::Result<Arc<File>> {
-        if let Some(file) = lock(&self.open).get(&number) {
+        if let Some(file) = self.open.lock().get(&number) {
             return Ok(Arc::clone(file));
         }
         let file = Arc::new(File::open(segment::path_of(&self.directory, number))?);
         // Elsewhere a read moves the position of its file.
         if cfg!(unix) {
-            let mut open = lock(&self.open);
+            let mut open = self.open.lock();
             if open.len() >= OPEN_FILES_MAX {
                 open.pop_first();
             }

@@ -1,8 +1,9 @@
 //! The log store and the stable store of one group of a host. They keep nothing in memory while the group is idle.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use raft_core::entry::{Entries, Entry};
 use raft_core::id::{ChainLink, GroupId, LogIndex};
 use raft_core::internal::stores::stable_value;
@@ -13,7 +14,6 @@ use raft_core::store::{
 };
 use raft_storage_common::upgrade;
 
-use super::files::lock;
 use super::log::Log;
 use crate::format::frame::Kind;
 
@@ -68,7 +68,7 @@ impl Group {
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut Unstaged) -> T) -> T {
-        change(lock(&self.unstaged).get_or_insert_with(|| {
+        change(self.unstaged.lock().get_or_insert_with(|| {
             let log = WriteBuffer::new(self.log.bounds(self.id));
             Box::new(Unstaged { log, stable: None })
         }))
@@ -76,7 +76,9 @@ impl Group {
 
     /// The encoded stable records; empty if there are none.
     fn stable(&self) -> Arc<[u8]> {
-        let unstaged = lock(&self.unstaged)
+        let unstaged = self
+            .unstaged
+            .lock()
             .as_ref()
             .and_then(|it| it.stable.clone());
         unstaged.unwrap_or_else(|| self.log.stable(self.id))
@@ -97,7 +99,7 @@ impl Group {
     }
 
     fn stage(&self) -> Result<(), StoreError> {
-        let mut unstaged = lock(&self.unstaged);
+        let mut unstaged = self.unstaged.lock();
         let Some(changes) = unstaged
             .take()
             .filter(|it| it.stable.is_some() || !it.log.is_empty())
@@ -126,7 +128,7 @@ impl Group {
 
 impl LogStore for Handle {
     fn bounds(&self) -> Result<LogBounds, StoreError> {
-        let unstaged = lock(&self.0.unstaged).as_ref().map(|it| it.log.bounds());
+        let unstaged = self.0.unstaged.lock().as_ref().map(|it| it.log.bounds());
         Ok(unstaged.unwrap_or_else(|| self.0.log.bounds(self.0.id)))
     }
 

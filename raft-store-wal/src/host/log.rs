@@ -5,13 +5,14 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::mem;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_core::id::GroupId;
 use raft_core::internal::stores::is_reserve_in_use;
 use raft_core::store::{DirectoryLock, LogBounds, SpaceUse, StoreError, SyncCounter, SyncMark};
 
-use super::files::{Files, lock};
+use super::files::Files;
 use super::frames::{CommitStart, Frames, Restatement};
 use super::state::GroupState;
 use super::upkeep::Upkeep;
@@ -119,7 +120,7 @@ impl Log {
         changed: impl Fn(&View) -> Option<T>,
         durable: impl FnOnce(&GroupState) -> T,
     ) -> T {
-        let staged = lock(&self.staged);
+        let staged = self.staged.lock();
         [&staged.views, &staged.writing]
             .into_iter()
             .find_map(|views| changed(views.get(&group)?))
@@ -133,7 +134,7 @@ impl Log {
         group: GroupId,
         change: impl FnOnce(&mut Frames, &mut View) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let staged = &mut *lock(&self.staged);
+        let staged = &mut *self.staged.lock();
         let view = match staged.views.entry(group) {
             Entry::Occupied(view) => view.into_mut(),
             Entry::Vacant(place) => {
@@ -150,7 +151,7 @@ impl Log {
 
     /// Makes the staged changes of a group durable, together with all others.
     pub(super) fn commit_group(&self, group: GroupId) -> Result<(), StoreError> {
-        let staged = lock(&self.staged);
+        let staged = self.staged.lock();
         let batch = match staged.views.contains_key(&group) {
             true => Some(staged.taken + 1),
             false => staged.writing.contains_key(&group).then_some(staged.taken),
@@ -165,14 +166,14 @@ impl Log {
     }
 
     fn commit_through(&self, batch: u64) -> Result<(), StoreError> {
-        let committer = &mut *lock(&self.committer);
+        let committer = &mut *self.committer.lock();
         if committer.durable >= batch {
             return Ok(());
         }
         // A failed commit has taken its frames with it, so an empty batch does not show that all is durable.
         committer.commits.tidy("fsync the log", || Ok(()))?;
         let (frames, batch) = {
-            let staged = &mut *lock(&self.staged);
+            let staged = &mut *self.staged.lock();
             staged.taken += 1;
             mem::swap(&mut staged.views, &mut staged.writing);
             let spare = mem::take(&mut committer.spare);
@@ -183,7 +184,7 @@ impl Log {
         }
         (committer.durable, committer.spare) = (batch, frames.emptied());
         // Clearing a table visits all its room, so a large batch must not leave that to small ones.
-        let writing = &mut lock(&self.staged).writing;
+        let writing = &mut self.staged.lock().writing;
         let count = writing.len();
         writing.clear();
         writing.shrink_to(4 * count);
@@ -192,14 +193,15 @@ impl Log {
 
     /// As [`raft_core::store::HostStore::oldest_groups`].
     pub(super) fn oldest_groups(&self, log_bytes_max: u64) -> Vec<GroupId> {
-        lock(&self.committer)
+        self.committer
+            .lock()
             .upkeep
             .oldest_groups(&self.files, log_bytes_max)
     }
 
     /// As [`raft_core::store::HostStore::reclaim`].
     pub(super) fn reclaim(&self, space: SpaceUse) -> Result<bool, StoreError> {
-        lock(&self.committer).reclaim(&self.files, space)
+        self.committer.lock().reclaim(&self.files, space)
     }
 }
 

@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::{fs, io};
 
+use parking_lot::Mutex;
 use raft_core::id::GroupId;
 use raft_core::internal::stores::open_inner_snapshots;
 use raft_core::store::{FileSnapshotStore, StoreError, sync_directory};
 use raft_storage_common::exists;
 
-use super::files::lock;
 use crate::format::segment::list_by;
 
 /// The groups that have such a directory.
@@ -70,7 +70,7 @@ impl SnapshotFiles {
     }
 
     pub(super) fn groups(&self) -> BTreeSet<GroupId> {
-        lock(&self.groups).keys().copied().collect()
+        self.groups.lock().keys().copied().collect()
     }
 
     /// The store of a group, if it has a directory.
@@ -78,14 +78,14 @@ impl SnapshotFiles {
         &self,
         group: GroupId,
     ) -> Result<Option<Arc<FileSnapshotStore>>, StoreError> {
-        let exists = lock(&self.groups).contains_key(&group);
+        let exists = self.groups.lock().contains_key(&group);
         exists.then(|| self.open(group)).transpose()
     }
 
     /// The store of a group. Creates its directory if it is missing.
     pub(super) fn open(&self, group: GroupId) -> Result<Arc<FileSnapshotStore>, StoreError> {
-        let slot = Arc::clone(lock(&self.groups).entry(group).or_default());
-        let mut opened = lock(&slot.store);
+        let slot = Arc::clone(self.groups.lock().entry(group).or_default());
+        let mut opened = slot.store.lock();
         if let Some(store) = &*opened {
             return Ok(Arc::clone(store));
         }
@@ -101,7 +101,7 @@ impl SnapshotFiles {
 
     /// Removes the directory of a group durably, if it has one.
     pub(super) fn erase(&self, group: GroupId) -> Result<(), StoreError> {
-        if !lock(&self.groups).contains_key(&group) {
+        if !self.groups.lock().contains_key(&group) {
             return Ok(());
         }
         let path = directory_of(&self.data, group);
@@ -110,7 +110,7 @@ impl SnapshotFiles {
             Err(error) => return Err(StoreError::io(path.display().to_string(), "remove")(error)),
             Ok(()) => path.parent().map_or(Ok(()), sync_directory)?,
         }
-        lock(&self.groups).remove(&group);
+        self.groups.lock().remove(&group);
         Ok(())
     }
 }

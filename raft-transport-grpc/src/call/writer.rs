@@ -4,12 +4,13 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use http::HeaderMap;
 use http_body::{Body, Frame};
+use parking_lot::Mutex;
 use raft_transport_stream::CallCut;
 use tokio::io::AsyncWrite;
 use tonic::Code;
@@ -76,7 +77,7 @@ impl Body for CallBody {
             return Poll::Ready(None);
         };
 
-        let mut queue = lock(queue);
+        let mut queue = queue.lock();
         if let Some(chunk) = queue.chunks.pop_front() {
             queue.bytes -= chunk.len();
             wake(&mut queue.writer);
@@ -101,7 +102,7 @@ impl Body for CallBody {
 impl Drop for CallBody {
     fn drop(&mut self) {
         if let Some(queue) = &self.queue {
-            lock(queue).close(Code::Cancelled);
+            queue.lock().close(Code::Cancelled);
         }
     }
 }
@@ -110,7 +111,7 @@ impl Writer {
     /// A function that ends the body with the status `ABORTED`.
     pub(crate) fn aborter(&self) -> impl FnOnce() + Send + use<> {
         let queue = Arc::clone(&self.queue);
-        move || lock(&queue).close(Code::Aborted)
+        move || queue.lock().close(Code::Aborted)
     }
 }
 
@@ -128,7 +129,7 @@ impl AsyncWrite for Writer {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         if queue.end.is_some() {
             return Poll::Ready(Err(CallCut::error("it takes no more data")));
         }
@@ -148,14 +149,14 @@ impl AsyncWrite for Writer {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        lock(&self.queue).close(Code::Ok);
+        self.queue.lock().close(Code::Ok);
         Poll::Ready(Ok(()))
     }
 }
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        lock(&self.queue).close(Code::Ok);
+        self.queue.lock().close(Code::Ok);
     }
 }
 
@@ -203,8 +204,4 @@ fn wake(waiting: &mut Option<Waker>) {
     if let Some(waker) = waiting.take() {
         waker.wake();
     }
-}
-
-fn lock(queue: &Mutex<Queue>) -> MutexGuard<'_, Queue> {
-    queue.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -6,11 +6,12 @@ mod outer_tls;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use http::header::{CONTENT_TYPE, TE};
 use http::{Request, Uri};
 use http_body_util::BodyExt;
+use parking_lot::Mutex;
 use raft_core::id::NodeId;
 use raft_transport_stream::tcp::{SocketOptions, connect_tls};
 use raft_transport_stream::tls::Credentials;
@@ -64,7 +65,7 @@ impl Dialer {
         let route = self.route(address);
         let call = self.call(address, &route).await?;
 
-        if let Some(cut) = lock(&route).cuts.answered_by(&call.instance) {
+        if let Some(cut) = route.lock().cuts.answered_by(&call.instance) {
             tracing::warn!(
                 node = %self.node, %peer, address, last_call = ?cut.lasted, reason = cut.reason,
                 "calls to a running peer keep being cut: lift the limits that a proxy or middleware puts on the size and duration of {PATH}"
@@ -75,7 +76,7 @@ impl Dialer {
         let retired = call.retired.clone();
         let on_cut = move |reason: &str| {
             if !*retired.borrow() {
-                lock(&route).cuts.add(&call.instance, began, reason);
+                route.lock().cuts.add(&call.instance, began, reason);
             }
         };
         let reader = Reader::new(call.response.boxed_unsync(), on_cut).needing_status();
@@ -93,7 +94,7 @@ impl Dialer {
 
     /// Tries each kind of outer TLS, beginning with the one that has last worked.
     async fn call(&self, address: &str, route: &Mutex<Route>) -> io::Result<Call> {
-        let usual = lock(route).outer_tls;
+        let usual = route.lock().outer_tls;
         let kinds = OuterTls::ALL
             .into_iter()
             .cycle()
@@ -103,7 +104,7 @@ impl Dialer {
         for outer_tls in kinds.take(OuterTls::ALL.len()) {
             let tcp = self.options.connect(address).await?;
             // On a slow link the dial may time out, and the next one then goes on from here.
-            lock(route).outer_tls = outer_tls;
+            route.lock().outer_tls = outer_tls;
             match self.call_over(tcp, address, outer_tls).await {
                 Ok(call) => return Ok(call),
                 Err(Failure::Unavailable(reason)) => return Err(io::Error::other(reason)),
@@ -113,7 +114,7 @@ impl Dialer {
             }
         }
 
-        lock(route).outer_tls = usual;
+        route.lock().outer_tls = usual;
         Err(io::Error::other(format!(
             "the address does not serve {PATH} over HTTP/2: check the peer's transport, and any proxy or middleware before it ({})",
             reasons.join("; ")
@@ -144,14 +145,10 @@ impl Dialer {
     }
 
     fn route(&self, address: &str) -> Arc<Mutex<Route>> {
-        let mut routes = lock(&self.routes);
+        let mut routes = self.routes.lock();
         if routes.len() > ROUTES_MAX {
             routes.retain(|_, route| Arc::strong_count(route) > 1);
         }
         Arc::clone(routes.entry(address.to_owned()).or_default())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use h2::RecvStream;
 use h2::server::{Builder, SendResponse};
 use http::{Request, Response};
 use http_body::Body;
+use parking_lot::Mutex;
 use raft_transport_stream::tcp::{PlainStreams, SocketOptions};
 use raft_transport_stream::{Streams, TransportConfig};
 use tokio::net::TcpStream;
@@ -145,7 +146,8 @@ impl Connection {
 
     /// Serves the connection until the last call of a peer has ended.
     async fn serve_peers(self) {
-        self.http2()
+        self.http2
+            .lock()
             .connection
             .set_target_window_size(CONNECTION_WINDOW_BYTES);
         tokio::select! {
@@ -153,14 +155,15 @@ impl Connection {
             () = self.peers.closed() => {}
         }
 
-        self.http2().connection.graceful_shutdown();
+        self.http2.lock().connection.graceful_shutdown();
         // The connection is over in any case.
         let _ = timeout(LINGER, self.serve()).await;
     }
 
     /// Answers calls until the connection ends. The future may be dropped while it waits, and the function called again.
     async fn serve(&self) {
-        while let Some((mut request, respond)) = poll_fn(|cx| self.http2().poll_call(cx)).await {
+        while let Some((mut request, respond)) = poll_fn(|cx| self.http2.lock().poll_call(cx)).await
+        {
             let http2 = Arc::downgrade(&self.http2);
             let peers = self.peers.clone();
             let on_peer = move || {
@@ -171,16 +174,13 @@ impl Connection {
             request.extensions_mut().insert(self.from);
             let response = self.service.answer(request.map(Received), on_peer);
 
-            self.http2()
+            self.http2
+                .lock()
                 .responses
                 .push(Box::pin(send(response, respond)));
             // A flood of calls must not outrun the tasks that end them.
             tokio::task::yield_now().await;
         }
-    }
-
-    fn http2(&self) -> MutexGuard<'_, Http2> {
-        self.http2.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, Version};
 use http_body::Body;
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
+use parking_lot::Mutex;
 use raft_core::id::NodeId;
 use tonic::Code;
 use tonic::server::NamedService;
@@ -77,7 +78,7 @@ impl RaftService {
                 "only nodes may call this method, and the header raft-node names none",
             );
         };
-        let Some(acceptor) = self.acceptor().clone().filter(|it| it.is_running()) else {
+        let Some(acceptor) = self.acceptor.lock().clone().filter(|it| it.is_running()) else {
             return rejection(Code::Unavailable, "the node is not running");
         };
 
@@ -96,7 +97,7 @@ impl RaftService {
 
     /// Passes calls to `acceptor` from now on.
     pub(crate) fn attach(&self, acceptor: Acceptor) -> io::Result<()> {
-        let mut current = self.acceptor();
+        let mut current = self.acceptor.lock();
         if current.as_ref().is_some_and(|other| other.is_running()) {
             let text = "a different transport is running on this RaftService: stop its node first, or run both groups in a Host";
             return Err(io::Error::new(io::ErrorKind::AddrInUse, text));
@@ -104,10 +105,6 @@ impl RaftService {
 
         *current = Some(Arc::new(acceptor));
         Ok(())
-    }
-
-    fn acceptor(&self) -> MutexGuard<'_, Option<Arc<Acceptor>>> {
-        self.acceptor.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

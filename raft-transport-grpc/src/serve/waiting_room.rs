@@ -1,9 +1,9 @@
 //! Bounds the callers that have not proved their identity yet, in number and in time.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_transport_stream::TransportConfig;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -28,7 +28,7 @@ impl WaitingRoom {
 
     /// Takes a place. The future resolves when the caller must leave, and dropping it frees the place.
     pub(super) fn enter(&self) -> impl Future<Output = ()> + use<> {
-        let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut places = self.places.lock();
         places.retain(|place| !place.is_closed());
         if places.len() >= self.places_max {
             places.pop_front();

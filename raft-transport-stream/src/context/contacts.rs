@@ -2,8 +2,9 @@
 //! and the problems that were logged.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::membership::Peer;
 use raft_core::wire::FrameKind;
@@ -153,7 +154,7 @@ impl Contacts {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Caller, Arc<Contact>>> {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.peers.lock()
     }
 }
 
@@ -234,22 +235,18 @@ impl Contact {
 
     /// Whether this problem is to be logged. Each is logged once, until the peer is reached again.
     pub(crate) fn is_news(&self, trouble: &str) -> bool {
-        let mut told = self.told();
+        let mut told = self.told.lock();
         told.len() < TOLD_MAX && told.insert(trouble.to_owned())
     }
 
     /// Records that the peer is reached. Returns whether problems with it were logged.
     pub(crate) fn is_reached(&self) -> bool {
-        !std::mem::take(&mut *self.told()).is_empty()
+        !std::mem::take(&mut *self.told.lock()).is_empty()
     }
 
     /// The last frames from the peer, to read or to update.
     pub(crate) fn heard(&self) -> MutexGuard<'_, Heard> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn told(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+        self.heard.lock()
     }
 }
 

@@ -5,8 +5,9 @@ pub(crate) mod snapshot_rate;
 pub(crate) mod spare_streams;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_core::Identity;
 use raft_core::id::{GroupId, RecoveryEpoch};
 use raft_core::membership::Peer;
@@ -76,7 +77,7 @@ const WARNINGS_MAX: usize = 64;
 impl EpochWarnings {
     /// Whether this text is new. Both ends use the same text about the same two nodes.
     pub(crate) fn is_first(&self, text: &str) -> bool {
-        let mut given = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut given = self.0.lock();
         given.len() < WARNINGS_MAX && given.insert(text.to_owned())
     }
 }

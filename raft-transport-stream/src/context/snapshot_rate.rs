@@ -1,9 +1,10 @@
 //! Limits the number and the rate of concurrent snapshots.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
@@ -65,7 +66,7 @@ impl Pace {
             return;
         };
         let turn = {
-            let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut next = self.next.lock();
             let turn = (*next).max(Instant::now());
             let micros = bytes.saturating_mul(1_000_000) / rate.max(1);
             *next = turn + Duration::from_micros(micros);

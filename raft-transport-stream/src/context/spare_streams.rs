@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use raft_core::Identity;
 use raft_core::id::{LogId, NodeId, Term};
 use raft_core::membership::Peer;
@@ -38,7 +38,7 @@ impl SpareStreams {
     /// Announces an idle connection to `to`. Closing the result withdraws it.
     pub(crate) fn offer(&self, to: &Peer) -> oneshot::Receiver<Job> {
         let (sender, receiver) = oneshot::channel();
-        let mut waiting = self.lock();
+        let mut waiting = self.0.lock();
         waiting.retain(|_, tasks| {
             tasks.retain(|task| !task.is_closed());
             !tasks.is_empty()
@@ -51,16 +51,12 @@ impl SpareStreams {
     /// Gives the job to a task with an idle connection. Returns the job if there is none.
     pub(crate) fn hand_over(&self, mut job: Job) -> Option<Job> {
         let key = (job.transfer.to.id, job.transfer.to.address.clone());
-        let mut waiting = self.lock();
+        let mut waiting = self.0.lock();
         // The newest first, so that connections which are not needed stay idle and end.
         while let Some(task) = waiting.get_mut(&key).and_then(Vec::pop) {
             job = task.send(job).err()?;
         }
         Some(job)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

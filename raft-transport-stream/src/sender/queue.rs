@@ -1,9 +1,9 @@
 //! The queue of messages for one peer on one lane.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::id::{GroupId, RecoveryEpoch};
 use raft_core::message::Message;
 use tokio::sync::Notify;
@@ -80,7 +80,7 @@ impl Queue {
     /// Appends a message for the peer at `address`. Returns whether there was room.
     pub(crate) fn push(&self, address: &str, epoch: RecoveryEpoch, message: Message) -> bool {
         let bytes = message.bytes();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.readdress(address) {
             self.changed.notify_one();
         }
@@ -102,7 +102,7 @@ impl Queue {
 
     /// Appends a host message, which is taken before the messages of groups. Returns whether there was room.
     pub(crate) fn push_host_message(&self, data: Bytes) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.host_messages.len() >= HOST_MESSAGES_MAX {
             return false;
         }
@@ -114,7 +114,7 @@ impl Queue {
 
     /// The group and the epoch of the first waiting message.
     pub(crate) fn first(&self) -> Option<(GroupId, RecoveryEpoch)> {
-        let state = self.state();
+        let state = self.state.lock();
         state
             .messages
             .front()
@@ -122,26 +122,26 @@ impl Queue {
     }
 
     pub(crate) fn found(&self) -> Found {
-        self.state().found
+        self.state.lock().found
     }
 
     pub(crate) fn set_found(&self, found: Found) {
-        self.state().found = found;
+        self.state.lock().found = found;
     }
 
     /// Frees the memory that a burst of messages has taken.
     pub(crate) fn shrink(&self) {
-        self.state().messages.shrink_to(KEPT_MESSAGES);
+        self.state.lock().messages.shrink_to(KEPT_MESSAGES);
     }
 
     /// Whether no message waits, and no connection is wanted.
     pub(crate) fn is_at_rest(&self) -> bool {
-        self.state().is_at_rest()
+        self.state.lock().is_at_rest()
     }
 
     /// Asks for a connection to the peer at `address`, even if no message waits.
     pub(crate) fn connect(&self, address: &str) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.readdress(address);
         state.is_connection_wanted = true;
         drop(state);
@@ -151,7 +151,7 @@ impl Queue {
     /// Moves messages of about `bytes_max` bytes into `batch`, at least one if any waits. If the address
     /// has changed since `version`, takes none and returns false.
     pub(crate) fn take(&self, version: u64, batch: &mut Batch, bytes_max: usize) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.address.version != version {
             return false;
         }
@@ -170,7 +170,7 @@ impl Queue {
 
     /// Drops all waiting messages, and returns their number.
     pub(crate) fn clear(&self) -> usize {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let dropped = state.messages.len() + state.host_messages.len();
         state.host_messages.clear();
         state.is_connection_wanted = false;
@@ -189,7 +189,7 @@ impl Queue {
     /// Waits until there is a message, a connection is wanted, or the address has changed since `version`.
     pub(crate) async fn changed(&self, version: u64) {
         let unchanged = || {
-            let state = self.state();
+            let state = self.state.lock();
             state.is_at_rest() && state.address.version == version
         };
         while unchanged() {
@@ -199,18 +199,14 @@ impl Queue {
 
     /// Waits until the address has changed since `version`.
     pub(crate) async fn readdressed(&self, version: u64) {
-        while self.state().address.version == version {
+        while self.state.lock().address.version == version {
             self.changed.notified().await;
         }
     }
 
     /// The address to connect to.
     pub(crate) fn address(&self) -> Address {
-        self.state().address.clone()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().address.clone()
     }
 }
 

@@ -1,8 +1,9 @@
 //! The lanes of a host, by node and address.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::tasks::keep_running;
 use raft_core::membership::Peer;
@@ -33,7 +34,7 @@ impl Routes {
         lane: Lane,
         put: impl FnOnce(&Queue, &str) -> T,
     ) -> Option<T> {
-        let mut queues = self.lock();
+        let mut queues = self.0.lock();
         let of_peer = queues.entry((to.id, lane)).or_default();
         let contact = (to.address.is_empty()).then(|| context.contacts.locating(to.id, group));
 
@@ -96,7 +97,7 @@ impl Routes {
 
     /// Removes a queue, unless a message has just arrived. Returns whether it did.
     fn close(&self, key: (NodeId, Lane), address: &str) -> bool {
-        let mut queues = self.lock();
+        let mut queues = self.0.lock();
         let of_peer = queues.entry(key).or_default();
         if of_peer.get(address).is_some_and(|it| !it.is_at_rest()) {
             return false;
@@ -106,10 +107,6 @@ impl Routes {
             queues.remove(&key);
         }
         true
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Queues> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::config::TransportConfig;
@@ -51,7 +52,7 @@ impl ConnectionLimit {
         let permit = Arc::clone(&self.room).try_acquire_owned();
         let permit = permit.map_err(|_| LimitReached("inbound_connections_max"))?;
         if let Some(address) = address {
-            let mut taken = self.taken();
+            let mut taken = self.taken.lock();
             let of_address = taken.entry(address).or_default();
             if *of_address >= self.per_address_max {
                 return Err(LimitReached("inbound_connections_per_address_max"));
@@ -64,10 +65,6 @@ impl ConnectionLimit {
             _permit: permit,
         })
     }
-
-    fn taken(&self) -> MutexGuard<'_, BTreeMap<IpAddr, usize>> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for ConnectionPermit {
@@ -75,7 +72,7 @@ impl Drop for ConnectionPermit {
         let Some(address) = self.address else {
             return;
         };
-        let mut taken = self.permits.taken();
+        let mut taken = self.permits.taken.lock();
         if let Some(of_address) = taken.get_mut(&address) {
             *of_address -= 1;
             if *of_address == 0 {
@@ -113,7 +110,7 @@ mod tests {
         );
         drop((kept, third));
         assert!(
-            permits.taken().is_empty(),
+            permits.taken.lock().is_empty(),
             "nothing is kept of who has left"
         );
         permits.take(loud).unwrap();

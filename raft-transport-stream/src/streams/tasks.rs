@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -46,7 +47,7 @@ impl Tasks {
     /// Spawns a task, unless the list was stopped.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         // Locked until the handle is in the list, because the task may end before that.
-        let mut alive = self.shared.alive();
+        let mut alive = self.shared.alive.lock();
         if alive.stopped {
             return;
         }
@@ -65,7 +66,7 @@ impl Tasks {
 
     /// Ends every task at its next wake-up, and rejects new ones.
     pub fn stop(&self) {
-        let mut alive = self.shared.alive();
+        let mut alive = self.shared.alive.lock();
         alive.stopped = true;
         for handle in alive.handles.values() {
             handle.abort();
@@ -76,7 +77,7 @@ impl Tasks {
 
     /// Whether the tasks were stopped; some may be about to end.
     pub(crate) fn are_stopped(&self) -> bool {
-        self.shared.alive().stopped
+        self.shared.alive.lock().stopped
     }
 
     /// Waits until the list was stopped and every task has ended.
@@ -94,19 +95,15 @@ impl Tasks {
 }
 
 impl Shared {
-    fn alive(&self) -> MutexGuard<'_, Alive> {
-        self.alive.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn is_over(&self) -> bool {
-        let alive = self.alive();
+        let alive = self.alive.lock();
         alive.stopped && alive.handles.is_empty()
     }
 }
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        self.shared.alive().handles.remove(&self.number);
+        self.shared.alive.lock().handles.remove(&self.number);
         self.shared.ended.notify_waiters();
     }
 }

@@ -2,8 +2,9 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use raft_core::Identity;
 use raft_core::id::NodeId;
 use raft_core::wire::Lane;
@@ -57,7 +58,7 @@ impl PlainStreams {
     }
 
     fn take_bound(&self) -> Option<std::net::TcpListener> {
-        let mut bound = self.bound.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut bound = self.bound.lock();
         bound.take()
     }
 

@@ -3,9 +3,10 @@
 use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use parking_lot::Mutex;
 use raft_core::Identity;
 use raft_core::id::{ClusterId, NodeId};
 use rustls::crypto::tls13::OkmBlock;
@@ -97,7 +98,7 @@ impl Credentials {
             return;
         }
 
-        let _no_reload = self.stamps.lock().unwrap_or_else(PoisonError::into_inner);
+        let _no_reload = self.stamps.lock();
         let owner = *self.owner.get_or_init(|| Owner { node, cluster });
         let files = self.current().files.issued_to(owner, &self.config);
         let material = Material::new(&self.config, files, &self.provider);
@@ -162,7 +163,7 @@ impl Credentials {
     /// # Errors
     /// [`TlsError`], which is also logged and counted.
     pub fn reload(&self) -> Result<(), TlsError> {
-        let mut stamps = self.stamps.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stamps = self.stamps.lock();
         self.reload_as(&mut stamps, Stamps::of(&self.config))
     }
 
@@ -173,7 +174,7 @@ impl Credentials {
     }
 
     fn reload_if_changed(&self) -> Result<(), TlsError> {
-        let mut stamps = self.stamps.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stamps = self.stamps.lock();
         let now = Stamps::of(&self.config);
         if *stamps == now {
             // The former files may have been put back.

@@ -1,7 +1,9 @@
 //! Finds the credentials that were loaded from one configuration.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 
 /// The credentials from a configuration and from its clones. A transport loads its own, and `Transport` gives no access to them.
 #[derive(Clone, Default)]
@@ -15,20 +17,16 @@ pub(super) trait Reader: Send + Sync {
 
 impl Readers {
     pub(super) fn add(&self, reader: Weak<dyn Reader>) {
-        let mut readers = self.lock();
+        let mut readers = self.0.lock();
         readers.retain(|reader| reader.strong_count() > 0);
         readers.push(reader);
     }
 
     pub(super) fn read_again(&self) {
-        let readers = self.lock().clone();
+        let readers = self.0.lock().clone();
         for reader in readers.iter().filter_map(Weak::upgrade) {
             reader.read_again();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Weak<dyn Reader>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

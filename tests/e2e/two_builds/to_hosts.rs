@@ -4,13 +4,14 @@ use std::cell::{Cell, RefCell};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use futures_util::StreamExt as _;
 use futures_util::stream::iter;
+use parking_lot::Mutex;
 use raft_admin::http::{AsLocalOperator, HttpClient};
 use raft_backends::{StoreKind, TransportKind};
 use raft_core::host::GroupInfo;
@@ -273,13 +274,13 @@ async fn serve_as_host(config: &Path) {
         let opened = Arc::clone(&state);
         let machines = move |_: &GroupInfo| {
             let (machine, state) = KvMachine::new();
-            *opened.lock().unwrap() = Some(state);
+            *opened.lock() = Some(state);
             Ok(Sessions::new(machine))
         };
         Ok(HostApp::new(machines, move |replicas: Replicas| {
             let node = replicas.host().node(GroupId::new(0));
             let node = node.expect("the replica of the adopted directory runs");
-            let state = state.lock().unwrap().take().unwrap();
+            let state = state.lock().take().unwrap();
             raft_kv::server::Service::new(node, state).router(None)
         }))
     });

@@ -3,9 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::id::GroupId;
 use raft_core::memory::MemoryHostStores;
 use raft_core::store::{HostStore, SnapshotStore, SpaceMeter, SpaceUse, StoreError, Stores};
@@ -59,7 +60,7 @@ struct Opened {
 
 impl Disk {
     pub fn state(&self) -> MutexGuard<'_, DiskState> {
-        self.state.lock().unwrap()
+        self.state.lock()
     }
 
     /// Opens the disk for a host.
@@ -92,7 +93,7 @@ impl Disk {
             (Backend::Memory, _) => Ok(self.stores.group(GROUP).open()),
             (Backend::Wal, None) => raft_store_wal::open_with(self.directory(), &small_segments()),
             (Backend::Redb, None) => raft_store_redb::open(self.directory()),
-            (_, Some(Some(of_running_host))) => of_running_host.lock().unwrap().open(GROUP),
+            (_, Some(Some(of_running_host))) => of_running_host.lock().open(GROUP),
             (_, Some(None)) => self.open().open(GROUP),
         };
         self.watch(opened.unwrap())
@@ -175,7 +176,7 @@ fn small_segments() -> WalConfig {
 
 impl Opened {
     fn store(&self) -> MutexGuard<'_, dyn HostStore> {
-        self.store.lock().unwrap()
+        self.store.lock()
     }
 }
 

@@ -3,9 +3,10 @@
 use std::io;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
 
+use parking_lot::{Condvar, Mutex};
 use raft_core::entry::{Entries, Entry, LogOutline};
 use raft_core::id::{ChainLink, LogId, LogIndex};
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
@@ -20,18 +21,17 @@ pub struct Gate(Arc<(Mutex<bool>, Condvar)>);
 
 impl Gate {
     pub fn close(&self) {
-        *self.0.0.lock().unwrap() = true;
+        *self.0.0.lock() = true;
     }
 
     pub fn open(&self) {
-        *self.0.0.lock().unwrap() = false;
+        *self.0.0.lock() = false;
         self.0.1.notify_all();
     }
 
     pub fn pass(&self) {
         let (is_closed, opened) = &*self.0;
-        let guard = is_closed.lock().unwrap();
-        drop(opened.wait_while(guard, |is_closed| *is_closed).unwrap());
+        opened.wait_while(&mut is_closed.lock(), |is_closed| *is_closed);
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::io::{self};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use raft_core::Identity;
 use raft_core::address::AddressForm;
 use raft_core::membership::Peer;
@@ -49,7 +50,7 @@ impl Transport for AlteredTransport {
 
     fn send_envelope(&self, to: &Peer, envelope: Envelope) {
         if matches!(envelope, Envelope::Message { .. }) {
-            self.addressed.lock().unwrap().insert(to.address.clone());
+            self.addressed.lock().insert(to.address.clone());
         }
         self.transport.send_envelope(to, envelope);
     }

@@ -4,13 +4,14 @@
 //! further one. A queue here would spend the deadlines before the server could reject anything.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use h2::Reason;
 use hyper::{Request, StatusCode};
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
@@ -60,12 +61,12 @@ impl Http1Pool {
         };
 
         let response = connection.send("PUT", path, body.to_owned()).await.ok()?;
-        lock(&self.idle).push(connection);
+        self.idle.lock().push(connection);
         Some(response.status())
     }
 
     fn take_idle(&self) -> Option<http::Connection> {
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock();
         std::iter::from_fn(|| idle.pop()).find(|connection| !connection.is_closed())
     }
 }
@@ -90,7 +91,7 @@ impl Http2Pool {
 
         let error = match connection.send(request, body).await {
             Ok(reply) => {
-                *lock(&shared.last_response) = Instant::now();
+                *shared.last_response.lock() = Instant::now();
                 return Ok(reply);
             }
             Err(error) => error,
@@ -110,7 +111,7 @@ impl Http2Pool {
     /// The oldest connection with room for a request, or else a new one.
     fn with_room(&self) -> Arc<Shared> {
         let now = Instant::now();
-        let mut connections = lock(&self.connections);
+        let mut connections = self.connections.lock();
         let found = connections
             .iter()
             .find(|shared| shared.has_room(Arc::strong_count(shared) - 1) && shared.works(now));
@@ -136,10 +137,6 @@ impl Shared {
     }
 
     fn works(&self, now: Instant) -> bool {
-        !self.has_ended.load(Ordering::Relaxed) && now < *lock(&self.last_response) + SILENCE_MAX
+        !self.has_ended.load(Ordering::Relaxed) && now < *self.last_response.lock() + SILENCE_MAX
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use hyper::Request;
+use parking_lot::Mutex;
 use raft_admin::failure::{Failure, OrFail};
 
 use super::http::{Connection, get, metric};
@@ -60,23 +60,19 @@ impl Own {
             return in_time(send_http2(shared, method, path, body)).await;
         }
 
-        let idle = self.idle().pop();
+        let idle = self.idle.lock().pop();
         let mut connection = match idle {
             Some(connection) => connection,
             None => Connection::open(self.leader).await?,
         };
         let response = connection.send(method, path, body).await?;
-        self.idle().push(connection);
+        self.idle.lock().push(connection);
         let status = response.status();
         if !status.is_success() {
             let text = String::from_utf8_lossy(response.body());
             return Err(Failure::new(format!("{method} {path}: {status}: {text}")));
         }
         Ok(response.body().len())
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -86,10 +82,10 @@ impl Store for Own {
             return Ok(());
         }
 
-        self.idle().clear();
+        self.idle.lock().clear();
         for _ in 0..clients {
             let connection = Connection::open(self.leader).await?;
-            self.idle().push(connection);
+            self.idle.lock().push(connection);
         }
         Ok(())
     }

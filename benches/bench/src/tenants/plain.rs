@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::routing::{post, put};
 use axum::{Json, Router};
+use parking_lot::Mutex;
 use raft_admin::failure::{Failure, OrFail};
 use raft_kv::local::free_ports;
 use raft_service::Problem;
@@ -131,16 +132,10 @@ impl Databases {
         tenant: u32,
         work: impl FnOnce(&mut Connection) -> rusqlite::Result<T> + Send + 'static,
     ) -> Result<Json<T>, Problem> {
-        let database = Arc::clone(
-            self.0
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .entry(tenant)
-                .or_default(),
-        );
+        let database = Arc::clone(self.0.lock().entry(tenant).or_default());
 
         let done = spawn_blocking(move || {
-            let mut database = database.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut database = database.lock();
             let sql = database.take().map_or_else(|| open(tenant), Ok)?;
             work(database.insert(sql))
         });

@@ -1,8 +1,8 @@
 //! Counts the costs of calls that come one after the other.
 
 use std::fs::{read_dir, read_to_string};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
@@ -43,7 +43,7 @@ impl Meter {
         static TURN: Mutex<()> = Mutex::new(());
         Self {
             runtime: Builder::new_current_thread().enable_all().build().unwrap(),
-            _turn: TURN.lock().unwrap_or_else(PoisonError::into_inner),
+            _turn: TURN.lock(),
         }
     }
 

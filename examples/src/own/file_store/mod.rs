@@ -30,8 +30,9 @@ mod log_file;
 
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, LogIndex};
 use raft_core::store::{
@@ -113,23 +114,23 @@ struct Shared {
 impl Shared {
     /// Makes a commit durable, and only then visible.
     fn commit(&self, commit: Commit) -> Result<(), StoreError> {
-        let mut file = lock(&self.file);
-        let before = lock(&self.contents).bounds;
+        let mut file = self.file.lock();
+        let before = self.contents.lock().bounds;
         let after = match &commit {
             Commit::Log(bounds, _) => *bounds,
             Commit::Stable(_) => before,
         };
         file.append(&commit, after.last)?;
-        lock(&self.contents).apply(commit);
+        self.contents.lock().apply(commit);
         if after.purged != before.purged {
-            let live = lock(&self.contents).clone();
+            let live = self.contents.lock().clone();
             file.compact(live, self.compact_above.0)?;
         }
         Ok(())
     }
 
     fn link(&self, index: LogIndex) -> Result<ChainLink, StoreError> {
-        Ok(lock(&self.contents).entry(index, &self.place)?.link())
+        Ok(self.contents.lock().entry(index, &self.place)?.link())
     }
 }
 
@@ -180,7 +181,7 @@ impl LogReader for FileReader {
             place: "log reader".to_owned(),
             detail: "the store was closed".to_owned(),
         })?;
-        let contents = lock(&shared.contents);
+        let contents = shared.contents.lock();
         let (mut entries, mut bytes) = (Vec::new(), 0);
         for index in range.start.get()..range.end.get() {
             let entry = contents.entry(LogIndex::new(index), &shared.place)?;
@@ -199,17 +200,12 @@ struct FileStable(Arc<Shared>);
 
 impl StableStore for FileStable {
     fn get(&self, key: StableKey) -> Result<Option<Vec<u8>>, StoreError> {
-        Ok(lock(&self.0.contents).stable.get(key.name()).cloned())
+        Ok(self.0.contents.lock().stable.get(key.name()).cloned())
     }
 
     fn set(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
-        let mut records = lock(&self.0.contents).stable.clone();
+        let mut records = self.0.contents.lock().stable.clone();
         records.insert(key.name().to_owned(), value.to_vec());
         self.0.commit(Commit::Stable(records))
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // A panic during a write leaves the file marked as failed, so a poisoned lock says nothing more.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

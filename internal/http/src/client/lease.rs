@@ -5,12 +5,13 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use axum::body::{Body, Bytes, HttpBody};
 use hyper::body::{Frame, SizeHint};
+use parking_lot::Mutex;
 
 /// The connections without a call, each with its server. The last one was used most recently.
 #[derive(Clone, Debug)]
@@ -42,7 +43,7 @@ where
 {
     /// Takes the newest connection to `server`, so that those from a burst stay unused and time out.
     pub(super) fn take(&self, server: &S) -> Option<C> {
-        let mut spares = self.lock();
+        let mut spares = self.0.lock();
         let position = spares.iter().rposition(|(to, _)| to == server)?;
         spares.remove(position).map(|(_, connection)| connection)
     }
@@ -56,15 +57,11 @@ where
     }
 
     fn add(&self, server: S, connection: C) {
-        let mut spares = self.lock();
+        let mut spares = self.0.lock();
         if spares.len() == SPARES_MAX {
             spares.pop_front();
         }
         spares.push_back((server, connection));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(S, C)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

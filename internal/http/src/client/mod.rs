@@ -19,7 +19,7 @@ use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -31,6 +31,7 @@ use axum::response::Response;
 use hyper::body::{Body as _, Incoming};
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::TokioExecutor;
+use parking_lot::Mutex;
 use raft_core::id::ClusterId;
 use raft_transport_stream::CredentialExpiry;
 use raft_transport_stream::tls::{Credentials, TlsError, https_client};
@@ -284,7 +285,7 @@ impl HttpClient {
 
     /// The pool of a server. One that is no longer usable is forgotten.
     fn usable_pool(&self, origin: &Origin) -> Option<Pool> {
-        let mut pools = self.pools();
+        let mut pools = self.pools.lock();
         let usable = pools.get(origin).filter(|pool| pool.is_usable()).cloned();
         if usable.is_none() {
             pools.remove(origin);
@@ -311,9 +312,9 @@ impl HttpClient {
         pool: Pool,
         answer: Result<Response<Incoming>, legacy::Error>,
     ) -> Result<Response, legacy::Error> {
-        let answer = answer.inspect_err(|_| drop(self.pools().remove(origin)))?;
+        let answer = answer.inspect_err(|_| drop(self.pools.lock().remove(origin)))?;
         let reuse = kept_by_server(&answer).map_or(REUSE_MAX, |kept| REUSE_MAX.min(kept / 2));
-        let mut pools = self.pools();
+        let mut pools = self.pools.lock();
         let kept = pools.entry(origin.clone()).or_insert(pool);
         if kept.reuse != reuse {
             *kept = self.new_pool(origin, reuse);
@@ -348,10 +349,6 @@ impl HttpClient {
             unconfirmed_since,
             renewals: self.trust.renewals(),
         }
-    }
-
-    fn pools(&self) -> MutexGuard<'_, BTreeMap<Origin, Pool>> {
-        self.pools.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{ConnectInfo, Request};
+use parking_lot::Mutex;
 use raft_transport_stream::dns::Resolver;
 use tokio::net::TcpListener;
 use tokio::time::{advance, pause, resume};
@@ -65,7 +65,7 @@ async fn the_last_known_address_serves_while_dns_is_down_but_keeps_no_connection
 async fn a_request_that_waits_for_a_lookup_in_vain_names_dns() {
     let unanswered = Mutex::new(Vec::new());
     Resolver::shared().set_source("silent.test", move |lookup| {
-        unanswered.lock().unwrap().push(lookup);
+        unanswered.lock().push(lookup);
     });
 
     let request = Request::get("http://silent.test:1/").body(Body::empty());

@@ -6,13 +6,14 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use axum::body::HttpBody;
 use bytes::Bytes;
 use h2::{FlowControl, Reason, RecvStream};
 use hyper::body::{Frame, SizeHint};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -76,7 +77,7 @@ impl Collector {
     pub(super) async fn run(mut self, rejections: Arc<Semaphore>) {
         poll_fn(|context| self.poll_collect(context)).await;
 
-        let has_rest = lock(&self.inbox).end.is_none();
+        let has_rest = self.inbox.lock().end.is_none();
         if has_rest
             && self.discards
             && let Ok(_permit) = rejections.try_acquire()
@@ -87,7 +88,7 @@ impl Collector {
 
     /// Becomes ready when the body has ended, or its handler has dropped it.
     fn poll_collect(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let mut inbox = lock(&self.inbox);
+        let mut inbox = self.inbox.lock();
         while inbox.end.is_none() && !inbox.is_abandoned {
             match self.stream.poll_data(context) {
                 Poll::Ready(Some(Ok(frame))) => inbox.push(&frame),
@@ -114,7 +115,7 @@ impl Collector {
 impl Drop for Collector {
     /// The connection may end before the body.
     fn drop(&mut self) {
-        let mut inbox = lock(&self.inbox);
+        let mut inbox = self.inbox.lock();
         inbox.end.get_or_insert_with(|| Err(Reason::CANCEL.into()));
         wake(&mut inbox.handler);
     }
@@ -128,7 +129,7 @@ impl HttpBody for Received {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, h2::Error>>> {
-        let next = lock(&self.inbox).poll_part(context)?;
+        let next = self.inbox.lock().poll_part(context)?;
         next.map(|part| {
             let part = part?;
 
@@ -140,7 +141,7 @@ impl HttpBody for Received {
     }
 
     fn is_end_stream(&self) -> bool {
-        let inbox = lock(&self.inbox);
+        let inbox = self.inbox.lock();
         inbox.parts.is_empty() && matches!(inbox.end, Some(Ok(())))
     }
 
@@ -151,7 +152,7 @@ impl HttpBody for Received {
 
 impl Drop for Received {
     fn drop(&mut self) {
-        let mut inbox = lock(&self.inbox);
+        let mut inbox = self.inbox.lock();
         inbox.is_abandoned = true;
         wake(&mut inbox.collector);
 
@@ -195,8 +196,4 @@ fn wake(waiting: &mut Option<Waker>) {
     if let Some(waker) = waiting.take() {
         waker.wake();
     }
-}
-
-fn lock(inbox: &Mutex<Inbox>) -> MutexGuard<'_, Inbox> {
-    inbox.lock().unwrap_or_else(PoisonError::into_inner)
 }

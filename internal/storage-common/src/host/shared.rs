@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::id::GroupId;
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{LogBounds, StoreError, WriteBuffer};
@@ -56,9 +57,8 @@ impl<D: KeyedDatabase> Shared<D> {
         key(self.first, group)
     }
 
-    /// A panic inside a commit leaves the changes marked as failed, so a poisoned lock says nothing more.
     pub(super) fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 
     /// Commits the pending changes, and after them `log`. Writes nothing if there is no change.

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::{fs, io};
 
+use parking_lot::Mutex;
 use raft_core::id::{GroupId, LogId, LogIndex};
 use raft_core::internal::stores::open_inner_snapshots;
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
@@ -41,7 +42,7 @@ impl GroupSnapshots {
 
     /// `None` if the group has never had a snapshot.
     fn existing(&self) -> Result<Option<Arc<FileSnapshotStore>>, StoreError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         match state.store.is_some() || exists(&directory(&self.root, self.key))? {
             true => self.opened(&mut state).map(Some),
             false => Ok(None),
@@ -49,7 +50,7 @@ impl GroupSnapshots {
     }
 
     fn writable(&self) -> Result<Arc<FileSnapshotStore>, StoreError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let store = self.opened(&mut state)?;
         if !state.is_durable {
             // A killed process, or the thread of a different group, may have made a directory without its fsync.
@@ -67,10 +68,6 @@ impl GroupSnapshots {
             None => Arc::new(open_inner_snapshots(directory(&self.root, self.key))?),
         };
         Ok(Arc::clone(state.store.insert(store)))
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,9 +1,10 @@
 use std::fmt;
 use std::fs;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_core::id::{ClusterId, LogIndex};
 use raft_core::membership::Membership;
 use raft_core::units::HumanDuration;
@@ -44,7 +45,7 @@ struct Writer {
 
 impl Faulty {
     fn unless<'a, T: 'a>(&self, fault: Fault, work: Pending<'a, T>) -> Pending<'a, T> {
-        match *self.1.lock().unwrap() == Some(fault) {
+        match *self.1.lock() == Some(fault) {
             true => Box::pin(async { Err(io::Error::other("injected")) }),
             false => work,
         }
@@ -64,7 +65,7 @@ impl Destination for Faulty {
     fn write<'a>(&'a self, name: &'a str, file: BackupStream, reserve: u64) -> Pending<'a, ()> {
         Box::pin(async move {
             self.0.write(name, file, reserve).await?;
-            if *self.1.lock().unwrap() == Some(Fault::Flip) {
+            if *self.1.lock() == Some(Fault::Flip) {
                 flip_last_byte(&self.0.0.join(name));
             }
             Ok(())
@@ -135,7 +136,7 @@ impl Writer {
 
     /// Whether it has written a backup, which ends at `index`.
     async fn try_round(&mut self, now: u64, index: u64, fault: Option<Fault>) -> io::Result<bool> {
-        *self.fault.lock().unwrap() = fault;
+        *self.fault.lock() = fault;
         let mut header = header();
         header.backup.cluster = Some(self.archive.author.cluster);
         header.backup.snapshot.header.last.id.index = LogIndex::new(index);

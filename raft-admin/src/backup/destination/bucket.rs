@@ -405,14 +405,13 @@ impl fmt::Display for Bucket {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
-
     use axum::Router;
     use axum::body::{Body, Bytes};
     use axum::extract::Request;
     use axum::http::{HeaderMap, Method, StatusCode, Uri};
     use axum::routing::{get, put};
     use futures_util::stream::{iter, pending};
+    use parking_lot::Mutex;
     use tokio::net::TcpListener;
     use tokio::sync::mpsc;
     use tokio::time::{advance, pause, resume};
@@ -425,7 +424,7 @@ mod tests {
         let requests = Arc::new(Mutex::new(Vec::new()));
         let seen = Arc::clone(&requests);
         let server = Router::new().fallback(move |request: Request| async move {
-            seen.lock().unwrap().push(request.method().clone());
+            seen.lock().push(request.method().clone());
             (status, [("location", "/elsewhere")], body)
         });
         (bucket_of(server).await, requests)
@@ -461,7 +460,7 @@ mod tests {
         let requests = Arc::new(Mutex::new(Vec::new()));
         let seen = Arc::clone(&requests);
         let server = Router::new().fallback(move |headers: HeaderMap, _: Bytes| async move {
-            seen.lock().unwrap().push(headers);
+            seen.lock().push(headers);
             (
                 [("etag", "1")],
                 "<Result><UploadId>7</UploadId><ETag>1</ETag></Result>",
@@ -518,7 +517,7 @@ mod tests {
             assert!(error.to_string().contains("invalid character"), "{error}");
 
             upload_with("temporary").await.unwrap();
-            let headers = requests.lock().unwrap().remove(0);
+            let headers = requests.lock().remove(0);
             let signature = headers["authorization"].to_str().unwrap();
             assert!(signature.contains(&format!("Credential={role:?}/")));
             assert_eq!(headers["x-amz-security-token"], "temporary");
@@ -562,7 +561,7 @@ mod tests {
                     .await
                     .unwrap();
 
-                let headers = requests.lock().unwrap().remove(0);
+                let headers = requests.lock().remove(0);
                 let header = |name| headers.get(name).map(|value| value.to_str().unwrap());
                 assert_eq!(header("x-amz-server-side-encryption"), kind);
                 assert_eq!(header("x-amz-server-side-encryption-aws-kms-key-id"), key);
@@ -574,7 +573,7 @@ mod tests {
     async fn s3_redirects_are_not_followed() {
         let (bucket, requests) = mock(StatusCode::TEMPORARY_REDIRECT, "").await;
         bucket.list("a").await.unwrap_err();
-        assert_eq!(*requests.lock().unwrap(), [Method::GET]);
+        assert_eq!(*requests.lock(), [Method::GET]);
     }
 
     #[tokio::test]
@@ -591,7 +590,7 @@ mod tests {
                 .write("name", BackupStream { length, pieces }, 0)
                 .await;
             assert_eq!(written.unwrap_err().to_string(), "injected");
-            assert_eq!(*requests.lock().unwrap(), expected);
+            assert_eq!(*requests.lock(), expected);
         }
     }
 

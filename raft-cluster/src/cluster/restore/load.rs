@@ -16,7 +16,7 @@ use super::commit::{commit, ready};
 use crate::api::Problem;
 use crate::api::restore::{LastRestore, Subject};
 use crate::cluster::local::{Current, Local};
-use crate::cluster::state::{Lineage, ReservationChange, RestoreChange, lock};
+use crate::cluster::state::{Lineage, ReservationChange, RestoreChange};
 
 /// A cancellation ends a running upload within this time.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -156,7 +156,7 @@ impl Upload {
 
 impl<'a> Turn<'a> {
     fn take(local: &'a Local, group: u64) -> Result<Self, Problem> {
-        if !lock(&local.loading).insert(group) {
+        if !local.loading.lock().insert(group) {
             return Err(try_again("the group is loading a backup already"));
         }
         Ok(Self { local, group })
@@ -165,7 +165,7 @@ impl<'a> Turn<'a> {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        lock(&self.local.loading).remove(&self.group);
+        self.local.loading.lock().remove(&self.group);
     }
 }
 

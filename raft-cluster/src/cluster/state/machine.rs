@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use raft_core::host::{GroupInfo, StateMachines};
 use raft_core::id::GroupId;
 use raft_core::snapshot::SnapshotMeta;
@@ -54,24 +55,24 @@ struct Machine {
 
 impl Copies {
     pub(crate) fn get(&self, id: GroupId) -> Option<Arc<LocalCopy>> {
-        lock(&self.by_id).get(&id).cloned()
+        self.by_id.lock().get(&id).cloned()
     }
 
     /// The newest directory comes first.
     pub(crate) fn all(&self) -> Vec<(GroupId, Arc<LocalCopy>)> {
-        lock(&self.by_id).clone().into_iter().rev().collect()
+        self.by_id.lock().clone().into_iter().rev().collect()
     }
 
     pub(crate) fn drop_before(&self, id: GroupId) {
-        lock(&self.by_id).retain(|other, _| *other >= id);
+        self.by_id.lock().retain(|other, _| *other >= id);
     }
 }
 
 impl StateMachines for Copies {
     fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
         let copy = Arc::new(LocalCopy::default());
-        lock(&copy.news).has_all = true;
-        lock(&self.by_id).insert(group.id, Arc::clone(&copy));
+        copy.news.lock().has_all = true;
+        self.by_id.lock().insert(group.id, Arc::clone(&copy));
         let changed = Arc::clone(&self.changed);
         Ok(Box::new(Machine { copy, changed }))
     }
@@ -79,7 +80,7 @@ impl StateMachines for Copies {
 
 impl LocalCopy {
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 
     pub(crate) fn revision(&self) -> u64 {
@@ -87,7 +88,7 @@ impl LocalCopy {
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, State> {
-        let state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.write();
         self.revision.fetch_add(1, Ordering::Release);
         state
     }
@@ -101,7 +102,7 @@ impl StateMachine for Machine {
             let command = Command::decode(&committed.command)?;
             let rejection = state.apply(&command).err();
             responses.push(rejection.map(Bytes::from).unwrap_or_default());
-            let mut news = lock(&self.copy.news);
+            let mut news = self.copy.news.lock();
             match command {
                 Command::Group(id, _) => drop(news.groups.insert(id)),
                 Command::BeginCensus { .. } | Command::EndCensus => news.has_all = true,
@@ -119,7 +120,7 @@ impl StateMachine for Machine {
     fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {
         let state = State::decode(from)?;
         *self.copy.write() = state;
-        lock(&self.copy.news).has_all = true;
+        self.copy.news.lock().has_all = true;
         self.changed.notify_one();
         Ok(())
     }
@@ -215,9 +216,4 @@ impl State {
             Command::Restore(_) => true,
         }
     }
-}
-
-/// No holder of these locks leaves a value half changed.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -14,6 +14,6 @@ mod tests;
 
 pub(super) use command::{Command, GroupChange, HostChange};
 pub(super) use hosts::{WEIGHT_DEFAULT, check_zone_and_weight, was_removed};
-pub(super) use machine::{Backlog, Copies, LocalCopy, lock};
+pub(super) use machine::{Backlog, Copies, LocalCopy};
 pub(super) use records::{GroupEntry, HostEntry, Members, Note, Phase, Profile, State};
 pub(super) use restores::{Lineage, ReservationChange, RestoreChange, RestoreEntry, Stage};

@@ -21,7 +21,7 @@ use crate::cluster::local::{
     ANSWER_WITHIN, AWAITS_OPERATOR, Current, Inbox, Inboxes, Local, invalid, rejected,
 };
 use crate::cluster::messages::{Answer, Hello, Question};
-use crate::cluster::state::{Command, HostChange, lock};
+use crate::cluster::state::{Command, HostChange};
 use crate::erased::join_all;
 
 /// The pause between greetings doubles between these bounds.
@@ -53,7 +53,7 @@ impl Task for Formation {
         suggest_addresses(local).await?;
 
         let own = local.hello();
-        let hellos = Vec::from_iter(lock(&local.contacts).hellos.values().cloned());
+        let hellos = Vec::from_iter(local.contacts.lock().hellos.values().cloned());
         let guide = hellos
             .iter()
             .filter(|it| it.is_led)
@@ -72,7 +72,7 @@ impl Task for Formation {
             Some(guide) if guide.rank() > own.rank() => follow(local, own, guide).await?,
             _ if own.is_led => {
                 // A second cluster stays out of service although the first one is silent.
-                lock(&local.contacts).exclusion.take_if(|it| {
+                local.contacts.lock().exclusion.take_if(|it| {
                     own.directory
                         .is_some_and(|own| own > it.directory || are_related(own, it.directory))
                 });
@@ -125,15 +125,15 @@ impl Formation {
             };
             own.profile.url.as_ref() != Some(url) && !settled.iter().any(is_there)
         });
-        let former = lock(&local.contacts).hellos.clone();
-        let former_foreign = lock(&local.contacts).foreign.clone();
+        let former = local.contacts.lock().hellos.clone();
+        let former_foreign = local.contacts.lock().foreign.clone();
         let ask = |url| local.ask_at(url, None, Question::Hello(own.clone()), ANSWER_WITHIN);
         let questions = Vec::from_iter(urls.iter().map(String::as_str).map(ask));
         let answers = join_all(questions).await;
         let configured = local.environment.configured_urls();
         let known = local.known_hosts();
 
-        let mut contacts = lock(&local.contacts);
+        let mut contacts = local.contacts.lock();
         // A greeting that has arrived meanwhile stays.
         contacts
             .hellos
@@ -191,7 +191,7 @@ async fn read_disk(local: &Local) -> Result<DiskRecord, Problem> {
         has_groups: groups.total() > 0,
         is_in_use: groups.leader + groups.follower > 0,
     };
-    lock(&local.contacts).disk = Some(disk);
+    local.contacts.lock().disk = Some(disk);
     Ok(disk)
 }
 
@@ -253,7 +253,7 @@ fn advise_operator(local: &Local, all: &[Hello]) {
     let will_bootstrap = all.iter().any(|host| list_each_other(host, all.iter()));
     let awaits_operator = join_only_each_other(all) && !will_bootstrap;
 
-    let was_told = std::mem::replace(&mut lock(&local.contacts).awaits_operator, awaits_operator);
+    let was_told = std::mem::replace(&mut local.contacts.lock().awaits_operator, awaits_operator);
     if awaits_operator && !was_told {
         local
             .environment
@@ -263,7 +263,7 @@ fn advise_operator(local: &Local, all: &[Hello]) {
 
 /// Whether a program has bootstrapped groups on this host and some of `others`, and on no further host.
 fn share_groups(local: &Local, others: &[Hello]) -> bool {
-    let is_in_use = lock(&local.contacts).disk.is_some_and(|it| it.is_in_use);
+    let is_in_use = local.contacts.lock().disk.is_some_and(|it| it.is_in_use);
     let view = local.view();
     let known = local.known_hosts();
 
@@ -307,7 +307,9 @@ async fn follow(local: &Local, own: Hello, guide: &Hello) -> Result<(), Problem>
 
 /// A cluster that seems foreign may know this host from before the loss of its disk, and may have retired it.
 async fn ask_foreign_cluster(local: &Local, own: &Hello) {
-    let guide = lock(&local.contacts)
+    let guide = local
+        .contacts
+        .lock()
         .foreign
         .values()
         .filter(|it| it.is_led && it.directory > own.directory)
@@ -329,7 +331,7 @@ async fn ask_foreign_cluster(local: &Local, own: &Hello) {
 
 fn set_exclusion(local: &Local, guide: &Hello, reason: Option<String>) {
     let exclusion = guide.directory.zip(reason);
-    lock(&local.contacts).exclusion = exclusion.map(|(directory, reason)| Exclusion {
+    local.contacts.lock().exclusion = exclusion.map(|(directory, reason)| Exclusion {
         directory,
         url: guide.profile.url.clone(),
         reason,
@@ -340,14 +342,18 @@ fn all_urls(local: &Local) -> BTreeSet<String> {
     let mut urls = BTreeSet::from_iter(local.environment.configured_urls());
     urls.extend(local.environment.announced_urls());
     urls.extend(
-        lock(&local.contacts)
+        local
+            .contacts
+            .lock()
             .hellos
             .values()
             .flat_map(|it| it.profile.url.iter().chain(&it.ties.outranked_at))
             .cloned(),
     );
     urls.extend(
-        lock(&local.contacts)
+        local
+            .contacts
+            .lock()
             .foreign
             .values()
             .filter_map(|it| it.profile.url.clone()),
@@ -368,7 +374,7 @@ fn settled_hosts(local: &Local) -> Vec<HostRecord> {
     let own = local.hello();
     let is_ready = own.is_led && local.current().is_ok_and(|it| it.check_complete().is_ok());
     let mut hosts = local.roster();
-    let contacts = lock(&local.contacts);
+    let contacts = local.contacts.lock();
     let has_newer = |id| {
         contacts
             .hellos
@@ -392,7 +398,9 @@ async fn suggest_addresses(local: &Local) -> Result<(), Problem> {
             .map(|(id, address)| peer(*id, address)),
     );
     peers.extend(
-        lock(&local.contacts)
+        local
+            .contacts
+            .lock()
             .hellos
             .values()
             .map(|it| peer(it.id, &it.profile.address)),
@@ -406,7 +414,7 @@ async fn suggest_addresses(local: &Local) -> Result<(), Problem> {
 pub(in crate::cluster) async fn rebuild(local: &Local) -> Result<(), Problem> {
     read_disk(local).await?;
     Formation::new().greet(local).await;
-    let mut hellos = Vec::from_iter(lock(&local.contacts).hellos.values().cloned());
+    let mut hellos = Vec::from_iter(local.contacts.lock().hellos.values().cloned());
     hellos.push(local.hello());
     let newest = hellos.iter().max_by_key(|it| it.rank());
     if let Some(witness) = newest.filter(|it| it.is_led) {
@@ -442,7 +450,9 @@ pub(in crate::cluster) async fn rebuild(local: &Local) -> Result<(), Problem> {
 /// Creates a directory with this host as its only voter. It decides nothing before its census has ended.
 async fn begin(local: &Local) -> Result<(), Problem> {
     let copied = local.options.copies.all().first().map(|(id, _)| *id);
-    let greeted = lock(&local.contacts)
+    let greeted = local
+        .contacts
+        .lock()
         .hellos
         .values()
         .filter_map(Hello::recorded_directory)

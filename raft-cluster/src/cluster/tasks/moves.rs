@@ -24,7 +24,7 @@ use crate::cluster::local::{ANSWER_WITHIN, Current, Inbox, Inboxes, Local, SLICE
 use crate::cluster::messages::{Answer, Claim, Grant, Question};
 use crate::cluster::placement::{host, is_silent};
 use crate::cluster::report::scan;
-use crate::cluster::state::{Backlog, GroupEntry, Members, Phase, lock};
+use crate::cluster::state::{Backlog, GroupEntry, Members, Phase};
 use crate::cluster::step::{Gap, Step};
 use crate::erased::{join_all, sort_by_key};
 
@@ -79,7 +79,7 @@ impl Task for Moves {
         let Some(current) =
             current.filter(|it| it.check_complete().is_ok() && local.view().leader().is_some())
         else {
-            lock(&local.waits).clear();
+            local.waits.lock().clear();
             return Ok(None);
         };
 
@@ -189,7 +189,7 @@ impl Moves {
         let holdings = local.holdings(&groups).await?;
 
         let state = current.copy.read();
-        let mut waits = lock(&local.waits);
+        let mut waits = local.waits.lock();
         for (id, holding) in groups.into_iter().zip(holdings) {
             let former = self.moves.remove(&id);
             let planned = match (holding, state.groups.get(&id)) {
@@ -256,7 +256,7 @@ impl Moves {
         );
         let answers = join_all(questions).await;
 
-        let mut waits = lock(&local.waits);
+        let mut waits = local.waits.lock();
         for ((to, moves), answer) in by_receiver.into_iter().zip(answers) {
             let mut grant = match answer {
                 Answer::Permits(grant) => grant,

@@ -10,7 +10,6 @@ use raft_core::membership::Peer;
 use super::task::{Round, SECOND, Task};
 use crate::cluster::local::{Inbox, Inboxes, Local};
 use crate::cluster::placement::host;
-use crate::cluster::state::lock;
 
 #[derive(Default)]
 pub(super) struct Orphans {
@@ -61,7 +60,7 @@ impl Task for Orphans {
 impl Orphans {
     /// A retired host has no current copy. A replica asks only the first few hosts, so they take turns.
     fn any_hosts(&self, local: &Local) -> Vec<Peer> {
-        let contacts = lock(&local.contacts);
+        let contacts = local.contacts.lock();
         let members = contacts.hellos.values().filter(|it| it.directory.is_some());
         let mut peers = Vec::from_iter(members.map(|it| peer(it.id, &it.profile.address)));
         let first = self.passes.checked_rem(peers.len()).unwrap_or(0);

@@ -21,7 +21,6 @@ use crate::cluster::report::scan;
 use crate::cluster::restore::inheritance;
 use crate::cluster::state::{
     Backlog, Command, GroupChange, GroupEntry, HostChange, HostEntry, Members, Note, Phase, State,
-    lock,
 };
 use crate::cluster::verdict::note_report;
 use crate::erased::join_all;
@@ -193,11 +192,11 @@ impl Records {
             }
 
             if is_forgotten_without_leader(&state, id, &holding) {
-                lock(&local.forgotten).insert(id);
+                local.forgotten.lock().insert(id);
                 // Neither a retirement nor a successor signals a change of this group.
                 self.doubted.insert(id, since);
             } else {
-                lock(&local.forgotten).remove(&id);
+                local.forgotten.lock().remove(&id);
             }
 
             let Some(duty) = duty(&state, id, local.id, &holding) else {
@@ -401,7 +400,7 @@ async fn tell_former_knowledge(local: &Local, current: &Current) -> Result<(), P
     }
 
     let mut known = local.known_hosts();
-    known.extend(lock(&local.contacts).hellos.keys());
+    known.extend(local.contacts.lock().hellos.keys());
     commands.extend(known.into_iter().map(|id| expect(id, HostEntry::unknown())));
 
     // The other hosts tell much the same, so each slice is compared as late as possible.

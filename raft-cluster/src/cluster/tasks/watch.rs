@@ -9,7 +9,7 @@ use raft_core::id::{GroupId, LogId};
 use tokio::time::sleep;
 
 use crate::cluster::local::{Local, View};
-use crate::cluster::state::{Backlog, HostEntry, lock};
+use crate::cluster::state::{Backlog, HostEntry};
 use crate::erased::IntoTree as _;
 
 const PAUSE: Duration = Duration::from_millis(10);
@@ -44,12 +44,12 @@ pub(super) async fn run(local: Arc<Local>) {
             directory: survey.internal.pop(),
             superseded: survey.internal.iter().map(|it| it.info.id).collect(),
         });
-        *lock(&local.view) = Arc::clone(&view);
+        *local.view.lock() = Arc::clone(&view);
 
         let copy = local.copy();
         let mut news: Backlog = copy
             .as_ref()
-            .map(|it| std::mem::take(&mut *lock(&it.news)))
+            .map(|it| std::mem::take(&mut *it.news.lock()))
             .unwrap_or_default();
 
         let outline = Outline {

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, resume_unwind};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::Config;
 use raft_core::host::{Host, HostLimits};
 use raft_core::internal::cluster::{Holding, HostLayer, ReplicaView};
@@ -109,7 +110,7 @@ pub(super) fn simulate<T>(seed: u64, body: impl AsyncFnOnce(&World) -> T) -> T {
 
 impl World {
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(super) fn elapsed(&self) -> Duration {

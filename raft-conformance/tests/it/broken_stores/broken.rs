@@ -1,8 +1,9 @@
 //! The memory stores with one fault.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_conformance::Backend;
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, LogId};
@@ -127,7 +128,7 @@ impl Remembered {
     }
 
     pub(crate) fn get(&self) -> MutexGuard<'_, Memory> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Whether the store has this fault.

@@ -13,9 +13,10 @@
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
+use parking_lot::Mutex;
 use raft_conformance::medium::{Files, Medium, MediumFile};
 use raft_conformance::{Backend, CrashBackend, FaultyBackend, FileBackend};
 use raft_core::entry::Entry;
@@ -386,7 +387,7 @@ impl LogStore for JournalLog {
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
-        let mut writer = self.writer.lock().unwrap();
+        let mut writer = self.writer.lock();
         if !self.calls.is_empty() || writer.has_failed {
             writer.commit(&self.calls)?;
             self.calls.clear();
@@ -412,7 +413,7 @@ impl StableStore for JournalStable {
     fn set(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
         let mut calls = Vec::new();
         Call::Set(key, value.to_vec()).encode_into(&mut calls);
-        self.writer.lock().unwrap().commit(&calls)?;
+        self.writer.lock().commit(&calls)?;
         self.stable.set(key, value)
     }
 }

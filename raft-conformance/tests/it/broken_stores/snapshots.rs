@@ -2,8 +2,9 @@
 
 use std::cmp::Reverse;
 use std::io::{self, Read, Write};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_core::id::{ChainLink, LogId, LogIndex, Term};
 use raft_core::membership::Membership;
 use raft_core::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
@@ -70,7 +71,7 @@ impl BrokenSnapshots {
         {
             self.inner.remove_snapshot(&old)?;
         }
-        let late = self.unfinished.lock().unwrap().take();
+        let late = self.unfinished.lock().take();
         late.map_or(Ok(()), |sink| sink.finish().map(drop))
     }
 }
@@ -220,7 +221,7 @@ impl SnapshotSink for BrokenSink {
             Some(Fault::FinishesLater) => {
                 let mut all = self.sink.kept();
                 all.size += self.written.size;
-                *self.unfinished.lock().unwrap() = Some(self.sink);
+                *self.unfinished.lock() = Some(self.sink);
                 return Ok(SnapshotMeta {
                     header: self.header,
                     size: all.size,

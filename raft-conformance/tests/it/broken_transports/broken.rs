@@ -6,9 +6,10 @@ use std::future::{Future, pending};
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_conformance::transport::{Delivery, Endpoint, Heal, TransportBackend};
 use raft_core::Identity;
 use raft_core::entry::{Entry, Proposal};
@@ -145,7 +146,7 @@ impl TransportBackend for Broken {
         let (network, world) = (self.network.clone(), Arc::clone(&self.world));
         let chance = Mutex::new(Pcg32::seed_from_u64(seed));
         network.lose_when(move |_| {
-            let mut chance = chance.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut chance = chance.lock();
             chance.next_u32() % 4 == 0
         });
         world.disturb(true);
@@ -279,7 +280,7 @@ impl Transport for BrokenTransport {
         };
         let fault = self.fault;
         let is_second = {
-            let mut memory = self.memory();
+            let mut memory = self.memory.lock();
             memory.snapshots += 1;
             memory.snapshots > 1
         };
@@ -287,7 +288,7 @@ impl Transport for BrokenTransport {
         match fault {
             Some(Fault::KeepsReaders) => {
                 if is_second || self.world.all_of(me.local.node).is_empty() {
-                    return self.memory().readers.push(snapshot);
+                    return self.memory.lock().readers.push(snapshot);
                 }
             }
             Some(Fault::StartsOver) => snapshot.data = first_bytes(snapshot.data, u64::MAX),
@@ -366,7 +367,7 @@ impl BrokenTransport {
     /// Whether the message is dropped. This is correct only if it is too large.
     fn is_lost(&self, to: &Peer, message: &Message) -> bool {
         let bytes = message.bytes();
-        let mut memory = self.memory();
+        let mut memory = self.memory.lock();
         let is_known = memory.addresses.contains_key(&to.id);
         let first_address = memory
             .addresses
@@ -431,7 +432,7 @@ impl BrokenTransport {
     /// The message and the one before it on its lane, in the wrong order. Empty for the first message.
     fn swapped(&self, to: NodeId, message: Message) -> Vec<Message> {
         let lane = (to, message.body.is_control());
-        let mut memory = self.memory();
+        let mut memory = self.memory.lock();
         if let Some(held) = memory.held.remove(&lane) {
             return vec![message, held];
         }
@@ -470,7 +471,7 @@ impl BrokenTransport {
     /// Does the job after all others for this peer, or for all peers.
     fn queue(&self, runtime: &Handle, to: NodeId, item: impl Future<Output = ()> + Send + 'static) {
         let key = (self.fault != Some(Fault::OneQueue)).then_some(to);
-        let mut memory = self.memory();
+        let mut memory = self.memory.lock();
         let queue = memory.queues.entry(key).or_insert_with(|| {
             let (sender, mut items) = mpsc::unbounded_channel::<Item>();
             runtime.spawn(async move {
@@ -487,7 +488,7 @@ impl BrokenTransport {
     /// Leaves a resource behind for each process of the peer.
     fn leak(&self, runtime: &Handle, to: NodeId) {
         let start = self.world.starts(to);
-        let mut memory = self.memory();
+        let mut memory = self.memory.lock();
         if memory.starts.insert(to, start) == Some(start) {
             return;
         }
@@ -497,10 +498,6 @@ impl BrokenTransport {
             let file = std::env::current_exe().and_then(File::open);
             memory.files.push(file.unwrap());
         }
-    }
-
-    fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,9 +1,10 @@
 //! The broken transports of a property. They need access to each other for some faults.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex};
 use raft_core::Identity;
 use raft_core::id::NodeId;
 use raft_core::memory::NetworkTransport;
@@ -38,14 +39,14 @@ pub(crate) struct Started {
 impl World {
     /// Adds a transport. Returns its number among all transports, and among those of its node.
     pub(crate) fn open(&self, node: NodeId) -> (usize, usize) {
-        let mut nodes = self.nodes();
+        let mut nodes = self.nodes.lock();
         nodes.opened.push(node);
         (nodes.opened.len(), of(&nodes.opened, node))
     }
 
     /// How often the node has been opened.
     pub(crate) fn starts(&self, node: NodeId) -> usize {
-        of(&self.nodes().opened, node)
+        of(&self.nodes.lock().opened, node)
     }
 
     /// Whether the network is disturbed.
@@ -58,11 +59,12 @@ impl World {
     }
 
     pub(crate) fn start(&self, started: Started) {
-        self.nodes().started.push(started);
+        self.nodes.lock().started.push(started);
     }
 
     pub(crate) fn stop(&self, number: usize) {
-        self.nodes()
+        self.nodes
+            .lock()
             .started
             .retain(|started| started.number != number);
     }
@@ -80,12 +82,12 @@ impl World {
     }
 
     pub(crate) fn all(&self) -> Vec<Started> {
-        self.nodes().started.clone()
+        self.nodes.lock().started.clone()
     }
 
     /// The property is over. Threads that are still waiting give up.
     pub(crate) fn end(&self) {
-        let mut nodes = self.nodes();
+        let mut nodes = self.nodes.lock();
         nodes.is_over = true;
         nodes.started.clear();
         self.ended.notify_all();
@@ -94,17 +96,12 @@ impl World {
     /// Blocks until `done` returns true, or until the property is over.
     pub(crate) fn wait_until(&self, done: impl Fn() -> bool) {
         while !done() {
-            let nodes = self.nodes();
-            let waited = self.ended.wait_timeout(nodes, Duration::from_millis(20));
-            let (nodes, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            let mut nodes = self.nodes.lock();
+            self.ended.wait_for(&mut nodes, Duration::from_millis(20));
             if nodes.is_over {
                 return;
             }
         }
-    }
-
-    fn nodes(&self) -> MutexGuard<'_, Nodes> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,10 +5,10 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Cursor, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use crate::id::GroupId;
 use crate::snapshot::ContentDigest;
@@ -130,7 +130,8 @@ impl Storage {
         match self.path(name, Phase::Kept) {
             Some(path) => Source::Directory(path),
             None => Source::Memory(
-                self.memory()
+                self.memory
+                    .lock()
                     .get(&(name, Phase::Kept))
                     .cloned()
                     .unwrap_or_default(),
@@ -162,7 +163,7 @@ impl Storage {
     /// Moves a copy to the phase `to` durably, if it is in the phase `from`.
     pub(super) fn advance(&self, name: Name, from: Phase, to: Phase) -> Result<(), StoreError> {
         let Some((from, to)) = self.path(name, from).zip(self.path(name, to)) else {
-            let mut memory = self.memory();
+            let mut memory = self.memory.lock();
             if let Some(parts) = memory.remove(&(name, from)) {
                 memory.insert((name, to), parts);
             }
@@ -181,7 +182,7 @@ impl Storage {
     /// Removes a copy that is in this phase. A crash leaves it whole or temporary.
     pub(super) fn remove(&self, name: Name, phase: Phase) -> Result<(), StoreError> {
         let Some(path) = self.path(name, Phase::Temporary) else {
-            self.memory().remove(&(name, phase));
+            self.memory.lock().remove(&(name, phase));
             return Ok(());
         };
         if phase != Phase::Temporary {
@@ -191,10 +192,6 @@ impl Storage {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             done => done.map_err(failed(&path, "remove")),
         }
-    }
-
-    fn memory(&self) -> MutexGuard<'_, BTreeMap<(Name, Phase), Parts>> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -269,7 +266,7 @@ impl<'a> Draft<'a> {
         let Some(directory) = self.storage.path(self.name, Phase::Temporary) else {
             let mut bytes = Vec::new();
             let digest = self.fill(&mut bytes, fill)?;
-            let mut memory = self.storage.memory();
+            let mut memory = self.storage.memory.lock();
             let parts = memory.entry((self.name, Phase::Temporary)).or_default();
             parts.insert(part.as_ref().to_owned(), bytes.into_boxed_slice().into());
             return Ok(digest);

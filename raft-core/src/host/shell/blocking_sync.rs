@@ -15,9 +15,10 @@
 //! the setting, the runtime is lent only while the recent commits were [solitary](Commit::is_solitary).
 
 use std::pin::pin;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex, RwLock};
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 
@@ -130,8 +131,7 @@ impl SharedRuntime {
                 None => self.stand_by(),
             }
         };
-        let runtime = self.runtime.write();
-        let runtime = runtime.unwrap_or_else(PoisonError::into_inner).take();
+        let runtime = self.runtime.write().take();
         if let Some(runtime) = runtime {
             runtime.shutdown_timeout(shutdown_max);
         }
@@ -141,31 +141,25 @@ impl SharedRuntime {
     /// Waits until a write is slow, or the log thread has ended. Frequent writes wake this thread once for each
     /// timeout, and not once for each write.
     fn stand_by(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         while state.is_lent {
             let now = self.clock.now();
             if now < state.due {
                 let left = state.due.since(now);
-                let woken = self.changed.wait_timeout(state, left);
-                (state, _) = woken.unwrap_or_else(PoisonError::into_inner);
+                self.changed.wait_for(&mut state, left);
             } else if state.is_writing {
                 state.is_lent = false;
             } else {
                 state.is_asleep = true;
-                let woken = self.changed.wait(state);
-                state = woken.unwrap_or_else(PoisonError::into_inner);
+                self.changed.wait(&mut state);
             }
         }
     }
 
     /// Waits for `future`, and runs the tasks meanwhile unless the other thread does. `None` after the shutdown.
     fn block_on<T>(&self, future: impl Future<Output = T>) -> Option<T> {
-        let runtime = self.runtime.read().unwrap_or_else(PoisonError::into_inner);
+        let runtime = self.runtime.read();
         Some(runtime.as_ref()?.block_on(future))
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -200,7 +194,7 @@ impl RuntimeLoan {
     }
 
     fn end_write(&self) {
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         state.is_writing = false;
         if !state.is_lent && self.shared.clock.now() < state.due {
             state.is_lent = true;
@@ -209,7 +203,7 @@ impl RuntimeLoan {
     }
 
     fn begin_write(&self) {
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         state.is_writing = true;
         state.due = self.shared.clock.now() + self.timeout;
         let was_asleep = std::mem::take(&mut state.is_asleep);
@@ -220,7 +214,7 @@ impl RuntimeLoan {
     }
 
     fn give_back(&self) {
-        self.shared.state().is_lent = false;
+        self.shared.state.lock().is_lent = false;
         self.shared.changed.notify_one();
     }
 }
@@ -313,10 +307,10 @@ mod tests {
             loan.note(other);
             assert!(loan.pays(), "after one {other:?}");
 
-            loan.shared.state().is_lent = true;
+            loan.shared.state.lock().is_lent = true;
             (0..2).for_each(|_| loan.note(other));
             assert!(!loan.pays(), "after three {other:?}");
-            assert!(!loan.shared.state().is_lent);
+            assert!(!loan.shared.state.lock().is_lent);
         }
     }
 
@@ -344,7 +338,7 @@ mod tests {
         beside_a_node(Duration::from_millis(1), |loan, runtime| {
             let rest = || async {
                 while matches!(
-                    *loan.shared.state(),
+                    *loan.shared.state.lock(),
                     State {
                         is_lent: true,
                         is_asleep: false,
@@ -353,7 +347,7 @@ mod tests {
                 ) {
                     thread::yield_now();
                 }
-                loan.shared.state().is_asleep
+                loan.shared.state.lock().is_asleep
             };
             while loan.between_writes(rest()) == Some(false) {}
             assert_tasks_run(runtime);

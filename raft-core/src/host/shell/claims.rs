@@ -4,7 +4,9 @@
 //! its host have room meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::node::requests::request::ReplicaKey;
 
@@ -15,7 +17,7 @@ pub(super) struct Claims(Arc<Mutex<BTreeMap<ReplicaKey, u64>>>);
 impl Claims {
     /// Zero ends the claim. Returns whether it has changed.
     pub(super) fn set(&self, key: ReplicaKey, bytes: u64) -> bool {
-        let mut claims = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut claims = self.0.lock();
         let former = match bytes {
             0 => claims.remove(&key),
             _ => claims.insert(key, bytes),
@@ -25,11 +27,7 @@ impl Claims {
 
     /// The replicas whose claims do not fit. Small ones are served first, so that a huge one fails alone.
     pub(super) fn beyond(&self, mut room_bytes: u64) -> BTreeSet<ReplicaKey> {
-        let claims = self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let claims = self.0.lock().clone();
         let mut claims = Vec::from_iter(claims);
         claims.sort_by_key(|(_, bytes)| *bytes);
         let mut lacking = BTreeSet::new();

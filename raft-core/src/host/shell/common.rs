@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::{RwLock, RwLockWriteGuard};
 
 use crate::host::groups::Settings;
 use crate::host::status::HostEvent;
@@ -38,24 +40,19 @@ impl Common {
             return false;
         };
 
-        let bootstrap = *replica
-            .bootstrap
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let bootstrap = *replica.bootstrap.lock();
         bootstrap.is_some_and(|bootstrap| is_hidden(replica.identity.group, bootstrap))
     }
 
     /// The replica of a group, if it runs.
     pub(in crate::host) fn replica(&self, group: GroupId) -> Option<Arc<Shared>> {
-        let replicas = self.replicas.read().unwrap_or_else(PoisonError::into_inner);
+        let replicas = self.replicas.read();
         let runs = |shared: &&Arc<Shared>| !shared.is_closed.load(Ordering::Relaxed);
         replicas.get(&group).filter(runs).cloned()
     }
 
     pub(super) fn replicas(&self) -> RwLockWriteGuard<'_, BTreeMap<GroupId, Arc<Shared>>> {
-        self.replicas
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.replicas.write()
     }
 
     /// Makes every replica reject requests, and give up long jobs.

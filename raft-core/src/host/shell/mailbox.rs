@@ -1,8 +1,10 @@
 //! The jobs of one replica for one kind of worker. A pool does them in order, and on one thread at a time.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::pool::{Pool, Task};
 use super::threads::Reports;
@@ -78,11 +80,11 @@ impl<W: Worker> Mailbox<W> {
 
     /// Works on the calling thread. Only for a worker that never blocks, and has no jobs in a pool.
     pub(super) fn in_place<T>(&self, work: impl FnOnce(&mut W) -> T) -> Option<T> {
-        lock(&self.worker).as_mut().map(|(worker, _)| work(worker))
+        self.worker.lock().as_mut().map(|(worker, _)| work(worker))
     }
 
     fn change(self: &Arc<Self>, pool: &mut Pool, change: impl FnOnce(&mut Queue<W::Job>)) {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         change(&mut queue);
         if !std::mem::replace(&mut queue.is_scheduled, true) {
             pool.push(Arc::clone(self) as _);
@@ -92,11 +94,11 @@ impl<W: Worker> Mailbox<W> {
 
 impl<W: Worker> Task for Mailbox<W> {
     fn run(&self) -> bool {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         let (jobs, is_closed) = (std::mem::take(&mut queue.jobs), queue.is_closed);
         drop(queue);
 
-        let mut place = lock(&self.worker);
+        let mut place = self.worker.lock();
         let mut has_failed = false;
         if let Some((worker, context)) = place.as_mut().filter(|_| !jobs.is_empty()) {
             // After a panic the worker is only dropped.
@@ -117,7 +119,7 @@ impl<W: Worker> Task for Mailbox<W> {
         drop(place);
         drop_guarded(|| drop(ended));
 
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         queue.is_scheduled = !queue.jobs.is_empty() || queue.is_closed != is_closed;
         queue.is_scheduled
     }
@@ -179,8 +181,4 @@ impl Worker for Box<dyn LogReader> {
 /// Drops parts of a state machine. A panic changes nothing, because its replica has stopped already.
 fn drop_guarded(drop_parts: impl FnOnce()) {
     let _ = catch_unwind(AssertUnwindSafe(drop_parts));
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -9,8 +9,10 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::threads::Threads;
 
@@ -93,7 +95,7 @@ impl Pool {
             changed: Condvar::new(),
         });
         if !threads.are_simulated {
-            shared.start_thread(&mut shared.state())?;
+            shared.start_thread(&mut shared.state.lock())?;
         }
         let collected = Vec::new();
         Ok(Self { shared, collected })
@@ -114,7 +116,7 @@ impl Pool {
                 while task.run() {}
             }
         } else {
-            let mut state = self.shared.state();
+            let mut state = self.shared.state.lock();
             state.queue.extend(self.collected.drain(..));
             self.shared.summon(state);
         }
@@ -124,16 +126,12 @@ impl Pool {
 impl Drop for Pool {
     fn drop(&mut self) {
         self.hand_off();
-        self.shared.state().is_closed = true;
+        self.shared.state.lock().is_closed = true;
         self.shared.changed.notify_all();
     }
 }
 
 impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn start_thread(self: &Arc<Self>, state: &mut State) -> io::Result<()> {
         let shared = Arc::clone(self);
         self.threads.start(self.name, move |_| shared.work())?;
@@ -158,7 +156,7 @@ impl Shared {
     }
 
     fn work(self: &Arc<Self>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.idle -= 1;
         // A thread that has just finished a task goes on, however many others run.
         let mut is_working = false;
@@ -186,15 +184,9 @@ impl Shared {
         let mut has_timed_out = false;
         state.idle += 1;
         if state.threads > self.size.usual {
-            let woken = self.changed.wait_timeout(state, IDLE_MAX);
-            let (woken, waited) = woken.unwrap_or_else(PoisonError::into_inner);
-            has_timed_out = waited.timed_out();
-            state = woken;
+            has_timed_out = self.changed.wait_for(&mut state, IDLE_MAX).timed_out();
         } else {
-            state = self
-                .changed
-                .wait(state)
-                .unwrap_or_else(PoisonError::into_inner);
+            self.changed.wait(&mut state);
         }
         state.idle -= 1;
         if has_timed_out && state.queue.is_empty() && state.threads > self.size.usual {
@@ -215,7 +207,7 @@ impl Shared {
         let epoch = state.epoch;
         self.summon(state);
         let again = task.run().then_some(task);
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.active -= usize::from(state.epoch == epoch);
         state.running -= 1;
         state.queue.extend(again);
@@ -228,8 +220,7 @@ impl Shared {
         let due = state.taken + expected;
         let delay = if is_busy { STUCK } else { DELAY };
         state.has_standby = true;
-        let woken = self.changed.wait_timeout(state, delay);
-        let (mut state, waited) = woken.unwrap_or_else(PoisonError::into_inner);
+        let waited = self.changed.wait_for(&mut state, delay);
         state.has_standby = false;
         if waited.timed_out() && state.taken < due {
             state.epoch += 1;
@@ -273,7 +264,7 @@ mod tests {
         for _ in 0..16 {
             ended.recv_timeout(PATIENCE).unwrap();
         }
-        assert_eq!(pool.shared.state().threads, 8);
+        assert_eq!(pool.shared.state.lock().threads, 8);
         drop(pool);
         threads.join();
     }
@@ -322,7 +313,7 @@ mod tests {
         for _ in 0..6 {
             ended.recv_timeout(PATIENCE).unwrap();
         }
-        assert_eq!(pool.shared.state().threads, 2);
+        assert_eq!(pool.shared.state.lock().threads, 2);
         drop(pool);
         threads.join();
     }

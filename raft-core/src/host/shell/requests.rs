@@ -1,6 +1,6 @@
 //! Passes the requests of the handles to their replicas.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use super::snapshots::SnapshotJob;
 use super::spin::Spin;
@@ -138,7 +138,7 @@ impl Shell {
             disk.set_reserve(config.disk_reserve);
         }
 
-        *shared.config.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config.clone());
+        *shared.config.lock() = Arc::new(config.clone());
         replica.configure(config);
         Ok(changes)
     }

@@ -6,9 +6,10 @@
 //! 4. Before that, [`assemble`] starts the transport and the threads, and makes the event loop.
 //! 5. [`Ended::join`] waits for the threads, and reports that the host has stopped or did not start.
 
-use std::sync::{Arc, Mutex, OnceLock, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::{io, thread};
 
+use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;

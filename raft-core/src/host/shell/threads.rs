@@ -2,9 +2,10 @@
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tracing::Span;
 
@@ -58,7 +59,7 @@ impl Threads {
             }
         };
         let thread = Builder::new().name(format!("raft-{}-{place}", self.node));
-        let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut threads = self.threads.lock();
         // A pool ends the threads that it no longer needs, and a handle would keep their stacks.
         threads.retain(|thread| !thread.is_finished());
         threads.push(thread.spawn(run)?);
@@ -67,12 +68,7 @@ impl Threads {
 
     /// Waits until every thread has ended, including those that they start meanwhile. Blocks.
     pub(super) fn join(self) {
-        let next = || {
-            self.threads
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .pop()
-        };
+        let next = || self.threads.lock().pop();
         while let Some(thread) = next() {
             // Its panic was caught and reported.
             let _ = thread.join();

@@ -1,8 +1,9 @@
 //! Gives the outputs of the replicas to the transport and the threads, and does the work that needs no thread.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::common::{Common, announce_end};
@@ -237,7 +238,7 @@ impl Driver for Shell {
         workers.inbox.admit_snapshots(founding);
 
         let bootstrap = &workers.shared.bootstrap;
-        *bootstrap.lock().unwrap_or_else(PoisonError::into_inner) = founding;
+        *bootstrap.lock() = founding;
     }
 
     fn set_lineage(&mut self, workers: &mut Workers, lineage: Lineage) {
@@ -302,9 +303,10 @@ impl Driver for Shell {
     }
 
     fn heard(&mut self, peer: NodeId, now: Timestamp) {
-        let heard = self.common.surroundings.links_heard.lock();
-        heard
-            .unwrap_or_else(PoisonError::into_inner)
+        self.common
+            .surroundings
+            .links_heard
+            .lock()
             .insert(peer, now);
     }
 
@@ -470,11 +472,7 @@ impl LifecycleTask {
 
 impl Task for LifecycleTask {
     fn run(&self) -> bool {
-        let job = self
-            .job
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let job = self.job.lock().take();
         // After the end of the event loop nobody needs the result, and a start would delay the shutdown.
         if let Some(job) = job.filter(|_| !self.reports.is_closed()) {
             let _ = self.reports.send(self.perform(job));

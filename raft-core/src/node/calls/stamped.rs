@@ -5,10 +5,10 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout_at};
 
@@ -141,12 +141,7 @@ impl Node {
         loop {
             // The mutex makes the machine's future `Sync`, as those of all proposals are.
             let mut next = Mutex::new(stamping.stamper.next_preparation_in(format, bytes_max));
-            let next = poll_fn(|context| {
-                next.get_mut()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .as_mut()
-                    .poll(context)
-            });
+            let next = poll_fn(|context| next.get_mut().as_mut().poll(context));
             let Some(preparation) = next.await.map_err(|error| unavailable(&error))? else {
                 return Ok(());
             };

@@ -1,8 +1,10 @@
 //! Lets the layer above a host save a group's state before a caller destroys or replaces it.
 
 use std::pin::Pin;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::RwLock;
 
 use crate::id::GroupId;
 
@@ -36,11 +38,11 @@ pub(crate) struct LossHookSlot(RwLock<Option<Arc<dyn LossHook>>>);
 
 impl LossHookSlot {
     pub(crate) fn set(&self, hook: Arc<dyn LossHook>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(hook);
+        *self.0.write() = Some(hook);
     }
 
     pub(crate) fn get(&self) -> Option<Arc<dyn LossHook>> {
-        let hook = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let hook = self.0.read();
         hook.clone()
     }
 

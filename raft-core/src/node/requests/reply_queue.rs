@@ -6,8 +6,8 @@
 
 use std::cell::RefCell;
 use std::fmt;
-use std::sync::{PoisonError, RwLock};
 
+use parking_lot::RwLock;
 use tokio::runtime::{self, Handle, RuntimeFlavor};
 use tokio::sync::{mpsc, oneshot};
 
@@ -197,7 +197,7 @@ impl ReplyQueues {
         {
             return Route::Direct;
         }
-        let others = self.others.read().unwrap_or_else(PoisonError::into_inner);
+        let others = self.others.read();
         let is_known = others.iter().any(|(other, _)| *other == id);
         drop(others);
         if !is_known {
@@ -208,7 +208,7 @@ impl ReplyQueues {
 
     /// Begins a queue to `runtime`, unless another thread has just done so.
     fn begin(&self, runtime: &Handle) {
-        let mut others = self.others.write().unwrap_or_else(PoisonError::into_inner);
+        let mut others = self.others.write();
         // The queues to runtimes that have ended.
         others.retain(|(_, queue)| !queue.is_closed());
         if others.iter().all(|(other, _)| *other != runtime.id()) {
@@ -239,7 +239,7 @@ impl Drop for Turn<'_> {
         if answers.is_empty() {
             return;
         }
-        let others = self.0.others.read().unwrap_or_else(PoisonError::into_inner);
+        let others = self.0.others.read();
         for (runtime, answers) in answers {
             // If the runtime has ended, the answers are dropped, which delivers them.
             if let Some((_, queue)) = others.iter().find(|(other, _)| *other == runtime) {

@@ -712,7 +712,8 @@ impl fmt::Debug for Applier {
 mod tests {
     use super::*;
     use std::io::{Read, Write};
-    use std::sync::Mutex;
+
+    use parking_lot::Mutex;
 
     use crate::entry::Proposal;
     use crate::id::{LogIndex, Term};
@@ -729,7 +730,7 @@ mod tests {
 
     impl Recorder {
         fn note(&self, text: String) {
-            self.calls.lock().unwrap().push(text);
+            self.calls.lock().push(text);
         }
     }
 
@@ -818,7 +819,7 @@ mod tests {
             .map(|(_, text)| text)
             .collect();
         assert_eq!(responses, ["a", "b", "c"]);
-        let calls = recorder.calls.lock().unwrap().join("; ");
+        let calls = recorder.calls.lock().join("; ");
         assert_eq!(calls, "apply 1.1 3.1; membership 4.1 voters 1; apply 5.1");
     }
 
@@ -845,7 +846,7 @@ mod tests {
         let meta = sink.finish().unwrap();
         let progress = applier.perform([Job::Restore(meta)]).unwrap();
         assert_eq!(progress.through, Some(log[1].id()));
-        let calls = recorder.calls.lock().unwrap();
+        let calls = recorder.calls.lock();
         assert_eq!(calls[calls.len() - 2], "restore 2.1 state");
         assert_eq!(calls[calls.len() - 1], "membership 1.1 voters 1");
     }
@@ -879,7 +880,7 @@ mod tests {
         let (mut applier, recorder, _) = applier_on(stores);
         let progress = applier.perform([Job::Apply(log.clone().into())]).unwrap();
         assert_eq!(progress.through, Some(log[2].id()));
-        let calls = recorder.calls.lock().unwrap();
+        let calls = recorder.calls.lock();
         assert_eq!(*calls, ["membership 1.1 voters 1"]);
     }
 

@@ -2,7 +2,9 @@
 //!
 //! These parts may lock the data directory, or that of the state machine. A handle that kept them would prevent the next start.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
+
+use parking_lot::RwLock;
 
 use crate::checkpoint::store::NodeSnapshots;
 use crate::state_machine::RestoreCheck;
@@ -35,7 +37,7 @@ impl Loan {
         &self,
         call: impl FnOnce(&NodeSnapshots) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
-        match &*self.0.read().unwrap_or_else(PoisonError::into_inner) {
+        match &*self.0.read() {
             State::Running { snapshots, .. } => call(snapshots),
             State::Measured { .. } | State::Ended => Err(stopped()),
         }
@@ -43,14 +45,14 @@ impl Loan {
 
     /// The state machine's check of a backup. `None` also if the replica has stopped.
     pub(crate) fn restore_check(&self) -> Option<RestoreCheck> {
-        match &*self.0.read().unwrap_or_else(PoisonError::into_inner) {
+        match &*self.0.read() {
             State::Running { restore_check, .. } => restore_check.clone(),
             State::Measured { .. } | State::Ended => None,
         }
     }
 
     pub(crate) fn stored_bytes(&self) -> Result<Option<u64>, StoreError> {
-        match &*self.0.read().unwrap_or_else(PoisonError::into_inner) {
+        match &*self.0.read() {
             State::Running { snapshots, .. } => snapshots.stored_bytes(),
             State::Measured { stored_bytes } => Ok(*stored_bytes),
             State::Ended => Err(stopped()),
@@ -73,7 +75,7 @@ impl Loan {
     }
 
     fn replace(&self, new: State) {
-        let mut state = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.write();
         let former = std::mem::replace(&mut *state, new);
         // Dropping the parts may take long, and no handle has to wait for that.
         drop(state);

@@ -67,9 +67,10 @@ pub(super) fn for_each_chunk(
 mod tests {
     use super::*;
     use std::io::Read;
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
 
     use bytes::Bytes;
+    use parking_lot::Mutex;
 
     use crate::consensus::Gathering;
     use crate::entry::{Payload, Proposal};
@@ -89,7 +90,7 @@ mod tests {
 
     impl StateMachine for Text {
         fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-            let mut text = self.0.lock().unwrap();
+            let mut text = self.0.lock();
             for committed in batch {
                 text.push_str(std::str::from_utf8(&committed.command).unwrap());
             }
@@ -97,7 +98,7 @@ mod tests {
         }
 
         fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-            Ok(SnapshotView::of_bytes(self.0.lock().unwrap().clone()))
+            Ok(SnapshotView::of_bytes(self.0.lock().clone()))
         }
 
         fn restore(
@@ -107,7 +108,7 @@ mod tests {
         ) -> Result<(), StateMachineError> {
             let mut text = String::new();
             from.read_to_string(&mut text)?;
-            *self.0.lock().unwrap() = text;
+            *self.0.lock() = text;
             Ok(())
         }
     }
@@ -182,7 +183,7 @@ mod tests {
             .applier
             .perform([Job::Apply(member.log.clone().into())]);
         let progress = progress.unwrap();
-        assert_eq!(*member.text.0.lock().unwrap(), "backupc");
+        assert_eq!(*member.text.0.lock(), "backupc");
         let ids: Vec<u64> = progress
             .responses
             .iter()
@@ -231,11 +232,11 @@ mod tests {
             Job::TakeSnapshot,
         ];
         let progress = member.applier.perform(jobs).unwrap();
-        assert_eq!(*member.text.0.lock().unwrap(), "ab");
+        assert_eq!(*member.text.0.lock(), "ab");
         assert_eq!(progress.through, Some(before[END - 1].id()));
         assert!(progress.frozen.is_empty() && progress.replaced.is_empty());
         let progress = member.applier.perform([Job::Restore(later)]).unwrap();
-        assert_eq!(*member.text.0.lock().unwrap(), "later");
+        assert_eq!(*member.text.0.lock(), "later");
         let (header, _) = progress.frozen[0].as_ref().unwrap();
         assert_eq!(header.last, last);
     }

@@ -4,9 +4,10 @@
 //! only look that up. A second copy exists only while a subscription is outside the range of the first.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use crate::entry::{Entry, Payload};
 use crate::id::LogIndex;
@@ -52,7 +53,7 @@ impl Replays {
             skipped: VecDeque::new(),
         })));
 
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         all.retain(|other| other.strong_count() > 0);
         all.push(Arc::downgrade(&replay));
         replay
@@ -60,7 +61,7 @@ impl Replays {
 
     /// The replay that can go on after `taken`, and is furthest ahead. All subscriptions that it suits choose the same one.
     pub(crate) fn covering(&self, taken: LogIndex) -> Option<Arc<SharedReplay>> {
-        let all = lock(&self.0);
+        let all = self.0.lock();
         all.iter()
             .filter_map(Weak::upgrade)
             .filter_map(|replay| Some((replay.end_from(taken)?, replay)))
@@ -72,7 +73,7 @@ impl Replays {
 impl SharedReplay {
     /// Decides about an entry. The caller has passed the entry before it, or has got this replay for that.
     pub(crate) fn take(&self, entry: &Entry) -> Result<Decision, String> {
-        let mut decisions = lock(&self.0);
+        let mut decisions = self.0.lock();
         let index = entry.index();
 
         let command = if index > decisions.through {
@@ -89,7 +90,7 @@ impl SharedReplay {
 
     /// The end of the range, if this replay can go on after `taken`.
     fn end_from(&self, taken: LogIndex) -> Option<LogIndex> {
-        let decisions = lock(&self.0);
+        let decisions = self.0.lock();
         let range = decisions.after..=decisions.through;
         range.contains(&taken).then_some(decisions.through)
     }
@@ -110,10 +111,6 @@ impl Decisions {
         }
         Ok(command)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

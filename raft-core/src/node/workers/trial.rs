@@ -8,9 +8,10 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, Read};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::{Buf, Bytes};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::checking::{PIECE_BYTES, next_piece, take_all};
@@ -141,7 +142,7 @@ impl SharedLog {
 
 impl LogReader for SharedLog {
     fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
-        let mut log = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut log = self.0.lock();
         log.read(range, bytes_max)
     }
 }

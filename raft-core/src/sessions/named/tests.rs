@@ -1,10 +1,11 @@
 //! Named requests, from the client to the table.
 
 use std::io::Read;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use crate::memory::fixtures::log_id;
 use crate::node::{Applied, ProposeError, SessionUsage};
@@ -55,7 +56,7 @@ impl Group {
     }
 
     fn usage(&self) -> SessionUsage {
-        self.0.lock().unwrap().0.meter().usage()
+        self.0.lock().0.meter().usage()
     }
 
     async fn named(
@@ -81,7 +82,7 @@ impl Group {
 
 impl Proposer for Group {
     async fn propose(&self, command: Bytes, _: Duration) -> Result<Applied, ProposeError> {
-        let (machine, log) = &mut *self.0.lock().unwrap();
+        let (machine, log) = &mut *self.0.lock();
         let entry = committed(log.len() as u64 + 1, 0, command);
         let response = machine
             .apply(std::slice::from_ref(&entry))
@@ -212,7 +213,7 @@ async fn a_name_with_a_different_command_is_an_error_also_after_a_snapshot() {
     group.named(7, "a", SMALL).await.unwrap();
     for is_restored in [false, true] {
         if is_restored {
-            let machine = &mut group.0.lock().unwrap().0;
+            let machine = &mut group.0.lock().0;
             let bytes = bytes_of(machine.snapshot().unwrap());
             machine
                 .restore(&meta(&bytes), &mut bytes.as_slice())
@@ -222,7 +223,7 @@ async fn a_name_with_a_different_command_is_an_error_also_after_a_snapshot() {
         assert!(matches!(error, SessionError::NameReused), "{error}");
         assert_eq!(group.named(7, "a", SMALL).await.unwrap(), "a");
     }
-    assert_eq!(group.0.lock().unwrap().0.machine().0, ["a"]);
+    assert_eq!(group.0.lock().0.machine().0, ["a"]);
 }
 
 #[tokio::test]
@@ -234,7 +235,7 @@ async fn a_retry_needs_the_same_command_or_the_same_request_also_after_a_snapsho
     };
     execute(1, "a").await.unwrap();
     {
-        let (machine, log) = &mut *group.0.lock().unwrap();
+        let (machine, log) = &mut *group.0.lock();
         assert_eq!(log.len(), 1);
         let bytes = bytes_of(machine.snapshot().unwrap());
         machine
@@ -246,7 +247,7 @@ async fn a_retry_needs_the_same_command_or_the_same_request_also_after_a_snapsho
     assert_eq!(execute(2, "a").await.unwrap(), "a");
     let error = execute(2, "b").await.unwrap_err();
     assert!(matches!(error, SessionError::NameReused), "{error}");
-    assert_eq!(group.0.lock().unwrap().0.machine().0, ["a"]);
+    assert_eq!(group.0.lock().0.machine().0, ["a"]);
 }
 
 /// A released replica takes a lookup for an expired request, and must keep the same state.
@@ -324,7 +325,7 @@ async fn a_released_replica_admits_the_same_requests_of_a_new_client() {
         .await
         .unwrap();
 
-    let (machine, log) = &*group.0.lock().unwrap();
+    let (machine, log) = &*group.0.lock();
     let (mut names, mut entries, mut applied) = (Vec::new(), 0, Vec::new());
     for entry in log {
         assert!(

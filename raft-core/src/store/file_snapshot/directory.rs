@@ -1,7 +1,8 @@
 //! The directory of the snapshots. Unfinished snapshots share it, so that it stays locked for them.
 
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::files::Files;
 use super::partial::Partial;
@@ -34,6 +35,6 @@ impl Directory {
     }
 
     pub(super) fn partial(&self) -> MutexGuard<'_, Option<Partial>> {
-        self.partial.lock().unwrap_or_else(PoisonError::into_inner)
+        self.partial.lock()
     }
 }

@@ -167,10 +167,7 @@ async fn a_lone_member_gets_its_messages_at_the_address_in_the_membership() {
     hosts
         .change(1, 1, MembershipChange::new().set_address(2, "present:2"))
         .await;
-    addressed.lock().unwrap().clear();
+    addressed.lock().clear();
     sleep(10 * TIMEOUT).await;
-    assert_eq!(
-        Vec::from_iter(addressed.lock().unwrap().iter()),
-        ["present:2"]
-    );
+    assert_eq!(Vec::from_iter(addressed.lock().iter()), ["present:2"]);
 }

@@ -1,9 +1,10 @@
 //! Events that concern many groups at once.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_core::consensus::RoleName;
 use raft_core::host::{GroupState, HostEvent};
 use raft_core::message::{Body, Message};
@@ -137,7 +138,7 @@ fn keep_host_3_behind(hosts: &Hosts) -> Arc<Mutex<Vec<Message>>> {
     let sent = Arc::clone(&heartbeats);
     hosts.network.lose_when(move |message| {
         if matches!(message.body, Body::Heartbeat { .. }) {
-            sent.lock().unwrap().push(message.clone());
+            sent.lock().push(message.clone());
         }
         message.to == id(3) && matches!(message.body, Body::Append { .. })
     });
@@ -151,7 +152,7 @@ async fn a_write_that_waits_for_a_follower_adds_few_heartbeats() {
     hosts.write(1..=1, 0..1).await;
     // These are 60 heartbeat intervals.
     sleep(10 * TIMEOUT).await;
-    let sent = heartbeats.lock().unwrap().clone();
+    let sent = heartbeats.lock().clone();
     let [current, behind] = [2, 3].map(|to| sent.iter().filter(|it| it.to == id(to)).count());
     assert_eq!(current, 0, "the link tells the commit");
     assert!((10..=20).contains(&behind), "{behind}");
@@ -177,7 +178,7 @@ async fn a_host_that_returns_is_sent_further_groups_only_as_it_catches_up() {
     let heartbeats = keep_host_3_behind(&hosts);
     hosts.start(3).await;
     sleep(TIMEOUT * 3 / 4).await;
-    let sent = heartbeats.lock().unwrap().clone();
+    let sent = heartbeats.lock().clone();
     assert_eq!(BTreeSet::from_iter(sent.iter().map(|it| it.group)).len(), 2);
     hosts.network.heal();
     for number in 1..=40 {

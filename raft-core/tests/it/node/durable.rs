@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::node::NodeEvent;
 use raft_core::sessions::{SessionLimits, Sessions, execute_named};
 use raft_core::snapshot::SnapshotMeta;
@@ -36,7 +37,7 @@ const IS_SWALLOWED: u64 = 14;
 
 impl Till {
     pub(super) fn disk(&self) -> MutexGuard<'_, Disk> {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     pub(super) fn commit(&self, mut new: Disk, records: Records) {

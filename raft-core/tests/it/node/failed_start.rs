@@ -2,11 +2,11 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::task::{Context, Waker};
 
+use parking_lot::Mutex;
 use raft_core::Identity;
 use raft_core::membership::{Membership, Peer};
 use raft_core::message::Message;
@@ -27,7 +27,7 @@ struct SlowClose(Sender<()>, Mutex<Receiver<()>>);
 impl Drop for SlowClose {
     fn drop(&mut self) {
         let _ = self.0.send(());
-        let _ = self.1.lock().unwrap().recv();
+        let _ = self.1.lock().recv();
     }
 }
 

@@ -1,9 +1,9 @@
 //! A state machine that loads for long logs its progress. Each of these tests has its own process, and so its own log.
 
 use std::io::{self, Write};
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_core::node::ReadMode;
 use raft_test_support::{Altered, Book, Cluster, cluster_test, snapshot_of, succeeds};
 use tokio::runtime::Handle;
@@ -28,7 +28,7 @@ impl Log {
     }
 
     pub(super) fn lines_with(&self, words: &str) -> Vec<String> {
-        let mut lines = LINES.lock().expect("no test has panicked").clone();
+        let mut lines = LINES.lock().clone();
         lines.retain(|line| line.contains(words));
         lines
     }
@@ -37,7 +37,7 @@ impl Log {
 impl Write for Log {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(line).into_owned();
-        LINES.lock().expect("no test has panicked").push(text);
+        LINES.lock().push(text);
         Ok(line.len())
     }
 

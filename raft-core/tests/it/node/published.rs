@@ -1,9 +1,10 @@
 //! Reads that the caller's thread answers.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_core::config::Config;
 use raft_core::consensus::TransferTarget;
 use raft_core::id::LogIndex;
@@ -51,7 +52,7 @@ fn read_when_sending(
     cluster.network.lose_when(move |message| {
         if message.from == node.id() && is_wanted(message) {
             let read = at_once(&node, ReadMode::Lease);
-            recorded.lock().unwrap().push(read);
+            recorded.lock().push(read);
         }
         false
     });
@@ -106,7 +107,7 @@ async fn the_lease_is_withdrawn_before_the_leader_answers_in_a_later_term() {
     let to = TransferTarget::Node(id(cluster.other_than(leader)));
     soon(node.transfer_leadership(to)).await.unwrap();
     cluster.network.lose_when(|_| false);
-    let reads = reads.lock().unwrap();
+    let reads = reads.lock();
     assert!(!reads.is_empty() && reads.iter().all(Option::is_none));
 }
 
@@ -126,7 +127,7 @@ async fn no_lease_read_misses_a_commit_that_a_follower_is_told() {
     soon(proposed).await.unwrap();
     cluster.book(follower).has(2).await;
     cluster.network.lose_when(|_| false);
-    let reads = reads.lock().unwrap();
+    let reads = reads.lock();
     assert!(
         !reads.is_empty() && !reads.contains(&Some(applied)),
         "{reads:?}"

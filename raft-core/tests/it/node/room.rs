@@ -1,9 +1,10 @@
 //! Snapshots that keep a disk from filling, free a full one, or do not fit.
 
 use std::io::{self, Read};
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use raft_core::node::NodeEvent;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::typed::{Batch, Durable, DurableError, DurableStateMachine, Records};
@@ -64,7 +65,7 @@ async fn a_snapshot_is_taken_while_it_still_fits_and_in_the_place_of_the_fallbac
     let builder = cluster.builder(1, Last::default()).stores(move |stores| {
         let counts = Arc::clone(&counts);
         on_snapshot_create(stores, move |store, header| {
-            counts.lock().unwrap().push(store.list()?.len());
+            counts.lock().push(store.list()?.len());
             store.create(header)
         })
     });
@@ -80,7 +81,7 @@ async fn a_snapshot_is_taken_while_it_still_fits_and_in_the_place_of_the_fallbac
         |purged| *purged >= last.index,
     )
     .await;
-    assert_eq!(*found.lock().unwrap(), [0, 1, 1]);
+    assert_eq!(*found.lock(), [0, 1, 1]);
 }
 
 #[cluster_test]

@@ -1,9 +1,10 @@
 //! Members stage a backup and try it before the state changes. Whatever fails, the group has the old state or the new one.
 
 use std::io::{self, Cursor, Read};
-use std::sync::{Mutex, mpsc};
+use std::sync::mpsc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::id::{LogId, LogIndex};
 use raft_core::message::Body;
 use raft_core::node::{
@@ -82,7 +83,7 @@ fn slow_check() -> (RestoreCheck, mpsc::Sender<()>) {
     let (release, released) = mpsc::channel();
     let released = Mutex::new(released);
     let check = RestoreCheck::new(move |_, _| {
-        released.lock().unwrap().recv().unwrap_err();
+        released.lock().recv().unwrap_err();
         Ok(())
     });
     (check, release)
@@ -265,7 +266,7 @@ async fn kill_at(step: usize, rank: u64, index: LogIndex) -> bool {
             message.body,
             Body::Append { .. } | Body::AppendAccepted { .. } | Body::Responses { .. }
         );
-        if is_its_own && is_step && steps.lock().unwrap().next() == Some(step) {
+        if is_its_own && is_step && steps.lock().next() == Some(step) {
             dies.send_replace(true);
             disk.fail_writes();
         }

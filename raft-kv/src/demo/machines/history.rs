@@ -1,14 +1,14 @@
 //! The operations of the clients, with their results.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_admin::failure::{Failure, OrFail};
 use raft_core::id::LogId;
 
 use crate::linearizability::{Moment, Value};
-use crate::sync::lock;
 
 /// The operations so far, and a clock that returns each moment once. All clients share it.
 #[derive(Debug)]
@@ -69,7 +69,7 @@ impl History {
             ended: self.now(),
             told,
         };
-        lock(&self.operations).push(operation);
+        self.operations.lock().push(operation);
     }
 
     /// Adds a read that began at `began` and ends now.
@@ -94,12 +94,12 @@ impl History {
 
     /// All operations.
     pub(super) fn operations(&self) -> Vec<Operation> {
-        lock(&self.operations).clone()
+        self.operations.lock().clone()
     }
 
     /// The highest index of an entry that was acknowledged.
     pub(super) fn last_acknowledged(&self) -> u64 {
-        let operations = lock(&self.operations);
+        let operations = self.operations.lock();
         let indices = operations
             .iter()
             .filter_map(|operation| match operation.told {

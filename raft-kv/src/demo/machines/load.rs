@@ -1,10 +1,11 @@
 //! Clients that write and read all the time. They give up an operation that takes too long, and go on.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_admin::failure::{Failure, OrFail};
 use raft_core::id::{LogId, LogIndex, Term};
 use tokio::sync::watch;
@@ -13,7 +14,6 @@ use tokio::time::timeout;
 
 use super::history::{History, Told};
 use crate::client::{Client, ClientError};
-use crate::sync::lock;
 
 /// The running clients.
 #[derive(Debug)]
@@ -145,7 +145,7 @@ impl Load {
             let (load, client, keys) = (Arc::clone(self), Arc::clone(client), Arc::clone(&keys));
             let server = server.to_owned();
             readers.spawn(async move {
-                let next = || lock(&keys).pop_first();
+                let next = || keys.lock().pop_first();
                 while let Some(key) = next() {
                     let began = load.history.now();
                     let read = client.get_from(&server, &key, EVENT_WITHIN).await;

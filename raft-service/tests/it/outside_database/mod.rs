@@ -6,9 +6,10 @@ mod postgres;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Read;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::Router;
+use parking_lot::Mutex;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::typed::{AsyncBatch, DurableError, Records};
 use raft_core::{Async, AsyncDurableStateMachine, SnapshotView};
@@ -52,21 +53,21 @@ type Rows = OnDisk<Async<Database>, Database>;
 
 impl Server for InMemory {
     fn create(&self, name: &str) -> Result<(), DurableError> {
-        self.0.lock().unwrap().entry(name.into()).or_default();
+        self.0.lock().entry(name.into()).or_default();
         Ok(())
     }
 
     fn rows(&self, name: &str) -> Result<Vec<u64>, DurableError> {
-        Ok(self.0.lock().unwrap().get(name).unwrap().rows.clone())
+        Ok(self.0.lock().get(name).unwrap().rows.clone())
     }
 
     fn records(&self, name: &str) -> Result<Vec<(u64, Vec<u8>)>, DurableError> {
-        let databases = self.0.lock().unwrap();
+        let databases = self.0.lock();
         Ok(Vec::from_iter(databases.get(name).unwrap().records.clone()))
     }
 
     fn commit(&self, name: &str, transaction: Transaction) -> Result<(), DurableError> {
-        let mut databases = self.0.lock().unwrap();
+        let mut databases = self.0.lock();
         let tables = databases.get_mut(name).unwrap();
         if transaction.clears {
             *tables = Tables::default();

@@ -2,11 +2,11 @@
 
 use std::num::NonZero;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use indicatif::ProgressBar;
+use parking_lot::Mutex;
 use raft_sim::{Report, Violation};
 use tokio::time::Instant;
 
@@ -108,7 +108,7 @@ impl Hall {
     }
 
     fn note(&self, outcome: Result<Report, Box<Violation>>) {
-        let mut board = self.board.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut board = self.board.lock();
         match outcome {
             Ok(report) if report.is_weak() => board.weak += 1,
             Ok(report) => {
@@ -170,7 +170,6 @@ impl Hall {
 
     fn close(self, wall: Duration) -> (Figures, Option<Box<Violation>>) {
         let board = self.board.into_inner();
-        let board = board.unwrap_or_else(PoisonError::into_inner);
         let figures = Figures {
             first_seed: self.first,
             seeds: board.seeds,

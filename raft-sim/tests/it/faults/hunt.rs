@@ -7,10 +7,11 @@ use std::num::NonZero;
 use std::ops::Range;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, OnceLock, mpsc};
+use std::sync::{OnceLock, mpsc};
 use std::thread;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 
 use super::copy::Copy;
@@ -50,7 +51,7 @@ pub(crate) fn hunt(copy: &Copy, faults: &[&Fault]) -> Vec<String> {
                 Ok(reason) => println!("{name}: {reason}"),
                 Err(problem) => {
                     println!("{name}: NOT FOUND: {problem}");
-                    let mut survivors = survivors.lock().expect("no worker has panicked");
+                    let mut survivors = survivors.lock();
                     survivors.push(format!("{name}: {problem}"));
                 }
             }
@@ -61,7 +62,7 @@ pub(crate) fn hunt(copy: &Copy, faults: &[&Fault]) -> Vec<String> {
             scope.spawn(work);
         }
     });
-    survivors.into_inner().expect("no worker has panicked")
+    survivors.into_inner()
 }
 
 /// Tries one fault. Returns what the test noticed, or why the fault does not count as found.

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::Path;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_conformance::directory;
 use raft_core::config::Config;
 use raft_core::consensus::RoleName;
@@ -30,7 +31,7 @@ pub(crate) struct Book(Arc<Mutex<Vec<String>>>);
 
 impl StateMachine for Book {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        let mut lines = self.0.lock().expect("no panic");
+        let mut lines = self.0.lock();
         let apply = |committed: &Committed| {
             lines.push(String::from_utf8_lossy(&committed.command).into_owned());
             Bytes::from(lines.concat())
@@ -39,15 +40,13 @@ impl StateMachine for Book {
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        Ok(SnapshotView::of_bytes(
-            self.0.lock().expect("no panic").join("\n"),
-        ))
+        Ok(SnapshotView::of_bytes(self.0.lock().join("\n")))
     }
 
     fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {
         let mut text = String::new();
         from.read_to_string(&mut text)?;
-        *self.0.lock().expect("no panic") = text.lines().map(str::to_owned).collect();
+        *self.0.lock() = text.lines().map(str::to_owned).collect();
         Ok(())
     }
 }
@@ -199,7 +198,7 @@ async fn a_group_writes_on_while_one_of_its_logs_rots_and_gets_the_voter_back() 
         }
     })
     .await;
-    let mut found = book.0.lock().expect("no panic").clone();
+    let mut found = book.0.lock().clone();
     // An attempt that failed may have been committed all the same.
     found.retain(|line| !attempts.contains(&(line.clone(), false)));
     let written = attempts.into_iter().filter(|(_, is_written)| *is_written);

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_core::checkpoint::StateDirectory;
 use raft_core::host::{GroupInfo, StateMachines};
 use raft_core::id::GroupId;
@@ -46,8 +47,8 @@ impl Journals {
     }
 
     pub(super) fn numbers(&self, group: GroupId) -> Vec<u64> {
-        let opened = self.opened.lock().unwrap();
-        opened[&group].lock().unwrap().numbers.clone()
+        let opened = self.opened.lock();
+        opened[&group].lock().numbers.clone()
     }
 }
 
@@ -58,7 +59,7 @@ impl StateMachines for Journals {
         let directory = is_on_disk.then(|| StateDirectory::open(path, |_| false).unwrap());
         let stored = directory.as_ref().map(|it| State::load(&it.current()));
         let state = Arc::new(Mutex::new(stored.unwrap_or_default()));
-        let mut opened = self.opened.lock().unwrap();
+        let mut opened = self.opened.lock();
         opened.insert(group.id, Arc::clone(&state));
         Ok(Box::new(Durable::open(Journal { state, directory })?))
     }
@@ -69,7 +70,7 @@ impl DurableStateMachine for Journal {
     type Response = ();
 
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError> {
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state.lock();
         let records = batch.run(|_, number| {
             state.numbers.push(number);
             Ok(())
@@ -82,11 +83,11 @@ impl DurableStateMachine for Journal {
     }
 
     fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, DurableError> {
-        Ok(Vec::from_iter(self.state.lock().unwrap().records.clone()))
+        Ok(Vec::from_iter(self.state.lock().records.clone()))
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, DurableError> {
-        let state = self.state.lock().unwrap();
+        let state = self.state.lock();
         Ok(match &self.directory {
             Some(directory) => directory.checkpoint(|path| state.store(path))?.into(),
             None => SnapshotView::of_bytes(
@@ -122,7 +123,7 @@ impl DurableStateMachine for Journal {
         } else {
             state.numbers = serde_json::from_reader(from)?;
         }
-        *self.state.lock().unwrap() = state;
+        *self.state.lock() = state;
         Ok(())
     }
 }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_core::config::Config;
 use raft_core::host::{GroupError, GroupInfo, Host, HostBuilder, HostLimits, StateMachines};
 use raft_core::id::{ClusterId, RecoveryEpoch};
@@ -236,16 +237,16 @@ impl Launch {
 
 impl RunningHosts {
     pub(super) fn get(&self, id: u64) -> Option<Host> {
-        self.0.lock().unwrap().get(&id).cloned()
+        self.0.lock().get(&id).cloned()
     }
 
     fn insert(&self, host: &Host) {
-        self.0.lock().unwrap().insert(host.id().get(), host.clone());
+        self.0.lock().insert(host.id().get(), host.clone());
     }
 
     /// Frees the disk and the address of a host, if it runs.
     async fn stop(&self, id: u64) {
-        let host = self.0.lock().unwrap().remove(&id);
+        let host = self.0.lock().remove(&id);
         if let Some(host) = host {
             // Fails if the test has broken its disk.
             drop(soon(host.shutdown()).await);
@@ -255,7 +256,7 @@ impl RunningHosts {
 
 impl OneMachine {
     fn put(&self, machine: Box<dyn StateMachine>) {
-        *self.0.lock().unwrap() = Some(machine);
+        *self.0.lock() = Some(machine);
     }
 }
 
@@ -266,7 +267,7 @@ impl StateMachines for OneMachine {
 }
 
 fn take_machine<M>(machine: &Mutex<Option<M>>) -> Result<M, StateMachineError> {
-    let machine = machine.lock().unwrap().take();
+    let machine = machine.lock().take();
     machine.ok_or_else(|| StateMachineError::new("the test has no machine for this start"))
 }
 

@@ -1,8 +1,9 @@
 //! The state machines of a host, which a test can watch, block and break.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::host::{GroupInfo, StateMachines};
 use raft_core::state_machine::{StateMachine, StateMachineError};
 
@@ -29,7 +30,7 @@ pub struct BooksState {
 
 impl Books {
     pub fn state(&self) -> MutexGuard<'_, BooksState> {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     /// The lines of the group's newest machine, unless that is deleted.

@@ -1,9 +1,10 @@
 //! A state machine for tests that need little state, or one of a given size.
 
 use std::io::Read;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{
     Committed, DigestView, SnapshotView, StateMachine, StateMachineError,
@@ -40,11 +41,11 @@ impl Last {
 
     /// Changes the state without a command.
     pub fn set_state(&self, state: &[u8]) {
-        *self.state.lock().unwrap() = state.to_vec();
+        *self.state.lock() = state.to_vec();
     }
 
     pub fn state(&self) -> Bytes {
-        self.state.lock().unwrap().clone().into()
+        self.state.lock().clone().into()
     }
 }
 
@@ -55,7 +56,7 @@ impl StateMachine for Last {
         }
 
         if let Some(last) = batch.last() {
-            *self.state.lock().unwrap() = last.command.to_vec();
+            *self.state.lock() = last.command.to_vec();
         }
         Ok(vec![Bytes::new(); batch.len()])
     }
@@ -72,7 +73,7 @@ impl StateMachine for Last {
     fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {
         let mut state = Vec::new();
         from.read_to_end(&mut state)?;
-        *self.state.lock().unwrap() = state;
+        *self.state.lock() = state;
         Ok(())
     }
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::host::{GroupInfo, StateMachines};
 use raft_core::{
     EntryMeta, SnapshotView, StateMachine, StateMachineError, TypedAdapter, TypedStateMachine,
@@ -21,18 +22,18 @@ pub(crate) struct Replicas(Arc<Mutex<BTreeMap<Key, Replica>>>);
 
 impl Replica {
     pub(crate) fn range(&self) -> MutexGuard<'_, Range> {
-        lock(&self.0)
+        self.0.lock()
     }
 }
 
 impl Replicas {
     pub(crate) fn get(&self, first: Key) -> Option<Replica> {
-        lock(&self.0).get(&first).cloned()
+        self.0.lock().get(&first).cloned()
     }
 
     /// The first key of the range that serves `key`, if this host has it. Only a hint, because a replica may lag.
     pub(crate) fn route(&self, key: Key) -> Option<Key> {
-        let replicas = lock(&self.0);
+        let replicas = self.0.lock();
         let mut below = replicas.range(..=key).rev();
         // Skips a child that is not activated yet.
         let keys = below.find_map(|(_, replica)| replica.range().keys())?;
@@ -44,12 +45,12 @@ impl StateMachines for Replicas {
     fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
         let first = group.id.get();
         let replica = Replica(Arc::new(Mutex::new(Range::new(first))));
-        lock(&self.0).insert(first, replica.clone());
+        self.0.lock().insert(first, replica.clone());
         Ok(Box::new(TypedAdapter(replica)))
     }
 
     fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {
-        lock(&self.0).remove(&group.id.get());
+        self.0.lock().remove(&group.id.get());
         Ok(())
     }
 
@@ -80,9 +81,4 @@ impl TypedStateMachine for Replica {
     fn may_block(&self) -> bool {
         false
     }
-}
-
-/// Only a panic in `apply` poisons a lock, and that stops the replica.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

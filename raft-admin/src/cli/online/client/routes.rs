@@ -1,7 +1,9 @@
 //! Remembers which hosts a session reaches directly, and which through a given URL.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// The way to the URLs of hosts, and to all below them. Clones share it.
 #[derive(Clone, Default)]
@@ -22,7 +24,7 @@ pub(super) struct Gateway {
 impl Routes {
     /// The URL to connect to in place of `url`, and the host that the request must name there.
     pub(super) fn resolve(&self, url: &str) -> (String, Option<u64>) {
-        let relayed = self.all().iter().find_map(|(base, route)| {
+        let relayed = self.0.lock().iter().find_map(|(base, route)| {
             let Route::Relayed { via, host } = route else {
                 return None;
             };
@@ -36,20 +38,17 @@ impl Routes {
     /// Sends the requests for `url` to `via`, which passes them on to `host`.
     pub(super) fn relay(&self, url: &str, via: &str, host: u64) {
         let via = via.to_owned();
-        self.all()
+        self.0
+            .lock()
             .insert(url.to_owned(), Route::Relayed { via, host });
     }
 
     pub(super) fn note_direct(&self, url: &str) {
-        self.all().insert(url.to_owned(), Route::Direct);
+        self.0.lock().insert(url.to_owned(), Route::Direct);
     }
 
     /// `None` if the URL was not tried yet.
     pub(super) fn is_direct(&self, url: &str) -> Option<bool> {
-        Some(matches!(self.all().get(url)?, Route::Direct))
-    }
-
-    fn all(&self) -> MutexGuard<'_, BTreeMap<String, Route>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        Some(matches!(self.0.lock().get(url)?, Route::Direct))
     }
 }

@@ -2,12 +2,13 @@
 //! attempt.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use axum::body::{Body, Bytes, HttpBody};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use hyper::body::{Frame, SizeHint};
+use parking_lot::Mutex;
 
 /// A body cannot be lent again once more than this was read.
 const KEPT_BYTES_MAX: usize = 64 << 10;
@@ -46,7 +47,7 @@ impl Loan {
 
     /// The whole body, which waits for `start` and is taken from the previous attempt. `None` if too much of it is gone.
     pub(super) fn lend(&self, start: Option<BoxFuture<'static, ()>>) -> Option<Body> {
-        let mut source = self.source();
+        let mut source = self.0.lock();
         source.attempt += 1;
 
         Some(Body::new(Borrowed {
@@ -59,11 +60,7 @@ impl Loan {
 
     /// Whether the client has failed to deliver the body.
     pub(super) fn has_failed(&self) -> bool {
-        self.source().has_failed
-    }
-
-    fn source(&self) -> MutexGuard<'_, Source> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().has_failed
     }
 }
 
@@ -95,7 +92,7 @@ impl HttpBody for Borrowed {
             return Poll::Ready(Some(Ok(Frame::data(replay))));
         }
 
-        let mut source = self.loan.source();
+        let mut source = self.loan.0.lock();
         if source.attempt != self.attempt {
             let error = axum::Error::new("the body was sent to a different host");
             return Poll::Ready(Some(Err(error)));
@@ -119,7 +116,7 @@ impl HttpBody for Borrowed {
     }
 
     fn size_hint(&self) -> SizeHint {
-        let source = self.loan.source();
+        let source = self.loan.0.lock();
         match source.rest.size_hint().exact() {
             Some(rest) if source.attempt == self.attempt => {
                 SizeHint::with_exact(rest.saturating_add(self.replay.len() as u64))

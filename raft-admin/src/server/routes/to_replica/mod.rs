@@ -8,7 +8,6 @@ mod lent_body;
 mod reply;
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use axum::extract::Request;
 use axum::http::header::MAX_FORWARDS;
@@ -16,6 +15,7 @@ use axum::http::{HeaderName, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use raft_core::id::GroupId;
 
 use self::attempt::{Base, Failure, Outgoing};
@@ -153,13 +153,13 @@ impl ReplicaFinder {
                 }
                 Err(Failure::Body(problem)) => return Err(problem),
                 Err(Failure::Unknown(problem)) => {
-                    self.experience().note_failure(host);
+                    self.0.lock().note_failure(host);
                     return Err(problem);
                 }
                 Err(Failure::TryNext(reason)) => reason,
             };
 
-            self.experience().note_failure(host);
+            self.0.lock().note_failure(host);
             failed.insert(host);
             target = self.find(api, group, hops, failed).await.ok_or_else(|| {
                 Problem::unavailable(&format!(
@@ -183,7 +183,7 @@ impl ReplicaFinder {
         let is_unavailable = is_unavailable
             || crate::http::grpc::has_failed_with(response, tonic::Code::Unavailable);
 
-        let mut experience = self.experience();
+        let mut experience = self.0.lock();
         let hint = if was_detour || is_unavailable {
             Hint::Search
         } else {
@@ -210,7 +210,7 @@ impl ReplicaFinder {
         let Whereabouts::Found(host) = search(api, group, failed).await else {
             return None;
         };
-        self.experience().note(group, Hint::Prefer(host));
+        self.0.lock().note(group, Hint::Prefer(host));
         Some(Target {
             host,
             has_alternative: false,
@@ -224,17 +224,11 @@ impl ReplicaFinder {
 
         let record = api.directory.as_ref().and_then(|it| it.cached(group));
         let roster = api.roster();
-        let candidates = self
-            .experience()
-            .candidates(group, record, &roster, &excluded);
+        let candidates = self.0.lock().candidates(group, record, &roster, &excluded);
         Some(Target {
             host: *candidates.first()?,
             has_alternative: candidates.len() > 1,
         })
-    }
-
-    fn experience(&self) -> MutexGuard<'_, Experience> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,8 +1,9 @@
 //! The copy of a replica whose state is in its state machine, behind a placeholder or as a checkpoint.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use raft_core::host::{GroupError, GroupInfo, Host, ReplicaCopy, StateMachines};
 use raft_core::sessions::{SessionLimits, execute_named};
 use raft_core::time::ClusterTime;
@@ -21,7 +22,7 @@ struct OneShelf(Arc<Mutex<Shelf>>);
 
 impl OneShelf {
     fn get(&self) -> Shelf {
-        self.0.lock().unwrap().clone()
+        self.0.lock().clone()
     }
 }
 
@@ -31,7 +32,7 @@ impl StateMachines for OneShelf {
     }
 
     fn delete(&self, _: &GroupInfo) -> Result<(), StateMachineError> {
-        *self.0.lock().unwrap() = Shelf::new(true);
+        *self.0.lock() = Shelf::new(true);
         Ok(())
     }
 

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::Read;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft_core::change::MembershipChange;
 use raft_core::consensus::RoleName;
 use raft_core::internal::states::{Standing, place_database};
@@ -247,7 +248,7 @@ fn membership_of(voters: &[u64]) -> Membership {
 
 impl Database {
     fn tables(&self) -> MutexGuard<'_, Tables> {
-        self.tables.lock().unwrap()
+        self.tables.lock()
     }
 }
 

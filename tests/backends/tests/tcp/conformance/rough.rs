@@ -1,7 +1,8 @@
 //! A network that can be cut and disturbed. Every node is reached through a relay or a router.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_conformance::transport::{Delivery, Endpoint, Heal, TransportBackend};
 use raft_core::Identity;
 use raft_core::id::NodeId;
@@ -82,7 +83,7 @@ impl TransportBackend for Rough {
         // Otherwise other nodes would find a way around the cut.
         config.advertise.clone_from(&address);
         let transport = (self.bind)("127.0.0.1:0", config, local).expect("a free address");
-        *lock(&leads_to) = transport.listen_address().to_string();
+        *leads_to.lock() = transport.listen_address().to_string();
         endpoint(transport).reached_at(address)
     }
 
@@ -101,9 +102,9 @@ impl TransportBackend for Rough {
 
     fn disturb(&mut self, seed: u64) -> Option<Heal> {
         let disturbance = Arc::clone(&self.disturbance);
-        *lock(&disturbance) = Some(Chance::from_seed(seed));
+        *disturbance.lock() = Some(Chance::from_seed(seed));
         Some(Box::new(move || {
-            let chance = lock(&disturbance).take();
+            let chance = disturbance.lock().take();
             let was_asked = chance.is_some_and(|chance| chance.was_asked());
             assert!(was_asked, "nothing has passed the disturbed network");
         }))
@@ -121,7 +122,7 @@ impl TransportBackend for Rough {
 impl Weather {
     /// The present address of the node.
     pub(crate) fn destination(&self) -> String {
-        lock(&self.leads_to).clone()
+        self.leads_to.lock().clone()
     }
 
     pub(crate) fn is_cut(&self) -> bool {
@@ -130,10 +131,6 @@ impl Weather {
 
     /// Calls `what` for a random fault, while the network is disturbed.
     pub(crate) fn disturbed<T>(&self, what: impl FnOnce(&mut Chance) -> T) -> Option<T> {
-        lock(&self.disturbance).as_mut().map(what)
+        self.disturbance.lock().as_mut().map(what)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

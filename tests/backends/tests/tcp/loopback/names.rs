@@ -2,8 +2,9 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_core::membership::Peer;
 use raft_core::wire::RefusalReason;
 use raft_transport_stream::AuthFailure;
@@ -28,7 +29,7 @@ impl Record {
 
         let answer = Arc::clone(&record.answer);
         Resolver::shared().set_source(&record.host, move |lookup| {
-            let found = answer.lock().unwrap().map(|address| vec![address]);
+            let found = answer.lock().map(|address| vec![address]);
             lookup.finish(found.ok_or_else(|| io::Error::other("SERVFAIL")));
         });
         record
@@ -41,7 +42,7 @@ impl Record {
     }
 
     pub(crate) fn point_to(&self, end: Option<&End>) {
-        *self.answer.lock().unwrap() = end.map(|end| end.transport.listen_address());
+        *self.answer.lock() = end.map(|end| end.transport.listen_address());
     }
 }
 

@@ -1,9 +1,10 @@
 //! Authorities, certificates and files for tests.
 
 use std::path::PathBuf;
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 use std::time::{Duration, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use raft_core::Identity;
 use raft_core::id::{ClusterId, NodeId};
 use raft_core::units::HumanDuration;
@@ -203,7 +204,7 @@ pub(crate) fn any_cluster(node: NodeId) -> TlsConfig {
     let mut config = TlsConfig::new(path("node.pem"), path("node.key"), path("authorities.pem"));
     config.names = pattern.parse().unwrap();
     config.poll = HumanDuration::from_millis(0);
-    let _alone = WRITTEN.lock().unwrap();
+    let _alone = WRITTEN.lock();
     if !config.key.exists() {
         let issued = authority.issue(&[&config.names.name(node, ClusterId::new(0))]);
         std::fs::write(&config.authorities, &authority.pem).unwrap();
