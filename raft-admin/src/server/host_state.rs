@@ -149,7 +149,7 @@ impl HostShared {
         let status = self.host.status().await?;
 
         let mut report = HostReport::of(&status);
-        report.verdict = Some(self.verdict(&status));
+        report.verdict = self.verdict(&status);
         report.cluster_name = self.cluster_name.clone();
         report.version = self.version.clone();
         report.engine = self.engine.clone();

@@ -41,9 +41,9 @@ pub struct HostReport {
     pub address: Option<String>,
     /// The number of replicas in each state.
     pub groups: GroupCounts,
-    /// Its health. `None` for a host of an older release.
-    pub verdict: Option<HostVerdict>,
-    /// The group id of its cluster directory. `None` unless that is ready, and for a host of an older release.
+    /// Its health.
+    pub verdict: HostVerdict,
+    /// The group id of its cluster directory. `None` unless that is ready.
     pub directory: Option<u64>,
     /// Describes a second cluster with the same name, if the host is in contact with one.
     pub second_cluster: Option<String>,
@@ -136,7 +136,7 @@ pub struct GroupReport {
     pub changing_to: Option<String>,
     /// On a leader: the members that do not answer, or that are catching up from the disk or by a snapshot.
     pub behind: Vec<u64>,
-    /// Its health. `None` for a host of an older release.
+    /// Its health. `None` for a group that only the cluster directory lists.
     pub verdict: Option<GroupVerdict>,
     /// Whether the cluster directory has recorded a different bootstrap id for the group. Such a replica does not serve.
     pub is_rival: bool,
@@ -259,7 +259,7 @@ impl GroupList {
     }
 }
 
-/// Reports have names, so that an older program can read a state that it does not know.
+/// Reports have names, so that a program can read a state that it does not know.
 pub fn state_name(state: GroupState) -> String {
     name(state)
 }

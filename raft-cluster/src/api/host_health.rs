@@ -1,4 +1,4 @@
-//! The health verdicts in the reports of a host. They have names in place of enums, so that an older program can read a
+//! The health verdicts in the reports of a host. They have names in place of enums, so that a program can read a
 //! finding that it does not know.
 
 use std::collections::BTreeMap;
@@ -23,8 +23,8 @@ pub struct HostVerdict {
     pub tolerance: Option<u64>,
     /// The number of replicas with each [`Finding`], by its name in snake case. Counts of zero are left out.
     pub findings: BTreeMap<String, usize>,
-    /// The number of running replicas that answer no clients. A full disk is no reason for that. `None` before version 0.1.7.
-    pub not_serving: Option<usize>,
+    /// The number of running replicas that answer no clients. A full disk is no reason for that.
+    pub not_serving: usize,
     /// The faults of members in the groups that the host leads.
     pub faults: Vec<FaultCount>,
     /// The number of replicas that other hosts expect here and that do not exist, at least.
@@ -52,7 +52,7 @@ pub struct HostVerdict {
     /// The marks of hosts that this one has last seen in its backup destination. Hosts that share a destination have one in common.
     /// Empty if it has written none.
     pub destination_marks: Vec<String>,
-    /// Whether the host's program takes part in a cluster directory. Always `false` before version 0.1.4.
+    /// Whether the host's program takes part in a cluster directory.
     pub keeps_directory: bool,
     /// The reason why the host cannot use that directory, or lacks its vote there.
     pub directory_problem: Option<String>,
@@ -124,7 +124,7 @@ impl HostVerdict {
         Self {
             tolerance: sums.tolerance,
             findings: findings.map(|(it, count)| (name(it), *count)).into_map(),
-            not_serving: Some(sums.not_serving),
+            not_serving: sums.not_serving,
             faults: faults.collect(),
             missing: missing_replicas(status, &sums.expected),
             declined_group: sums.declined.as_ref().map(|(group, _)| group.get()),
@@ -149,12 +149,6 @@ impl HostVerdict {
     ) {
         expected.retain(|peer, _| !self.retired_hosts.contains(&peer.get()));
         self.missing = missing_replicas(status, &expected);
-    }
-
-    /// The number of running replicas that are known to answer no clients. An older host with a full disk calls them all unready.
-    pub(crate) fn unable_to_serve(&self, disk_is_full: bool) -> usize {
-        let unready = (!disk_is_full).then(|| self.count(Finding::Unready));
-        self.not_serving.or(unready).unwrap_or(0)
     }
 
     #[doc(hidden)]

@@ -7,7 +7,7 @@ use crate::api::HostReport;
 pub(super) fn warning(hosts: &[&HostReport]) -> Option<String> {
     let marked: Vec<(u64, &Vec<String>)> = hosts
         .iter()
-        .filter_map(|host| Some((host.id, &host.verdict.as_ref()?.destination_marks)))
+        .map(|host| (host.id, &host.verdict.destination_marks))
         .filter(|(_, marks)| !marks.is_empty())
         .collect();
 
@@ -36,10 +36,10 @@ mod tests {
     fn warning_for(marks: &[&[&str]]) -> Option<String> {
         let reports = Vec::from_iter((1..).zip(marks).map(|(id, marks)| HostReport {
             id,
-            verdict: Some(HostVerdict {
+            verdict: HostVerdict {
                 destination_marks: marks.iter().map(|it| (*it).to_owned()).collect(),
                 ..HostVerdict::default()
-            }),
+            },
             ..HostReport::default()
         }));
         warning(&Vec::from_iter(&reports))

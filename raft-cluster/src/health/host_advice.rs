@@ -25,8 +25,7 @@ pub(super) fn troubles_of(
     unreachable: usize,
 ) -> Vec<String> {
     let id = host.id;
-    let of_older_release = HostVerdict::default();
-    let verdict = host.verdict.as_ref().unwrap_or(&of_older_release);
+    let verdict = &host.verdict;
 
     let mut troubles = of_replicas(host, verdict, all);
     troubles.extend(of_findings(id, verdict, awaits_leaders(host, all)));
@@ -46,7 +45,7 @@ pub(super) fn without_leader(host: &HostReport, all: &[&HostReport]) -> usize {
     if awaits_leaders(host, all) {
         return 0;
     }
-    let forgotten = host.verdict.as_ref().map_or(0, |it| it.forgotten);
+    let forgotten = host.verdict.forgotten;
     host.groups.leaderless.saturating_sub(forgotten)
 }
 
@@ -71,9 +70,7 @@ fn lack_of_leaders(host: &HostReport, verdict: &HostVerdict, all: &[&HostReport]
 /// Whether the host's replicas that know no leader are empty ones, for each of which a leader elsewhere waits. A replica
 /// that a leader has just created is in this state until the leader's first message arrives.
 fn awaits_leaders(host: &HostReport, all: &[&HostReport]) -> bool {
-    let Some(verdict) = &host.verdict else {
-        return false;
-    };
+    let verdict = &host.verdict;
     let faults = faults_of(host.id, all);
     let with_fault = |fault| faults.get(fault).copied().unwrap_or(0);
     let unrepaired = verdict.count(Finding::Unrepaired);
@@ -97,8 +94,6 @@ fn awaits_leaders(host: &HostReport, all: &[&HostReport]) -> bool {
 fn of_replicas(host: &HostReport, verdict: &HostVerdict, all: &[&HostReport]) -> Vec<String> {
     let id = host.id;
     let groups = &host.groups;
-    // This count is all that an older release tells about the members.
-    let behind = some(groups.behind, "group").filter(|_| host.verdict.is_none());
     let each = [
         given_up(id, verdict),
         some(groups.stopped, "stopped replica").map(|it| {
@@ -108,9 +103,6 @@ fn of_replicas(host: &HostReport, verdict: &HostVerdict, all: &[&HostReport]) ->
             format!("host {id} is starting {it}: if that lasts, check its disk, and see `groups --state starting`")
         }),
         missing(id, verdict, all),
-        behind.map(|it| {
-            format!("host {id} leads {it} with a member that is behind: see `groups --behind`")
-        }),
     ];
     each.into_iter().flatten().collect()
 }
@@ -118,13 +110,7 @@ fn of_replicas(host: &HostReport, verdict: &HostVerdict, all: &[&HostReport]) ->
 /// The copies that may end an outage without a loss.
 pub(super) fn last_copies(host: &HostReport) -> Option<String> {
     let id = host.id;
-    let groups = Vec::from_iter(
-        host.verdict
-            .as_ref()?
-            .copy_groups
-            .iter()
-            .map(u64::to_string),
-    );
+    let groups = Vec::from_iter(host.verdict.copy_groups.iter().map(u64::to_string));
     (!groups.is_empty()).then(|| {
         format!(
             "host {id} has set aside replicas that may have the last data of their groups ({}): before you recover, restore or \
@@ -239,10 +225,7 @@ fn remedy_for_old_disk(verdict: &HostVerdict) -> &'static str {
 
 /// For each fault, the number of groups whose leader finds it in this member.
 pub(super) fn faults_of<'a>(member: u64, all: &[&'a HostReport]) -> BTreeMap<&'a str, usize> {
-    let faults = all
-        .iter()
-        .flat_map(|it| &it.verdict)
-        .flat_map(|it| &it.faults);
+    let faults = all.iter().flat_map(|host| &host.verdict.faults);
     let mut sums = BTreeMap::<&str, usize>::new();
     for count in faults.filter(|it| it.member == member) {
         let sum = sums.entry(&count.fault).or_default();
@@ -306,8 +289,7 @@ fn has_own_line(
 /// The problems of the host itself, which may cause those of its replicas.
 pub(super) fn of_machine(host: &HostReport) -> Vec<String> {
     let id = host.id;
-    let of_older_release = HostVerdict::default();
-    let verdict = host.verdict.as_ref().unwrap_or(&of_older_release);
+    let verdict = &host.verdict;
     let waits = verdict.disk_waits;
     let mut troubles = Vec::new();
 
@@ -354,14 +336,13 @@ pub(super) fn of_machine(host: &HostReport) -> Vec<String> {
 /// Each host backs up the groups that it leads, so all need the schedule if one has it.
 fn of_backups(host: &HostReport, all: &[&HostReport]) -> Option<String> {
     let id = host.id;
-    if let Some(count) = host.verdict.as_ref()?.without_backup {
+    if let Some(count) = host.verdict.without_backup {
         let groups = some(count, "group")?;
         return Some(backups::lacking("host", id, &groups));
     }
     let groups = some(host.groups.leader, "group")?;
-    let mut verdicts = all.iter().flat_map(|it| &it.verdict);
-    verdicts
-        .any(|it| it.without_backup.is_some())
+    all.iter()
+        .any(|other| other.verdict.without_backup.is_some())
         .then(|| backups::unscheduled("host", id, &groups))
 }
 

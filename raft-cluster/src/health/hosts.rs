@@ -37,7 +37,7 @@ pub struct HostsReport {
 pub struct HostHealth {
     /// Unavailable if any group cannot commit or is in conflict, or any running replica knows no leader and is not about to be repaired.
     pub state: HealthState,
-    /// How many more hosts every group can lose. `None` without groups, and if a host of an older release leads some.
+    /// How many more hosts every group can lose. `None` without groups.
     pub tolerance: Option<u64>,
     /// Whether every group keeps its quorum without any one zone. `None` without zones or without groups.
     can_lose_zone: Option<bool>,
@@ -117,22 +117,16 @@ impl HostsReport {
         let Some(host) = reports.iter().find(|it| it.id == id) else {
             return Some(format!("host {id} does not answer"));
         };
-        let Some(verdict) = &host.verdict else {
-            return Some(format!(
-                "host {id} runs an older release, and has no verdict: add --group"
-            ));
-        };
         if let Some(fault) = migrations::fault_of_host(host) {
             return Some(fault);
         }
 
+        let verdict = &host.verdict;
         let not_running = verdict
             .missing
             .max(host.groups.stopped)
             .max(host.groups.starting);
-        let unready = verdict
-            .unable_to_serve(host.disk_is_full)
-            .max(verdict.given_up);
+        let unready = verdict.not_serving.max(verdict.given_up);
         match &verdict.unready {
             Some(reason) => Some(format!("host {id} is not ready: {reason}")),
             None if not_running > 0 || unready > 0 => {
@@ -178,7 +172,7 @@ impl HostHealth {
         let uncertain = silent
             .filter(|it| has_link(it.id, "up", &reports) || has_link(it.id, "lone", &reports));
         let uncertain = uncertain.count() as u64;
-        let knows_all_leaders = uncertain == 0 && reports.iter().all(|it| it.verdict.is_some());
+        let knows_all_leaders = uncertain == 0;
 
         let has_outage = placement.unreachable() > 0
             || reports.iter().any(|host| {
@@ -312,7 +306,7 @@ fn troubles(hosts: &[HostView], placement: &Placement<'_>, has_outage: bool) -> 
 
 /// The end of the summary, with the facts that need no remedy.
 fn remarks(placement: &Placement<'_>) -> String {
-    let mut verdicts = placement.reports.iter().flat_map(|it| &it.verdict);
+    let mut verdicts = placement.reports.iter().map(|host| &host.verdict);
 
     let mut remarks = String::new();
     if verdicts.any(|it| !it.copy_groups.is_empty()) {
@@ -325,9 +319,8 @@ fn remarks(placement: &Placement<'_>) -> String {
 }
 
 fn sum_of(finding: Finding, all: &[&HostReport]) -> usize {
-    let verdicts = all.iter().flat_map(|host| &host.verdict);
-    verdicts
-        .map(|it| it.count(finding))
+    all.iter()
+        .map(|host| host.verdict.count(finding))
         .fold(0, usize::saturating_add)
 }
 
@@ -336,14 +329,12 @@ fn reports_of(hosts: &[HostView]) -> Vec<&HostReport> {
 }
 
 fn has_outage(host: &HostReport, all: &[&HostReport]) -> bool {
-    let verdict = host.verdict.as_ref();
-    without_leader(host, all) > 0 || verdict.is_some_and(|it| it.count(Finding::Unavailable) > 0)
+    without_leader(host, all) > 0 || host.verdict.count(Finding::Unavailable) > 0
 }
 
 /// A follower's report of a conflict may be outdated. A leader's comes with a fault of the member that it ignores.
 fn leads_conflict(host: &HostReport) -> bool {
-    let verdict = host.verdict.as_ref();
-    verdict.is_some_and(|it| it.count(Finding::Conflict) > 0 && it.count(Finding::Degraded) > 0)
+    host.verdict.count(Finding::Conflict) > 0 && host.verdict.count(Finding::Degraded) > 0
 }
 
 /// Whether the host has a stopped replica that no leader misses. Its group then has none.
@@ -354,13 +345,13 @@ fn has_stopped_group(host: &HostReport, all: &[&HostReport]) -> bool {
 
 /// A leader that a recovery has given up would count its group a second time.
 fn groups_led(host: &HostReport) -> usize {
-    let given_up = host.verdict.as_ref().map_or(0, |it| it.given_up_leaders);
+    let given_up = host.verdict.given_up_leaders;
     host.groups.leader.saturating_sub(given_up)
 }
 
 fn least_tolerance(all: &[&HostReport]) -> Option<u64> {
     let leading = all.iter().filter(|host| host.groups.leader > 0);
-    leading.map(|host| host.verdict.as_ref()?.tolerance).min()?
+    leading.map(|host| host.verdict.tolerance).min()?
 }
 
 impl fmt::Display for HostHealth {
@@ -400,7 +391,7 @@ mod tests {
                 ..HostReport::default()
             };
             report.groups.leader = 1;
-            report.verdict.get_or_insert_default().tolerance = Some(1);
+            report.verdict.tolerance = Some(1);
             HostView {
                 id,
                 report: Some(report),
@@ -419,7 +410,7 @@ mod tests {
             health.summary.ends_with("1 more host, or any zone"),
             "{health}"
         );
-        let verdict = hosts[0].report.as_mut().unwrap().verdict.as_mut().unwrap();
+        let verdict = verdict_of(&mut hosts[0]);
         verdict.faults.push(FaultCount {
             member: 3,
             fault: "disk_full".into(),
@@ -516,7 +507,7 @@ mod tests {
     }
 
     fn verdict_of(host: &mut HostView) -> &mut HostVerdict {
-        host.report.as_mut().unwrap().verdict.as_mut().unwrap()
+        &mut host.report.as_mut().unwrap().verdict
     }
 
     #[test]
@@ -526,7 +517,7 @@ mod tests {
             ("conflict", HealthState::Degraded),
             ("degraded", HealthState::Unavailable),
         ] {
-            let verdict = hosts[0].report.as_mut().unwrap().verdict.as_mut().unwrap();
+            let verdict = verdict_of(&mut hosts[0]);
             verdict.findings.insert(finding.into(), 1);
             assert_eq!(HostHealth::of(&hosts, &directory).state, state);
         }
@@ -594,27 +585,27 @@ mod tests {
             ..HostReport::default()
         };
         leading.groups.leader = 1;
-        leading.verdict = Some(HostVerdict {
+        leading.verdict = HostVerdict {
             faults: vec![FaultCount {
                 member: 2,
                 fault: fault.into(),
                 groups: 1,
             }],
             ..HostVerdict::default()
-        });
+        };
 
         let mut emptied = HostReport {
             id: 2,
             ..HostReport::default()
         };
         emptied.groups.leaderless = 1;
-        emptied.verdict = Some(HostVerdict {
+        emptied.verdict = HostVerdict {
             findings: findings
                 .iter()
                 .map(|name| ((*name).to_owned(), 1))
                 .collect(),
             ..HostVerdict::default()
-        });
+        };
 
         let hosts = [leading, emptied].map(|report| HostView {
             id: report.id,

@@ -15,8 +15,8 @@ pub struct Listed {
     pub report: GroupReport,
     /// The hosts that have listed it, beginning with that of the report.
     pub hosts: Vec<u64>,
-    /// Those of them whose replica finds no fault in itself. `None` if one is of an older release, and has no verdict.
-    pub ready: Option<Vec<u64>>,
+    /// Those of them whose replica finds no fault in itself.
+    pub ready: Vec<u64>,
 }
 
 impl Listed {
@@ -37,8 +37,8 @@ impl Listed {
     }
 
     /// Whether the group keeps its quorum without the host `id`.
-    /// `None` if a host of an older release has listed the group, without a verdict, or if only the group's own verdict
-    /// can tell: a member votes and does not serve, or a membership change may wait for the host.
+    /// `None` if only the group's own verdict can tell: a member votes and does not serve, or a membership change may wait for
+    /// the host.
     pub fn can_stop(&self, id: u64) -> Option<bool> {
         let leader = &self.report;
         if leader.state != "leader" {
@@ -48,7 +48,7 @@ impl Listed {
             .verdict
             .as_ref()
             .filter(|it| it.only_voting.is_empty())?;
-        let ready = self.ready.as_ref()?;
+        let ready = &self.ready;
         let voters = leader.members.iter().filter(|it| it.voter).map(|it| it.id);
         // A replica knows of its new disk before its leader does, and a host that has just died lists nothing.
         let is_reliable = |host| ready.contains(&host) && !verdict.unreliable.contains(&host);
@@ -79,7 +79,7 @@ impl Listed {
     fn new(host: u64, report: GroupReport) -> Self {
         Self {
             hosts: vec![host],
-            ready: with_ready(Some(Vec::new()), host, &report),
+            ready: Vec::from_iter(is_ready(&report).then_some(host)),
             report,
         }
     }
@@ -93,7 +93,7 @@ impl Listed {
             return;
         }
 
-        self.ready = with_ready(self.ready.take(), host, &report);
+        self.ready.extend(is_ready(&report).then_some(host));
         if report.authority() > self.report.authority() {
             self.report = report;
             self.hosts.insert(0, host);
@@ -103,12 +103,9 @@ impl Listed {
     }
 }
 
-/// Adds `host` to [`Listed::ready`] if its replica is ready.
-fn with_ready(ready: Option<Vec<u64>>, host: u64, report: &GroupReport) -> Option<Vec<u64>> {
-    let mut ready = ready?;
-    let is_ready = !report.verdict.as_ref()?.has(Finding::Unready) && report.leader.is_some();
-    ready.extend(is_ready.then_some(host));
-    Some(ready)
+fn is_ready(report: &GroupReport) -> bool {
+    let verdict = report.verdict.as_ref();
+    report.leader.is_some() && verdict.is_some_and(|verdict| !verdict.has(Finding::Unready))
 }
 
 #[cfg(test)]

@@ -38,8 +38,7 @@ impl Placement<'_> {
 
     /// Whether the directory waits for the upgrade of a host. The cluster has worked without one so far.
     pub(super) fn awaits_upgrade(&self) -> bool {
-        let keeps_directory =
-            |host: &&HostReport| host.verdict.as_ref().is_some_and(|it| it.keeps_directory);
+        let keeps_directory = |host: &&HostReport| host.verdict.keeps_directory;
         self.directory.state == DirectoryState::Absent && !self.reports.iter().all(keeps_directory)
     }
 
@@ -114,9 +113,7 @@ impl Placement<'_> {
         let mut troubles = Vec::new();
         for host in self.reports {
             let id = host.id;
-            let Some(verdict) = &host.verdict else {
-                continue;
-            };
+            let verdict = &host.verdict;
 
             if let Some(problem) = &verdict.directory_problem
                 && !self.awaits_upgrade()

@@ -422,7 +422,7 @@ impl Group {
     /// The answer of a node's readiness probe.
     pub(super) fn is_ready(&mut self, id: u64) -> Outcome<bool> {
         if self.layout == Layout::Hosts {
-            let verdict = self.host_report(id).and_then(|it| it.verdict);
+            let verdict = self.host_report(id).map(|host| host.verdict);
             return Ok(verdict.is_some_and(|it| it.unready.is_none()));
         }
         if self.mutation == Some(Mutation::ReadyWithLeader) {

@@ -52,7 +52,7 @@ impl HostApi {
             .probe
             .complete(HostVerdict::of(&status), &status, 0, now);
         Some(HostReport {
-            verdict: Some(verdict),
+            verdict,
             ..HostReport::of(&status)
         })
     }

@@ -31,7 +31,7 @@ pub(super) async fn status(world: &World) -> HostHealth {
         }
 
         let report = HostReport {
-            verdict: Some(verdict),
+            verdict,
             directory: world
                 .directory(id)
                 .and_then(|it| Some(it.ready_id()?.get())),

@@ -145,11 +145,12 @@ impl CreateGroup {
             return failure;
         };
         let declines = fleet.answering().filter_map(|(host, _)| {
-            let verdict = host
+            let is_declined = host.verdict.declined_group == self.id.id();
+            let reason = host
                 .verdict
+                .decline_reason
                 .as_ref()
-                .filter(|it| it.declined_group == self.id.id())?;
-            let reason = verdict.decline_reason.as_ref()?;
+                .filter(|_| is_declined)?;
             Some(format!(
                 ". Host {} has declined its replica: {reason}",
                 host.id

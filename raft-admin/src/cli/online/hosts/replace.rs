@@ -360,7 +360,7 @@ impl Replacement<'_> {
         if is_heard(leader, *id) {
             return None;
         }
-        Some(match host.verdict.and_then(|it| it.decline_reason) {
+        Some(match host.verdict.decline_reason {
             Some(reason) => format!("host {id} declines replicas: {reason}"),
             None => format!(
                 "host {id} does not respond at {address}: check the address, and that it runs and has room for more groups"

@@ -115,10 +115,10 @@ fn row(host: &HostView) -> Vec<String> {
         let peers = report.peers.iter().filter(|peer| peer.link == link);
         some_of(&Vec::from_iter(peers.map(|peer| peer.id)))
     });
-    let state = match &report.verdict {
-        Some(verdict) if verdict.unready.is_some() => "unready",
-        _ if report.is_draining => "drained",
-        _ => "up",
+    let state = match report.verdict.unready {
+        Some(_) => "unready",
+        None if report.is_draining => "drained",
+        None => "up",
     };
 
     row.push(state.into());

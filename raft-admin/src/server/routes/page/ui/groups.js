@@ -81,19 +81,9 @@ function list(query) {
  */
 async function listPage(text) {
   const query = `limit=${PAGE_SIZE}&label=${encodeURIComponent(text)}`;
-  let position = passed.at(-1) ?? "order=label";
-  let page = await list(`${query}&${position}`);
+  const page = await list(`${query}&${passed.at(-1) ?? "order=label"}`);
 
-  // A host of an older release lists only by id.
-  if (passed.length === 0 && hosts.some(({ id, report }) => report && page.silent.includes(id))) {
-    const byId = await list(query);
-    if (byId.silent.length < page.silent.length) {
-      position = "";
-      page = byId;
-    }
-  }
-
-  const order = position.startsWith("order") ? `order=label&after_label=${encodeURIComponent(page.groups.at(-1)?.label ?? "")}&` : "";
+  const order = `order=label&after_label=${encodeURIComponent(page.groups.at(-1)?.label ?? "")}&`;
   return { ...page, next: page.next === null ? null : `${order}after=${page.next}` };
 }
 
