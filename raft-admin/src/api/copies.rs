@@ -42,7 +42,7 @@ pub(crate) struct Deleted {
     pub(crate) group: u64,
     /// The number of the copy that the host has made. `None` if it has made none.
     pub(crate) copy: Option<u64>,
-    /// Whether the group has committed its destruction. `None` after a discard, and from a host of release 0.1.2.
+    /// Whether the group has committed its destruction. `None` after a discard.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) committed: Option<bool>,
 }

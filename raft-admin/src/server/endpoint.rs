@@ -84,7 +84,7 @@ pub(super) async fn learn_server(
     next.run(request).await
 }
 
-/// Runs before the check of the operate permission. The routes of a service never have this, because an older host forwards
+/// Runs before the check of the operate permission. The routes of a service never have this, because a host of 0.1.8 forwards
 /// any client's request to those.
 pub(super) async fn admit_older_node(
     State(endpoint): State<Arc<Endpoint>>,

@@ -297,7 +297,7 @@ fn told_of_host(event: &HostEvent) -> Option<(&'static str, String)> {
             };
             Some(("group_deleted", format!("{} {fate}", title(group))))
         }
-        // Also for a deletion, because released programs may wait for this kind.
+        // Also for a deletion, because programs may wait for this kind.
         HostEvent::Stopped { group, reason } => {
             Some(("group_stopped", format!("group {group}: {reason}")))
         }

@@ -39,7 +39,7 @@ impl LocalOperators {
         request
     }
 
-    /// During a rolling upgrade, an older node proves nothing. But the system knows which process has opened a connection.
+    /// During the rolling upgrade from 0.1.8, a node of that release proves nothing. But the system knows which process has opened a connection.
     ///
     /// This is slow, so it is only for a request that would be rejected otherwise.
     pub(super) async fn admit_older_node(

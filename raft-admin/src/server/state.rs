@@ -134,7 +134,7 @@ impl Admin {
     }
 
     /// Whether the replica with this description is of a different group than the cluster directory has recorded. Its host may
-    /// not know that yet, or may run 0.1.3.
+    /// not know that yet.
     pub(super) fn is_rival(&self, group: GroupId, replica: &About) -> bool {
         let both = self.directory.as_ref().zip(replica.bootstrap_id.as_deref());
         both.is_some_and(|(directory, bootstrap_id)| directory.is_rival(group, bootstrap_id))

@@ -62,7 +62,7 @@ pub struct GroupRecord {
     pub label: String,
     /// Whether it exists.
     pub state: RecordState,
-    /// Whether no group can have its id again. That of a forgotten group stays free. A host before 0.1.5 reports `false`.
+    /// Whether no group can have its id again. That of a forgotten group stays free.
     pub is_id_spent: bool,
     /// Its bootstrap id. `None` until a leader has reported it.
     pub bootstrap_id: Option<String>,
@@ -76,7 +76,7 @@ pub struct GroupRecord {
     pub missing: Vec<u64>,
     /// Whether a restore has reserved it. It must not serve clients then, because its state is empty or about to be replaced.
     pub is_restoring: bool,
-    /// `None` if it was never restored, or only by a release before 0.1.4.
+    /// `None` if it was never restored, or if the directory has no record of that.
     pub last_restore: Option<LastRestore>,
 }
 

@@ -30,7 +30,7 @@ pub struct Problem {
     /// The kind of the error for programs: `not_leader`, `refused`, `unavailable` (nothing was done, and a later
     /// attempt may succeed), `unknown`, `stopped`, `no_replica` (the host has no replica of the group), `no_group`,
     /// `no_directory` (the cluster has no directory yet, or this host is not in it),
-    /// `upgrade_needed` (a host may run an earlier release), `not_local`, `no_token`, `no_certificate`,
+    /// `upgrade_needed` (a host may lack this feature), `not_local`, `no_token`, `no_certificate`,
     /// `no_right` or `other_site`. [`Problem::outcome`] says whether the request may have taken effect.
     pub code: String,
     /// The error and how to fix it, for people.

@@ -1,6 +1,6 @@
 //! Finds members that apply commands with different engines, such as two versions of SQLite.
 //!
-//! A member that names no engine, as one of an older release, is not compared.
+//! A member that names no engine is not compared.
 
 use std::collections::BTreeMap;
 

@@ -61,7 +61,7 @@ pub(super) async fn reject_unused(request: Request, next: Next) -> Result<Respon
     if let Some(names) = taken_by(route) {
         check_query(request.uri(), names)?;
     } else if value::<u64>(request.uri(), "host", "a number").is_ok_and(|it| it.is_some()) {
-        // Released programs may send any query here. But with the word of `raftctl --host`, the wrong node would act.
+        // This route ignores unknown parameters. But with the word of `raftctl --host`, the wrong node would act.
         return Err(invalid(
             "nothing was done: this route has no parameter \"host\". Name a node with `node`",
         ));

@@ -1,6 +1,6 @@
 //! Passes a request on to the host that its header names, for a client that cannot reach that host itself.
 //!
-//! Unlike `?node=`, this applies to every route that needs a permission, and an earlier release does not reject it.
+//! Unlike `?node=`, this applies to every route that needs a permission.
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -27,7 +27,7 @@ pub(super) async fn note_destination(
     mut request: Request,
     next: Next,
 ) -> Response {
-    // A host up to 0.1.5 leaves the header in a request that it forwards.
+    // A forwarded request has its destination already.
     if let Some(host) = request.headers_mut().remove(RELAY_TO)
         && Hops::of(request.headers()).is_direct()
         && let Some(path) = request.uri().path_and_query()

@@ -90,7 +90,7 @@ async function pollCluster() {
 
 async function pollHistory() {
   for (;;) {
-    // The header reports failures. A node of an older release has no history.
+    // The header reports failures.
     /** @type {(query: string) => Promise<History | null>} */
     const ask = (query) => poll(`history${query}`).catch(() => null);
     const members = (last?.cluster.nodes ?? []).filter((node) => node.report?.members.length);

@@ -1,7 +1,7 @@
 //! Carries the facts of a client's connection to the host that handles its request.
 //!
-//! The envelope is JSON in a second line of the header `raft-hops`. A host of 0.1.3 reads only the first line, and replaces all
-//! lines when it forwards. In a header of its own, such a host would pass on a client's forgery under its own certificate.
+//! The envelope is JSON in a second line of the header `raft-hops`. A host replaces all lines of that header when it forwards,
+//! so it cannot pass on a client's forgery under its own certificate.
 
 use std::net::SocketAddr;
 
@@ -22,16 +22,16 @@ use crate::server::routes::forward::Hops;
 #[derive(Clone, Copy, Default)]
 pub(super) struct Arrival {
     pub(super) hops: Hops,
-    /// False if the sender is a client, or a host of 0.1.3.
+    /// False if the sender is a client.
     pub(super) had_envelope: bool,
 }
 
-/// A later release may add fields.
+/// Unknown fields are ignored, so that it can grow.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Envelope {
     address: Option<SocketAddr>,
-    /// The address to which the client has connected. A host of 0.1.7 does not tell it.
+    /// The address to which the client has connected.
     server_address: Option<SocketAddr>,
     certificate: Option<Certificate>,
     /// Whether the client has shown the local token of the first host.
@@ -85,7 +85,7 @@ pub(super) fn seal(request: &mut Request, hops: Hops) {
     headers
         .entry(HOST)
         .or_insert(host.unwrap_or(HeaderValue::from_static("")));
-    // With `Via`, a local client would lose its permissions at a host of 0.1.3.
+    // With `Via`, a local client would lose its permissions at a host that cannot read the envelope.
     if !is_local && let Ok(via) = envelope.via().try_into() {
         headers.append(VIA, via);
     }

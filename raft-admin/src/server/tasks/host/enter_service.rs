@@ -1,7 +1,7 @@
 //! Asks the other hosts which replicas they expect here, until this host has entered service.
 //!
 //! The links tell that too. But an empty host dials nobody, so it cannot tell a peer that expects nothing from one that has
-//! not reached it. And a peer of an older release tells it only here.
+//! not reached it.
 
 use std::sync::Weak;
 

@@ -25,7 +25,7 @@ export async function refreshUsage(hosts) {
 }
 
 /**
- * The header reports failures, and a host of an older release lacks these routes.
+ * The header reports failures.
  * @param {string} path
  * @param {NodeId} host
  */
