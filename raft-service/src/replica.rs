@@ -1,6 +1,7 @@
 //! Commands and reads that ride out an election.
 
 use std::cell::Cell;
+use std::iter::once;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
@@ -317,9 +318,8 @@ impl NamedRequests<'_> {
             return execute_named_with(proposer, name.key, command, limits, latest, left()).await;
         };
 
-        // A node of 0.1.4 has stored the anonymous hash, and so has any node that was asked at its own address.
-        let hashes = [[Some(hash), name.anonymous_hash], name.alternative_hashes];
-        for &hash in hashes.as_flattened().iter().flatten() {
+        // A node that was asked at its own address has stored the anonymous hash.
+        for hash in once(hash).chain(name.anonymous_hash) {
             let command = command.clone();
             let call =
                 execute_named_from(proposer, name.key, hash, command, limits, latest, left());

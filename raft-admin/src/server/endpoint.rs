@@ -14,7 +14,7 @@ use axum::response::Response;
 use futures_util::future::BoxFuture;
 use hyper_util::client::legacy::connect::capture_connection;
 use raft_core::Transport;
-use raft_core::id::{ClusterId, GroupId, NodeId};
+use raft_core::id::{ClusterId, NodeId};
 use raft_core::store::StoreError;
 use raft_http::access::{Access, Right};
 use raft_transport_stream::dns::Resolver;
@@ -26,13 +26,11 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::local_operators::LocalOperators;
-use super::older_peers::OlderPeers;
 use super::options::AdminOptions;
 use super::reservations::Reservations;
 use super::urls::{Location, Urls};
-use crate::api::{About, EventReport, MigrationFailures, Problem, now};
+use crate::api::{ConditionKind, MigrationFailures, NodeCondition, Problem, now};
 use crate::erased::{boxed, spawn_blocking};
-use crate::health::TLS_REJECTED;
 use crate::http::host_and_port;
 use crate::http::watchdog::{SUSPECT_ANSWERS_WITHIN, Silence, silence, while_alive};
 use crate::http::{AsLocalOperator, ConnectTo, HttpClient, OpenConnections, StreamCounts};
@@ -50,7 +48,6 @@ pub(crate) struct Endpoint {
     pub(super) migration_failures: MigrationFailures,
     /// The URLs of the other nodes' APIs.
     pub(super) urls: Urls,
-    pub(super) older_peers: OlderPeers,
     local_operators: LocalOperators,
     /// The transport of a lone node, if it takes the addresses that others announce.
     transport: Option<Weak<dyn Transport>>,
@@ -131,7 +128,6 @@ impl Endpoint {
             engine: options.engine.clone(),
             migration_failures: options.migration_failures.clone().unwrap_or_default(),
             urls: Urls::new(id, options.url.clone(), options.others.clone()),
-            older_peers: options.older_peers.clone(),
             local_operators: LocalOperators::default(),
             transport: options.transport.clone(),
             links_down: watch::Sender::default(),
@@ -149,33 +145,21 @@ impl Endpoint {
         self.transport.as_ref()?.upgrade()
     }
 
-    pub(super) fn about(&self, group: GroupId) -> About {
-        About {
-            cluster_name: self.cluster_name.clone(),
-            version: Some(self.version.clone()),
-            engine: self.engine.clone(),
-            migration_failure: self.migration_failures.of(group),
-            edited_migration: self.migration_failures.edit_of(group),
-            ..About::default()
-        }
-    }
-
     /// The beginning and the end of the time for which the API's certificate is valid, in seconds since 1970.
     pub(super) fn certificate(&self) -> Option<(u64, u64)> {
         let time = self.credentials.as_ref()?.validity()?;
         Some((time.start, time.end))
     }
 
-    /// The event with the reason why the changed TLS files are rejected. `None` if they are in use.
-    pub(super) fn tls_rejection(&self) -> Option<EventReport> {
+    /// The reason why the changed TLS files are rejected. `None` if they are in use.
+    pub(super) fn tls_rejection(&self) -> Option<NodeCondition> {
         let reason = self.credentials.as_ref()?.rejection();
         let mut since = self.rejected_since.lock();
         *since = reason.is_some().then(|| since.unwrap_or_else(now));
-        Some(EventReport {
-            at: (*since)?,
-            node: self.id.get(),
-            kind: TLS_REJECTED.into(),
+        Some(NodeCondition {
+            kind: ConditionKind::TlsRejected,
             text: reason?,
+            since: *since,
         })
     }
 

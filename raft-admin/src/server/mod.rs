@@ -45,7 +45,6 @@ mod last_backups;
 mod local_operators;
 mod locate;
 mod metrics;
-mod older_peers;
 mod options;
 mod recoveries;
 mod replica;
@@ -61,14 +60,13 @@ pub use fence::Fence;
 pub use host_admin::HostAdmin;
 #[doc(hidden)]
 pub use known_members::{KnownMembers, LastMembers};
-#[doc(hidden)]
-pub use older_peers::OlderPeers;
 pub use options::AdminOptions;
 pub use raft_cluster::api::{
-    ChangeRequest, Changed, EventReport, FaultCount, GroupList, GroupReport, GroupVerdict,
-    HostReport, HostVerdict, HostView, MemberReport, MigrationFailure, NewGroup, NewMember,
-    NodeReport, NodeView, PeerReport, Problem, ProgressReport, SettingReport, SettingValues,
-    SettingsChanged, SettingsReport, TransferRequest, Transferred,
+    Backups, ChangeRequest, Changed, ConditionKind, EventReport, FaultCount, GroupList,
+    GroupReport, GroupVerdict, HostReport, HostVerdict, HostView, MemberFault, MemberReport,
+    MigrationFailure, NewGroup, NewMember, NodeCondition, NodeReport, NodeView, PeerReport,
+    Problem, ProgressReport, ProgressState, ReplicationMode, RestoreProgress, SettingReport,
+    SettingValues, SettingsChanged, SettingsReport, TransferRequest, Transferred,
 };
 pub use raft_cluster::health::ClusterReport;
 #[doc(hidden)]

@@ -10,7 +10,6 @@ use raft_transport_stream::tls::Credentials;
 
 use super::fence::Fence;
 use super::known_members::KnownMembers;
-use super::older_peers::OlderPeers;
 use crate::api::MigrationFailures;
 use crate::autopilot::Autopilot;
 use crate::backup::BackupConfig;
@@ -37,7 +36,6 @@ pub struct AdminOptions {
     pub(super) joins_at: Option<String>,
     pub(super) transport: Option<Weak<dyn Transport>>,
     pub(super) fence: Fence,
-    pub(super) older_peers: OlderPeers,
     pub(super) known_members: Option<KnownMembers>,
     pub(super) state_bytes: Option<StateBytes>,
     pub(super) rebalance_every: Option<std::time::Duration>,
@@ -67,7 +65,6 @@ impl AdminOptions {
             joins_at: None,
             transport: None,
             fence: Fence::default(),
-            older_peers: OlderPeers::default(),
             known_members: None,
             state_bytes: None,
             rebalance_every: None,
@@ -115,14 +112,6 @@ impl AdminOptions {
     #[must_use]
     pub fn transport(mut self, transport: Option<&Arc<dyn Transport>>) -> Self {
         self.transport = transport.map(Arc::downgrade);
-        self
-    }
-
-    /// The API records here when it hears a node of an earlier release. Only `raft-service` of the same version may call this.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn older_peers(mut self, peers: OlderPeers) -> Self {
-        self.older_peers = peers;
         self
     }
 

@@ -32,13 +32,8 @@ struct Envelope {
     group: GroupId,
     timeout: Duration,
     name: u128,
-    /// Missing if the sender is of 0.1.3.
     request_hash: Option<u64>,
-    /// Missing if the sender is of 0.1.4 or earlier.
     anonymous_hash: Option<u64>,
-    /// Missing if the sender is of 0.1.6 or earlier.
-    #[serde(default)]
-    alternative_hashes: [Option<u64>; 2],
     lifetime: Duration,
     response_bytes_max: u32,
     table_bytes_max: u64,
@@ -114,7 +109,6 @@ fn request(
         name: name.key,
         request_hash: name.request_hash,
         anonymous_hash: name.anonymous_hash,
-        alternative_hashes: name.alternative_hashes,
         lifetime: submission.limits.lifetime,
         response_bytes_max: submission.limits.response_bytes_max,
         table_bytes_max: submission.limits.table_bytes_max,
@@ -218,7 +212,6 @@ async fn receive(replicas: &Replicas, request: Request) -> Result<Response, Fail
             key: envelope.name,
             request_hash: envelope.request_hash,
             anonymous_hash: envelope.anonymous_hash,
-            alternative_hashes: envelope.alternative_hashes,
         }),
         limits,
         sessions_since: envelope.sessions_since,

@@ -6,23 +6,15 @@ use std::task::{Context, Poll, ready};
 
 use axum::body::Body;
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderName};
+use axum::http::HeaderMap;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use parking_lot::Mutex;
-use raft_admin::server::OlderPeers;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64, xxh3_64_with_seed};
 
 /// The hash of a request's method, path, query and headers, and of as much of its body as the handler has read.
 #[derive(Clone)]
-pub(super) struct RequestHash(Arc<Mutex<Hashers>>);
-
-struct Hashers {
-    /// Its hash is stored with the key.
-    stored: Xxh3Default,
-    /// Its hash may have been stored by a different node. `None` if all releases agree about this request.
-    alternative: Option<Box<Xxh3Default>>,
-}
+pub(super) struct RequestHash(Arc<Mutex<Xxh3Default>>);
 
 /// Hashes a body as it passes, so that an upload is not buffered.
 struct HashedBody {
@@ -30,32 +22,9 @@ struct HashedBody {
     hash: RequestHash,
 }
 
-/// Traefik's name for its own machine. Releases up to 0.1.6 include it in the hash.
-const FORWARDED_SERVER: HeaderName = HeaderName::from_static("x-forwarded-server");
-
 impl RequestHash {
-    pub(super) fn attach(request: &mut Request, older_peers: &OlderPeers) -> Self {
-        let headers = request.headers();
-        let current = hasher_of(request, varies_between_attempts);
-        let former = headers.contains_key(FORWARDED_SERVER).then(|| {
-            hasher_of(request, |name| {
-                FORWARDED_SERVER != name && varies_between_attempts(name)
-            })
-        });
-
-        let hashers = match former {
-            // The retry may go to an older node, which tries only its own hash.
-            Some(former) if older_peers.are_running() => Hashers {
-                stored: former,
-                alternative: Some(Box::new(current)),
-            },
-            former => Hashers {
-                stored: current,
-                alternative: former.map(Box::new),
-            },
-        };
-
-        let hash = Self(Arc::new(Mutex::new(hashers)));
+    pub(super) fn attach(request: &mut Request) -> Self {
+        let hash = Self(Arc::new(Mutex::new(hasher_of(request))));
         *request.body_mut() = Body::new(HashedBody {
             body: std::mem::take(request.body_mut()),
             hash: hash.clone(),
@@ -63,24 +32,12 @@ impl RequestHash {
         hash
     }
 
-    pub(super) fn stored(&self) -> u64 {
-        self.0.lock().stored.digest()
-    }
-
-    pub(super) fn alternative(&self) -> Option<u64> {
-        self.0
-            .lock()
-            .alternative
-            .as_deref()
-            .map(Xxh3Default::digest)
+    pub(super) fn value(&self) -> u64 {
+        self.0.lock().digest()
     }
 
     fn update(&self, data: &[u8]) {
-        let mut hashers = self.0.lock();
-        hashers.stored.update(data);
-        if let Some(alternative) = &mut hashers.alternative {
-            alternative.update(data);
-        }
+        self.0.lock().update(data);
     }
 }
 
@@ -111,7 +68,7 @@ impl http_body::Body for HashedBody {
 }
 
 /// A hasher that has taken everything before the body.
-fn hasher_of(request: &Request, is_ignored: fn(&str) -> bool) -> Xxh3Default {
+fn hasher_of(request: &Request) -> Xxh3Default {
     let uri = request.uri();
     let mut hasher = Xxh3Default::new();
     for part in [
@@ -123,15 +80,15 @@ fn hasher_of(request: &Request, is_ignored: fn(&str) -> bool) -> Xxh3Default {
         hasher.update(b"\n");
     }
 
-    hasher.update(&hash_of_headers(request.headers(), is_ignored).to_le_bytes());
+    hasher.update(&hash_of_headers(request.headers()).to_le_bytes());
     hasher
 }
 
 /// Does not depend on the order of the headers.
-fn hash_of_headers(headers: &HeaderMap, is_ignored: fn(&str) -> bool) -> u64 {
+fn hash_of_headers(headers: &HeaderMap) -> u64 {
     headers
         .iter()
-        .filter(|(name, _)| !is_ignored(name.as_str()))
+        .filter(|(name, _)| !varies_between_attempts(name.as_str()))
         .map(|(name, value)| xxh3_64_with_seed(value.as_bytes(), xxh3_64(name.as_ref())))
         .fold(0, u64::wrapping_add)
 }
@@ -189,20 +146,19 @@ mod tests {
         let mut retry = HeaderMap::new();
         retry.insert("grpc-timeout", "950m".parse().unwrap());
         retry.insert("grpc-previous-rpc-attempts", 1.into());
-        assert_eq!(hash_of_headers(&retry, varies_between_attempts), 0);
+        assert_eq!(hash_of_headers(&retry), 0);
     }
 
     #[test]
-    fn a_request_through_traefik_also_has_the_hash_of_earlier_releases() {
-        let request = Request::post("/a").header(FORWARDED_SERVER, "edge-1");
-        let mut request = request.body(Body::empty()).unwrap();
-        let hash = RequestHash::attach(&mut request, &OlderPeers::default());
+    fn the_stored_hash_has_the_headers_of_the_client_and_none_of_a_proxy() {
+        let request = Request::post("/a?b")
+            .header("x-user", "ann")
+            .header("x-forwarded-server", "edge-1");
+        let hash = RequestHash::attach(&mut request.body(Body::empty()).unwrap());
         hash.update(b"tea");
 
-        let with_headers =
-            |sum: u64| xxh3_64(&[b"POST\n/a\n\n", &sum.to_le_bytes()[..], b"tea"].concat());
-        let of_server = xxh3_64_with_seed(b"edge-1", xxh3_64(b"x-forwarded-server"));
-        assert_eq!(hash.stored(), with_headers(0));
-        assert_eq!(hash.alternative(), Some(with_headers(of_server)));
+        let headers = xxh3_64_with_seed(b"ann", xxh3_64(b"x-user")).to_le_bytes();
+        let hashed = [b"POST\n/a\nb\n", &headers[..], b"tea"].concat();
+        assert_eq!(hash.value(), xxh3_64(&hashed));
     }
 }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::extract::Request;
 use axum::http::HeaderName;
-use raft_admin::server::{OlderPeers, Problem};
+use raft_admin::server::Problem;
 use raft_core::id::GroupId;
 use raft_core::node::Outcome;
 
@@ -51,18 +51,14 @@ tokio::task_local! {
 
 impl RequestRecord {
     /// `is_node` tells whether a host name is that of a node, and not of a site.
-    pub(crate) fn new(
-        request: &mut Request,
-        older_peers: &OlderPeers,
-        is_node: impl Fn(&str) -> bool,
-    ) -> Self {
+    pub(crate) fn new(request: &mut Request, is_node: impl Fn(&str) -> bool) -> Self {
         // A handler may also take a key from the path or the body.
         if request.method().is_safe() && !request.headers().contains_key(IDEMPOTENCY_KEY) {
             return Self::default();
         }
 
         Self {
-            hash: Some(RequestHash::attach(request, older_peers)),
+            hash: Some(RequestHash::attach(request)),
             asker: asker::hash_of(request, is_node),
             ..Self::default()
         }
@@ -81,7 +77,7 @@ pub(crate) fn name_for_key(group: GroupId, key: u128) -> Name {
     let of_request = with_current(|record| {
         let hash = record.hash.as_ref()?;
         let is_first = record.used_keys.insert((group, key));
-        is_first.then(|| Name::of_request(key, hash.stored(), hash.alternative(), record.asker))
+        is_first.then(|| Name::of_request(key, hash.value(), record.asker))
     });
     of_request.flatten().unwrap_or(Name::new(key))
 }

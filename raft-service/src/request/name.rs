@@ -14,8 +14,6 @@ pub(crate) struct Name {
     pub(crate) request_hash: Option<u64>,
     /// The hash of the request without its site and its certificate. `None` if it has neither.
     pub(crate) anonymous_hash: Option<u64>,
-    /// Those two hashes as a different release computes them. `None` where they do not differ.
-    pub(crate) alternative_hashes: [Option<u64>; 2],
 }
 
 impl Name {
@@ -24,7 +22,6 @@ impl Name {
             key,
             request_hash: None,
             anonymous_hash: None,
-            alternative_hashes: [None; 2],
         }
     }
 
@@ -35,26 +32,29 @@ impl Name {
         Self::new(u128::from(random.hash_one(0)) << 64 | u128::from(random.hash_one(1)))
     }
 
-    pub(super) fn of_request(
-        key: u128,
-        stored: u64,
-        alternative: Option<u64>,
-        asker: Option<u64>,
-    ) -> Self {
-        let hashes = |anonymous: u64| match asker {
-            Some(asker) => [
-                Some(xxh3_64_with_seed(&asker.to_le_bytes(), anonymous)),
-                Some(anonymous),
-            ],
-            None => [Some(anonymous), None],
-        };
-
-        let [request_hash, anonymous_hash] = hashes(stored);
+    pub(super) fn of_request(key: u128, anonymous: u64, asker: Option<u64>) -> Self {
+        let with_asker = asker.map(|asker| xxh3_64_with_seed(&asker.to_le_bytes(), anonymous));
         Self {
             key,
-            request_hash,
-            anonymous_hash,
-            alternative_hashes: alternative.map(hashes).unwrap_or_default(),
+            request_hash: Some(with_asker.unwrap_or(anonymous)),
+            anonymous_hash: with_asker.map(|_| anonymous),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_hash_includes_the_asker_if_there_is_one() {
+        let hashes = |asker| {
+            let name = Name::of_request(1, 7, asker);
+            (name.request_hash, name.anonymous_hash)
+        };
+        let with_asker = xxh3_64_with_seed(&[9, 0, 0, 0, 0, 0, 0, 0], 7);
+
+        assert_eq!(hashes(None), (Some(7), None));
+        assert_eq!(hashes(Some(9)), (Some(with_asker), Some(7)));
     }
 }

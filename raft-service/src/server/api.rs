@@ -6,9 +6,7 @@ use std::sync::{Arc, OnceLock};
 use axum::Router;
 use raft_admin::cluster::DirectoryOptions;
 use raft_admin::http::{Credentials, HttpClient, HttpLimits, HttpServer, PeerRoute};
-use raft_admin::server::{
-    Access, AdminOptions, CurrentAccess, HostAdmin, OlderPeers, Right, router,
-};
+use raft_admin::server::{Access, AdminOptions, CurrentAccess, HostAdmin, Right, router};
 use raft_core::id::ClusterId;
 use raft_core::{Host, Membership, Transport};
 use tokio::net::TcpListener;
@@ -35,7 +33,6 @@ pub(super) struct Api {
     access: CurrentAccess,
     limits: watch::Sender<HttpLimits>,
     pub(super) peers: PeerRoute,
-    older_peers: OlderPeers,
     pub(super) members: Arc<MembersFile>,
     /// Known once the application is open.
     engine: OnceLock<Engine>,
@@ -64,7 +61,6 @@ impl Api {
             access: CurrentAccess::new(access_of(parts, config)),
             limits,
             peers,
-            older_peers: OlderPeers::default(),
             members,
             engine: OnceLock::new(),
         }
@@ -109,13 +105,11 @@ impl Api {
             .transport(transport);
         // Only a node that was given no initial members asks.
         let options = options.join(config.joins_at());
-        let options = (parts.admin)(options)
-            .older_peers(self.older_peers.clone())
-            .known_members(self.members.known.clone());
+        let options = (parts.admin)(options).known_members(self.members.known.clone());
         let admin = router(replica.node().clone(), options);
         let access = self.access_to_routes(parts, config);
         let permission = Arc::clone(&parts.permission);
-        let hashing = hashing(parts, config, &self.older_peers);
+        let hashing = hashing(parts, config);
         let routes = replica.guard_with(routes, access, permission, hashing);
         routes.nest("/raft", admin)
     }
@@ -134,7 +128,6 @@ impl Api {
         // Last, because the application may return entirely new options.
         let options = (parts.admin)(options)
             .directory(directory)
-            .older_peers(self.older_peers.clone())
             .known_members(self.members.known.clone());
         let admin = HostAdmin::new(host.clone(), options);
         Replicas::new(host, admin, listed(config), parts.sessions)
@@ -151,7 +144,7 @@ impl Api {
     ) -> Router {
         let access = self.access_to_routes(parts, config);
         let host = (replicas, Arc::clone(tuning));
-        let hashing = hashing(parts, config, &self.older_peers);
+        let hashing = hashing(parts, config);
         let routes = guard_host(routes, host, access, parts, hashing);
         let commands = replicas
             .admin()
@@ -240,7 +233,7 @@ fn listed(config: &ServiceConfig) -> Result<Membership, String> {
     Membership::of_voters(all).map_err(|error| error.to_string())
 }
 
-fn hashing(parts: &Parts, config: &ServiceConfig, older_peers: &OlderPeers) -> Hashing {
+fn hashing(parts: &Parts, config: &ServiceConfig) -> Hashing {
     if !parts.hashes_requests {
         return Hashing::Off;
     }
@@ -253,8 +246,5 @@ fn hashing(parts: &Parts, config: &ServiceConfig, older_peers: &OlderPeers) -> H
         .flat_map(|node| [&node.http, &node.raft])
         .map(|address| name_in_address(&address.to_string()).to_owned())
         .collect();
-    Hashing::On {
-        node_names,
-        older_peers: older_peers.clone(),
-    }
+    Hashing::On { node_names }
 }

@@ -12,7 +12,7 @@ use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use raft_admin::http::Retry;
-use raft_admin::server::{Access, Fence, OlderPeers, Problem, Right};
+use raft_admin::server::{Access, Fence, Problem, Right};
 use raft_core::Node;
 use raft_core::consensus::Leadership;
 use tokio::sync::watch;
@@ -33,7 +33,6 @@ impl Replica {
     pub fn guard(&self, routes: Router, access: Option<Access>) -> Router {
         let hashing = Hashing::On {
             node_names: Vec::new(),
-            older_peers: OlderPeers::default(),
         };
         self.guard_with(routes, access, Arc::new(permission_by_method), hashing)
     }
@@ -96,7 +95,6 @@ pub(super) enum Hashing {
     On {
         /// The host names of the nodes in the configuration.
         node_names: Vec<String>,
-        older_peers: OlderPeers,
     },
 }
 
@@ -143,10 +141,7 @@ async fn guarded(State(guard): State<Arc<Guard>>, mut request: Request, next: Ne
 
     let record = match &guard.hashing {
         Hashing::Off => RequestRecord::default(),
-        Hashing::On {
-            node_names,
-            older_peers,
-        } => RequestRecord::new(&mut request, older_peers, |name| {
+        Hashing::On { node_names } => RequestRecord::new(&mut request, |name| {
             node_names.iter().any(|it| it.eq_ignore_ascii_case(name))
                 || forwarded_within.is_some_and(|host| host.has_peer_named(name))
         }),

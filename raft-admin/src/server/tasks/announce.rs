@@ -105,10 +105,6 @@ impl Announcer<'_> {
     }
 
     async fn record(self, mut news: Announcement) {
-        if news.library.is_none() {
-            self.older_peers.note();
-        }
-
         match self {
             Self::Replica(api) => record_of_group(api, news).await,
             Self::Host(admin) => {

@@ -9,12 +9,10 @@ use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
-use raft_admin::http::{AsLocalOperator, ClientCertificate, HttpClient};
+use raft_admin::http::{ClientCertificate, HttpClient};
 use raft_core::TypedAdapter;
-use raft_core::id::ClusterId;
 use raft_core::sessions::{NamedLimits, Sessions};
 use raft_test_support::{Cluster as Fixture, cluster_test, known_leader};
-use serde_json::json;
 use tokio::time::interval;
 use tower_service::Service as _;
 
@@ -80,7 +78,7 @@ async fn the_site_and_the_certificate_belong_to_a_request() {
     let other_client = order("2", "10.0.0.1:8001", Some("bob")).await;
     assert_eq!(code(other_client), "422 refused");
 
-    // This stores what a node of 0.1.4 stores for any site.
+    // A node's own address is not a site, so this stores the anonymous hash.
     let first = order("3", "10.0.0.1:8001", None).await;
     assert_eq!(first.0, 200);
     assert_eq!(order("3", "acme.example", None).await, first);
@@ -119,7 +117,7 @@ async fn a_forwarded_retry_is_the_same_request() {
 }
 
 #[tokio::test]
-async fn a_retry_through_a_second_traefik_is_recognised_unless_an_older_node_must_agree() {
+async fn a_retry_through_a_second_traefik_is_recognised() {
     let add = async |groups: State<Groups<Counter>>, key: IdempotencyKey, _body: String| {
         let group = groups.get_or_create("orders").await?;
         group.execute_keyed(key, unique_amount()).await.map(Json)
@@ -156,22 +154,6 @@ async fn a_retry_through_a_second_traefik_is_recognised_unless_an_older_node_mus
     let first = order(1, "1", "edge-1").await;
     assert_eq!(first.0, 200);
     assert_eq!(order(2, "1", "edge-2").await, first);
-
-    // Only host 1 hears a host of 0.1.6, and then stores the hash that such a host computes.
-    let news =
-        json!({"from": 3, "cluster": ClusterId::from_name("orders").to_string(), "known": {}});
-    let announcement = Request::post(format!("http://{}/raft/nodes", cluster.addresses(1)[1]))
-        .extension(AsLocalOperator::default())
-        .header("content-type", "application/json")
-        .body(Body::from(news.to_string()));
-    let heard = HttpClient::new().send(announcement.unwrap()).await;
-    assert_eq!(heard.unwrap().status(), 200);
-
-    let second = order(1, "2", "edge-1").await;
-    assert_eq!(second.0, 200);
-    assert_eq!(code(order(2, "2", "edge-2").await), "422 refused");
-    assert_eq!(order(2, "2", "edge-1").await, second);
-    assert_eq!(order(1, "1", "edge-2").await, first);
 }
 
 #[cluster_test(start_paused = true)]
