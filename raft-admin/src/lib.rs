@@ -52,13 +52,6 @@ pub mod health;
 #[cfg(feature = "server")]
 pub mod http;
 #[cfg(feature = "server")]
-/// Metrics, alerts and the dashboard: see `docs/reference/metrics.md` in the repository.
-#[cfg_attr(not(api_check), doc(hidden))]
-pub mod monitoring {}
-/// How to operate a group: see `docs/operate` in the repository.
-#[cfg_attr(not(api_check), doc(hidden))]
-pub mod operating {}
-#[cfg(feature = "server")]
 pub mod reload;
 #[cfg(feature = "server")]
 mod replicas;

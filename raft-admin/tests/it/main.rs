@@ -37,7 +37,6 @@ mod one_url;
 mod online;
 mod place;
 mod raftctl;
-mod reexports;
 mod salvage;
 mod scheduled_backups;
 mod site;

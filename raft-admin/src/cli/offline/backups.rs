@@ -24,7 +24,7 @@ use crate::printable;
 pub(crate) struct Backups {
     #[arg(help = SOURCE_HELP)]
     source: PathBuf,
-    #[arg(long, alias = "group", value_name = "SELECTION", help = SELECTION_HELP)]
+    #[arg(long, value_name = "SELECTION", help = SELECTION_HELP)]
     groups: Vec<Selector>,
     /// Print JSON, for programs.
     #[arg(long)]

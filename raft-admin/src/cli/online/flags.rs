@@ -1,7 +1,5 @@
 //! The flags for which the variants of [`OnlineCommand`](super::OnlineCommand) have no fields.
 
-use std::path::PathBuf;
-
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use raft_core::node::BackupDescription;
 
@@ -50,7 +48,6 @@ const CONCURRENCY: &str = "concurrency";
 const GROUP: &str = "raft-group";
 const GROUPS: &str = "raft-groups";
 const DRY_RUN: &str = "raft-dry-run";
-const JOURNAL: &str = "raft-journal";
 const AT: &str = "raft-at";
 const FROM: &str = "raft-from";
 pub(super) const CANCEL: &str = "raft-cancel";
@@ -180,7 +177,7 @@ impl ExtraFlags {
     }
 
     /// The options of `restore` for a cluster.
-    pub(super) fn of_cluster_restore() -> [Arg; 4] {
+    pub(super) fn of_cluster_restore() -> [Arg; 3] {
         [
             Arg::new(AT)
                 .long("at")
@@ -197,12 +194,6 @@ impl ExtraFlags {
                 .long("cancel")
                 .conflicts_with_all([GROUP, AT, FROM, RAW])
                 .help("On hosts: give up the groups that unfinished restores have left, so that clients can use their names again"),
-            Arg::new(JOURNAL)
-                .long("journal")
-                .value_name("FILE")
-                .value_parser(value_parser!(PathBuf))
-                .conflicts_with(GROUP)
-                .help("Has no effect: the cluster directory keeps the progress of a restore"),
         ]
     }
 

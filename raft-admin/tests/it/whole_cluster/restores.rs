@@ -158,12 +158,7 @@ async fn a_name_without_its_backup_stays_reserved_until_the_restore_is_cancelled
     fs::remove_file(site.place.path(format!("saved/g{acme}.backup"))).unwrap();
     lose_everything(&mut site).await;
 
-    site.run(
-        "restore saved --yes --journal saved/journal",
-        1,
-        "answer 503",
-    )
-    .await;
+    site.run("restore saved --yes", 1, "answer 503").await;
     assert_eq!(fs::read_dir(site.place.path("saved")).unwrap().count(), 2);
     site.run("status", 1, "saved`").await;
     site.run("backup next", 1, "a restore is unfinished").await;

@@ -93,16 +93,6 @@ impl<'a> Restores<'a> {
             .map_or(0, |it| it.read().restores.revision)
     }
 
-    /// Whether [`Self::check`] passes.
-    #[deprecated(
-        since = "0.1.5",
-        note = "call `check` before the proposal: a restore discards every write since its backup"
-    )]
-    #[expect(clippy::unused_async, reason = "the signature is released")]
-    pub async fn may_acknowledge(self, group: GroupId, _entry: LogId, _revision: u64) -> bool {
-        self.check(group).is_ok()
-    }
-
     /// All restores that have not ended.
     ///
     /// # Errors

@@ -197,9 +197,7 @@ impl Roster {
                 .change_membership(change.if_unchanged_since(view.membership_at));
             match timeout(local.quorum_within(), change).await {
                 Ok(Err(error)) => {
-                    // Operators' log filters name the released target.
                     tracing::debug!(
-                        target: "raft_admin::cluster::tasks::roster",
                         node = local.id,
                         %error,
                         "the directory's membership has not changed"

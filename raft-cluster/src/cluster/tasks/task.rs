@@ -33,9 +33,7 @@ pub(super) async fn run<T: Task>(local: Arc<Local>, mut task: T) {
             None => signal.notified().await,
         }
         next = task.round(&local).await.unwrap_or_else(|problem| {
-            // Operators' log filters name the released target.
             tracing::debug!(
-                target: "raft_admin::cluster::tasks::task",
                 node = local.id,
                 task = std::any::type_name::<T>(),
                 %problem,
