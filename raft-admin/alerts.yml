@@ -79,11 +79,9 @@ groups:
             `raftctl status` names the remedy. The majority can be wrong, so copy the data of a diverged member before you repair it. See
             docs/operate/repair.md#after-a-mismatch.
       - alert: RaftStatesAreDisputed
-        # The last condition is for a host of release 0.1.4 or earlier.
         expr: >-
           raft_member_fault{fault="disputed"} == 1
           or raft_host_findings{finding="disputed"} > 0
-          or raft_host_member_faults{fault="disputed"} > 0
         labels: { severity: warning }
         annotations:
           summary: The states of some members of {{ $labels.job }} differ, and serve as before.

@@ -84,18 +84,16 @@ async fn a_restore_from_standard_input_asks_to_be_repeated() {
 async fn a_file_that_may_have_been_restored_is_not_sent_again() {
     let group = with_backup().await;
 
-    for code in ["unknown", "unavailable"] {
-        let lose_response = async |upload| {
-            let response = conceal_success(upload, code).await;
-            group.node(1).propose("later").await.unwrap();
-            response
-        };
-        let command = group.command("restore saved --yes");
-        let output = intercepted(command, &group.urls[0], lose_response).await;
+    let lose_response = async |upload| {
+        let response = conceal_success(upload).await;
+        group.node(1).propose("later").await.unwrap();
+        response
+    };
+    let command = group.command("restore saved --yes");
+    let output = intercepted(command, &group.urls[0], lose_response).await;
 
-        says(&output, 1, UNCERTAIN);
-        assert_state(&group, "later").await;
-    }
+    says(&output, 1, UNCERTAIN);
+    assert_state(&group, "later").await;
 }
 
 #[cluster_test(host = "only a host has many groups")]
@@ -121,7 +119,7 @@ async fn the_restore_of_a_cluster_keeps_the_writes_after_an_upload_whose_respons
         let tenant = Tenant::with_backup(has_directory).await;
 
         let lose_response = async |upload| {
-            let response = conceal_success(upload, "unknown").await;
+            let response = conceal_success(upload).await;
             write(tenant.site.host(1), TENANT, "later".into()).await;
             response
         };
@@ -244,12 +242,12 @@ async fn interrupt(upload: Request, leader: &Node, event: impl Future<Output = (
     response
 }
 
-/// Completes an upload, and returns an error with this code.
-async fn conceal_success(upload: Request, code: &str) -> Response {
+/// Completes an upload, and returns an error with an unknown outcome.
+async fn conceal_success(upload: Request) -> Response {
     assert_eq!(send(upload).await.status(), StatusCode::OK);
 
     let text = "the response is lost";
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, code, &text).into_response()
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unknown", &text).into_response()
 }
 
 async fn send(request: Request) -> Response {

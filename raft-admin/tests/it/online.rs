@@ -331,7 +331,7 @@ async fn a_node_that_the_quorum_needs_is_not_safe_to_stop_or_to_remove() {
     serves(&group, 0, "/can-stop", "\"node\":1,\"safe\":false").await;
     group.done("can-stop 3", "can be stopped").await;
     group.done("drain 2", &format!("warning: {needed}")).await;
-    let no_quorum = "without node 1, the remaining voters do not form a quorum";
+    let no_quorum = "the remaining voters do not form a quorum";
     group.fails("remove 1", no_quorum).await;
     group.fails("demote 1", no_quorum).await;
     assert_eq!(group.node(1).watch().borrow().leader, Some(1.into()));

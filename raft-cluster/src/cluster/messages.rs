@@ -63,9 +63,9 @@ pub(super) enum Question {
     Rejoin(Profile),
     /// Create the replica of this reserved group, and wait for its first leader.
     Bootstrap(u64),
-    /// Let the group commit its destruction. A host of 0.1.3 acts alone if the group cannot.
+    /// Let the group commit its destruction.
     Destroy(u64),
-    /// Back this group up, because it is about to be destroyed. The answer is `Done` after an attempt. New in 0.1.5.
+    /// Back this group up, because it is about to be destroyed. The answer is `Done` after an attempt.
     BackUp(u64),
     /// Look for this name in the local copies.
     Find(String),
@@ -95,8 +95,6 @@ pub(super) enum RestoreQuestion {
     IsStopped(u64),
     /// Set the replica of this group aside, if a restore has reserved it.
     Discard(Lineage),
-    /// A host of 0.1.4 asks this before it acknowledges a write, with fields that are ignored. The answer is `Done`.
-    KeepsWrite {},
 }
 
 /// The response to a [`Request`].
@@ -135,7 +133,6 @@ pub struct Hello {
     pub(super) is_led: bool,
     /// Whether every host that it knows has answered it.
     pub(super) reaches_all: bool,
-    /// Missing if it runs 0.1.3.
     #[serde(default)]
     pub(super) ties: Ties,
 }
@@ -144,7 +141,7 @@ pub struct Hello {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Ties {
-    /// Whether it answers [`Question::Rejoin`], which 0.1.3 does not.
+    /// Always true. Only a host of 0.1.8 reads it.
     pub(super) knows_rejoin: bool,
     /// The newest directory of which it has deleted a replica.
     pub(super) former: Option<GroupId>,
@@ -226,10 +223,9 @@ impl Hello {
             return bootstraps.is_some_and(|(own, theirs)| own != theirs);
         }
 
-        // A rebuild by 0.1.3 seems unrelated, and a host of 0.1.3 cannot be asked whether it means the follower.
         let resists = |follower: &Self, guide: &Self| {
             let is_bound = follower.ties.is_established || follower.ties.is_retired;
-            is_bound && guide.ties.knows_rejoin && guide.directory > follower.directory
+            is_bound && guide.directory > follower.directory
         };
         !are_related(own, theirs) && (resists(self, other) || resists(other, self))
     }

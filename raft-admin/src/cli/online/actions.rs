@@ -23,7 +23,7 @@ pub(super) async fn change(
         &[&change.remove[..], &change.demote].concat()[..],
         &change.add[..],
     ) {
-        check_removal(session, *id).await?;
+        warn_of_removal(session, *id).await;
     }
     let path = format!("/members{}", session.overrides().query());
     let changed = tokio::select! {
@@ -35,31 +35,25 @@ pub(super) async fn change(
     session.tell(&changed, &format_args!("{done} (entry {index}.{term})"))
 }
 
-/// Fails if the group would stop committing without this voter, and warns if it would tolerate no failure.
-async fn check_removal(session: &Session<'_>, id: u64) -> Result<(), Failure> {
+/// Warns if the group would tolerate no failure without this voter.
+async fn warn_of_removal(session: &Session<'_>, id: u64) {
     // Without a verdict, the request itself finds out what is wrong.
     let Ok((cluster, _)) = session.cluster().await else {
-        return Ok(());
+        return;
     };
     let Some(verdict) = Verdict::of(&cluster.nodes) else {
-        return Ok(());
+        return;
     };
     let voters = verdict.leader.voter_sets.concat();
     if !voters.contains(&id) || voters.len() == 1 {
-        return Ok(());
+        return;
     }
+
+    // The leader rejects a removal that is not allowed, with the same reason.
     let effect = Effect::of_removal(&verdict, id);
-    // The leader checks this too, unless it is of an earlier release.
-    if !effect.allowed && !session.overrides().accepts_loss {
-        return Err(Failure::new(format!(
-            "nothing was done: {}. Fix or remove those first",
-            effect.text
-        )));
-    }
-    if effect.tolerance == 0 {
+    if effect.tolerance == 0 && (effect.allowed || session.overrides().accepts_loss) {
         complain(format_args!("warning: {}", effect.text));
     }
-    Ok(())
 }
 
 /// Says once that the change waits, and shows at a terminal how much of the log the new members have, until it is

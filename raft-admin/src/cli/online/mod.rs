@@ -14,6 +14,7 @@ mod restore;
 mod settings;
 mod status;
 mod token;
+mod too_old;
 mod verify;
 mod wait;
 

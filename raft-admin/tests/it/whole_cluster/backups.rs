@@ -3,12 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use axum::Json;
-use axum::body::to_bytes;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use axum::middleware::{Next, from_fn};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use raft_admin::cluster::{NewPlacedGroup, RecordState};
 use raft_admin::server::Problem;
 use raft_core::id::GroupId;
@@ -90,18 +88,14 @@ async fn one_command_restores_a_cluster_onto_a_different_number_of_new_hosts() {
     assert_eq!((pinned.replicas, pinned.voters.len()), (None, 2));
 }
 
-/// Reports the cluster directory as a host of 0.1.3 does.
-async fn hide_restores(request: Request, next: Next) -> Response {
-    let is_report = request.uri().path().ends_with("/directory");
-    let response = next.run(request).await;
-    if !is_report || !response.status().is_success() {
-        return response;
+/// Answers as a host that is too old for these routes.
+async fn hide_routes(request: Request, next: Next) -> Result<Response, StatusCode> {
+    let path = request.uri().path();
+    let routes = ["/directory/restores", "/directory/roster", "/check-restore"];
+    if routes.iter().any(|route| path.contains(route)) {
+        return Err(StatusCode::NOT_FOUND);
     }
-
-    let body = to_bytes(response.into_body(), usize::MAX).await.unwrap();
-    let mut report: serde_json::Map<_, _> = serde_json::from_slice(&body).unwrap();
-    report.remove("restores");
-    Json(report).into_response()
+    Ok(next.run(request).await)
 }
 
 /// Answers as a host does whose cluster has a member that has never told its version.
@@ -128,21 +122,20 @@ async fn a_host_of_an_unknown_version_does_not_make_a_restore_publish_empty_grou
 }
 
 #[tokio::test]
-async fn empty_hosts_that_cannot_reserve_groups_are_restored_with_a_warning() {
+async fn hosts_that_are_too_old_for_a_command_are_told_to_upgrade() {
     let mut site = backed_up().await;
     site.stop(&[1, 2, 3]).await;
-    site.wrap_api = |api| api.layer(from_fn(hide_restores));
+    site.wrap_api = |api| api.layer(from_fn(hide_routes));
     site.start(&[4, 5, 6]).await;
+    site.set("acme", "new").await;
 
-    site.run("restore saved --yes", 0, "Keep clients away")
-        .await;
-    has_all_groups(&site).await;
-    assert_eq!(site.record(0).await.replicas, None);
-
-    delete(&site, "acme").await;
-    site.run("restore saved --groups acme --yes", 0, "1 of 1")
-        .await;
-    assert_eq!(site.state("acme").await, "acme");
+    for command in [
+        "restore saved --yes",
+        "restore saved/g0.backup --group acme --dry-run",
+        "hosts add 7",
+    ] {
+        site.run(command, 1, "upgrade to 0.1.8 first").await;
+    }
 }
 
 #[tokio::test]

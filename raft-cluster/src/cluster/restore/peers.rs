@@ -61,7 +61,6 @@ pub(in crate::cluster) async fn answer(
             _ => Ok(Answer::Failed("no replica has stopped here".to_owned())),
         },
         RestoreQuestion::Discard(group) => discard(local, group).await,
-        RestoreQuestion::KeepsWrite {} => Ok(Answer::Done),
     }
 }
 

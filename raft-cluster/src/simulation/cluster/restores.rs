@@ -18,7 +18,7 @@ use super::troubles;
 use super::world::{SECOND, World, simulate};
 use crate::api::Problem;
 use crate::api::restore::{NewRestore, PendingGroup, RestoreStep, RestoreTarget, Subject};
-use crate::cluster::{Answer, Directory};
+use crate::cluster::Directory;
 use crate::group_name::ids_of;
 
 const NAMES: [&str; 4] = ["lost-a", "lost-b", "lost-c", "lost-d"];
@@ -318,25 +318,6 @@ fn a_cancellation_frees_a_name_only_when_its_group_cannot_return() {
         sleep(30 * SECOND).await;
         assert_eq!(directory.find(NAMES[0]).await, Ok(None));
         assert_eq!(replicas(world, group).count(), 0);
-    });
-}
-
-#[test]
-fn a_host_of_release_0_1_4_may_acknowledge_its_write() {
-    simulate(0, async |world: &World| {
-        let directory = start_hosts(world).await;
-        let cluster = world.host(1).unwrap().identity().cluster.to_string();
-        let write = serde_json::json!({ "group": 7, "index": 9, "revision": 0 });
-        let request = serde_json::json!({
-            "cluster": cluster,
-            "from": 2,
-            "to": 1,
-            "question": { "restore": { "keeps_write": write } },
-        });
-
-        let request = serde_json::from_value(request).unwrap();
-        let answer = directory.answer(request).await;
-        assert!(matches!(answer, Answer::Done), "{answer:?}");
     });
 }
 

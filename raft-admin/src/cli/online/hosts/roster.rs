@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use axum::http::StatusCode;
 use clap::{Args, Subcommand, value_parser};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -16,11 +15,12 @@ use crate::cli::failure::Failure;
 use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::{AdminClient, PAUSE, Session};
 use crate::cli::online::flags::ExtraFlags;
+use crate::cli::online::too_old::{lacks_route, too_old};
 use crate::cli::terminal::{Table, complain, say_text, thousands};
 use crate::cluster::PlacementConfig;
 use crate::cluster::{
-    DirectoryReport, DirectoryState, GroupRecord, HostChanges, HostRecord, HostRemoval, HostState,
-    MoveReport, NewHost, RecordState,
+    DirectoryReport, DirectoryState, GroupRecord, HostChanges, HostRecord, HostState, MoveReport,
+    NewHost, RecordState,
 };
 use crate::erased::sort_by_key;
 
@@ -245,38 +245,9 @@ impl RosterChange {
         changes.are_lost = self.are_lost;
 
         match directory.change("/roster", &changes).await {
-            Err(failure) if is_unknown_route(&failure) => self.record_in_steps(directory).await,
+            Err(failure) if lacks_route(&failure) => Err(too_old(&directory.url)),
             recorded => recorded,
         }
-    }
-
-    /// A host of 0.1.3 takes the change of only one host at a time.
-    async fn record_in_steps(
-        &self,
-        directory: &DirectoryClient<'_>,
-    ) -> Result<Vec<HostRecord>, Failure> {
-        let revised = self.applied_to(directory.report.hosts.clone());
-        if revised.iter().all(|host| host.state != HostState::Active) {
-            return Err(Failure::new(
-                "nothing was done: no active host would be left. Add a different one first",
-            ));
-        }
-
-        let mut hosts = Vec::new();
-        if let Some(new) = &self.added {
-            hosts.push(directory.change("/hosts", new).await?);
-        }
-        let mut removal = HostRemoval::default();
-        removal.moves_pinned = self.moves_pinned;
-        removal.is_lost = self.are_lost;
-        for id in &self.removed {
-            hosts.push(
-                directory
-                    .change(&format!("/hosts/{id}/remove"), &removal)
-                    .await?,
-            );
-        }
-        Ok(hosts)
     }
 
     /// The directory checks this too, but not in a dry run.
@@ -401,12 +372,6 @@ impl ShowPlan {
             &lines.join("\n"),
         )
     }
-}
-
-fn is_unknown_route(failure: &Failure) -> bool {
-    failure
-        .problem()
-        .is_some_and(|it| it.status() == StatusCode::NOT_FOUND)
 }
 
 fn table_of(moves: &[MoveReport]) -> Table {

@@ -11,7 +11,6 @@ use super::identity;
 use super::plan::{Job, Plan, candidate};
 use super::readiness::check_voters;
 use super::reservations::Reservations;
-use super::unreserved;
 use super::work::{Mode, Work};
 use crate::backup::catalog::Catalog;
 use crate::cli::bulk::{Outcome, Tally, some_of};
@@ -24,8 +23,12 @@ use crate::cli::terminal::{complain, say_text};
 use crate::cli::time::{self, PointInTime};
 use crate::cluster::{NewRestore, RestoreStep, UPGRADE_NEEDED};
 
-/// A host that has just joined passes for one of an earlier release until it has told its version.
+/// The cluster directory reserves nothing until each host has told its version, which takes a new host a moment.
 const VERSIONS_KNOWN_WITHIN: Duration = Duration::from_secs(3);
+/// The guarantees that a restore lacks in [`Mode::Unreserved`].
+const UNRESERVED: &str = "these hosts cannot reserve groups, which needs a cluster directory that has heard from every host. Keep \
+     clients away until the restore succeeds: writes in that time are lost. No progress is kept, so a repeated command restores \
+     every group again";
 
 pub(crate) async fn restore(
     session: &Session<'_>,
@@ -80,7 +83,7 @@ pub(crate) async fn restore(
         Mode::DryRun
     };
     if reservations.is_none() || matches!(mode, Mode::Unreserved) {
-        complain(format_args!("warning: {}", unreserved::WARNING));
+        complain(format_args!("warning: {UNRESERVED}"));
     }
 
     let times = time::span(
@@ -155,7 +158,7 @@ async fn open(session: &Session<'_>, fleet: &Fleet, source: &Path) -> Result<Cat
     Ok(catalog)
 }
 
-/// Waits for the cluster directory if groups may have to be created. `None` if the hosts cannot reserve groups.
+/// Waits for the cluster directory if groups may have to be created. `None` if the hosts have no directory.
 async fn connect<'a>(
     session: &'a Session<'a>,
     fleet: &Fleet,
@@ -174,10 +177,7 @@ async fn connect<'a>(
         }
     }
 
-    match directory {
-        Some(directory) => Reservations::connect(&directory, fleet).await,
-        None => Ok(None),
-    }
+    Ok(directory.map(|directory| Reservations::new(&directory, fleet)))
 }
 
 async fn reserve<'a>(

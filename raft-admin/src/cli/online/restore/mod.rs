@@ -12,7 +12,6 @@ mod readiness;
 mod reservations;
 mod sqlite;
 mod stopped;
-mod unreserved;
 mod upload;
 mod work;
 
@@ -28,7 +27,7 @@ pub(super) use self::cancel::cancel;
 use self::dropped_fields::Loader;
 use self::progress::{body_of, follow};
 use super::client::Session;
-use crate::api::{Extended, NodeReport};
+use crate::api::NodeReport;
 use crate::backup::catalog::is_source;
 use crate::backup::file::{Header, Verifier};
 use crate::backup::stream::{BackupStream, pieces};
@@ -77,7 +76,7 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
         say_text(&format_args!("{name} {described}"));
 
         match target {
-            Some(target) => Box::pin(check(session, file, header, &target.base)).await?,
+            Some(target) => Box::pin(check(session, file, header, &target)).await?,
             None => say_text(&"no node has responded, so it was not compared with the group"),
         }
         say_text(&format_args!(
@@ -185,7 +184,7 @@ async fn describe(
     session: &Session<'_>,
     input: &mut BackupInput,
     file: &Path,
-    target: Option<&Extended<NodeReport>>,
+    target: Option<&NodeReport>,
 ) -> io::Result<(Header, String)> {
     let mut verifier = Verifier::default();
     input.read_into(&mut verifier)?;
@@ -206,13 +205,13 @@ async fn describe(
     };
 
     let bootstrap_id = backup.snapshot.header.membership.founding();
-    let bootstrap_ids = bootstrap_id.zip(target.more.bootstrap_id.as_deref());
-    let difference = if is_foreign(&header, &target.base) {
+    let bootstrap_ids = bootstrap_id.zip(target.bootstrap_id.as_deref());
+    let difference = if is_foreign(&header, target) {
         Some("the nodes belong to a different cluster".to_owned())
-    } else if hosted.is_some_and(|it| it.group != target.base.group) {
+    } else if hosted.is_some_and(|it| it.group != target.group) {
         Some(format!(
             "it would replace group {}",
-            session.names.of(target.base.group)
+            session.names.of(target.group)
         ))
     } else if bootstrap_ids.is_some_and(|(own, other)| own.to_string() != other) {
         Some("the names are equal, but this group was bootstrapped separately".to_owned())
@@ -231,7 +230,7 @@ async fn describe(
 }
 
 /// The status of the first node that gives it.
-async fn any_status(session: &Session<'_>) -> Option<Extended<NodeReport>> {
+async fn any_status(session: &Session<'_>) -> Option<NodeReport> {
     let asked = session.nodes().iter().map(|it| session.look(it, "/status"));
     let mut answers: FuturesUnordered<_> = asked.collect();
     loop {

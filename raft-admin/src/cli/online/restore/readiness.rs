@@ -14,6 +14,7 @@ use crate::cli::online::client::{Miss, Retries, Session};
 use crate::cli::online::hosts::each::for_each;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::Inventory;
+use crate::cli::online::too_old::{lacks_route, too_old};
 
 /// Fails if a group that lacks a voter cannot be restored. Whether it can depends on its state machine, which its leader knows.
 pub(super) async fn check_voters(
@@ -69,7 +70,7 @@ pub(super) async fn check_group(session: &Session<'_>, header: &Header) -> Resul
     Box::pin(session.at_the_leader_with(Retries::within(session.wait_max()), at_node)).await
 }
 
-/// Fails with the reason for which this leader would reject the backup. One of a release before 0.1.5 cannot tell.
+/// Fails with the reason for which this leader would reject the backup.
 pub(super) async fn ask(session: &Session<'_>, leader: &str, header: &Header) -> Result<(), Miss> {
     let line = header
         .to_line(None)
@@ -80,9 +81,19 @@ pub(super) async fn ask(session: &Session<'_>, leader: &str, header: &Header) ->
         .change::<IgnoredAny>(leader, request, Body::from(line))
         .await
     {
+        Err(Miss::Refused(failure))
+            if lacks_route(&failure) && is_admin_api(session, leader).await =>
+        {
+            Err(Miss::Refused(too_old(leader)))
+        }
+        // A dry run also works for an operator who may only read, and so may not ask this.
         Err(Miss::Refused(failure)) if !is_rejection(&failure) => Ok(()),
         answer => answer.map(drop),
     }
+}
+
+async fn is_admin_api(session: &Session<'_>, url: &str) -> bool {
+    session.look::<IgnoredAny>(url, "/status").await.is_ok()
 }
 
 fn is_rejection(failure: &Failure) -> bool {

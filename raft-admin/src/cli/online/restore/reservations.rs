@@ -2,19 +2,19 @@
 
 use std::cell::Cell;
 
+use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, PAUSE, Retries, Session};
 use crate::cli::online::hosts::directory::DirectoryClient;
 use crate::cli::online::hosts::fleet::Fleet;
+use crate::cli::online::too_old::{lacks_route, too_old};
 use crate::cluster::{
     GroupRecord, NewRestore, PendingGroup, RESERVATIONS_PER_REQUEST_MAX, RestoreReport,
     RestoreStep, RestoreTarget,
 };
-use crate::erased::join_all;
 
 pub(super) struct Reservations<'a> {
     session: &'a Session<'a>,
@@ -24,51 +24,23 @@ pub(super) struct Reservations<'a> {
     turn: Cell<usize>,
 }
 
-/// The part of the cluster directory's report that a host of an earlier release lacks.
-#[derive(Deserialize)]
-struct Support {
-    restores: Option<IgnoredAny>,
-}
-
 const ROUTE: &str = "/directory/restores";
 
 impl<'a> Reservations<'a> {
-    /// `None` if a host that answers runs a release before 0.1.4.
-    pub(super) async fn connect(
-        directory: &DirectoryClient<'a>,
-        fleet: &Fleet,
-    ) -> Result<Option<Self>, Failure> {
-        let support: Support = directory.look("").await?;
-        let others = fleet
-            .answering()
-            .map(|(_, url)| directory.session.look::<Support>(url, "/directory"));
-        let has_older_host = join_all(others)
-            .await
-            .into_iter()
-            .flatten()
-            .chain([support])
-            .any(|it| it.restores.is_none());
-        if has_older_host {
-            return Ok(None);
-        }
-
+    pub(super) fn new(directory: &DirectoryClient<'a>, fleet: &Fleet) -> Self {
         let mut urls = vec![directory.url.clone()];
         urls.extend(fleet.answering().map(|(_, url)| url.to_owned()));
-        Ok(Some(Self {
+        Self {
             session: directory.session,
             urls,
             turn: Cell::new(0),
-        }))
+        }
     }
 
-    /// As [`Self::connect`], for a command that cannot do without reservations.
+    /// Waits for the cluster directory, for a command that cannot do without reservations.
     pub(super) async fn require(session: &'a Session<'a>) -> Result<Self, Failure> {
         let directory = DirectoryClient::require(session, &[]).await?;
-        Self::connect(&directory, &Fleet::survey(session).await?)
-            .await?
-            .ok_or_else(|| {
-                Failure::new("nothing was done: this needs version 0.1.4 or later on every host")
-            })
+        Ok(Self::new(&directory, &Fleet::survey(session).await?))
     }
 
     /// The restores that have not ended. Waits until the cluster directory is ready.
@@ -139,7 +111,10 @@ impl<'a> Reservations<'a> {
     }
 
     async fn get<T: DeserializeOwned>(&self, route: &str) -> Result<T, Failure> {
-        let read = async |url: &str| self.session.read(url, route).await.map_err(Miss::Elsewhere);
+        let read = async |url: &str| match self.session.read(url, route).await {
+            Err(failure) if lacks_route(&failure) => Err(Miss::Refused(too_old(url))),
+            answer => answer.map_err(Miss::Elsewhere),
+        };
         self.retry(async || self.attempt(&read).await).await
     }
 

@@ -45,21 +45,11 @@ pub(super) async fn attempt(
     };
 
     match session.change(node, Request::post(route), backup).await {
-        Err(miss) if restore.is_none() && may_have_restored(&miss) => {
+        Err(Miss::Unknown(failure)) if restore.is_none() => {
             Err(Miss::Refused(Failure::new(format!(
-                "{}. Check the group's data before you repeat the restore, which would discard any write since",
-                miss.failure()
+                "{failure}. Check the group's data before you repeat the restore, which would discard any write since"
             ))))
         }
         answer => answer,
-    }
-}
-
-fn may_have_restored(miss: &Miss) -> bool {
-    match miss {
-        Miss::Unknown(_) => true,
-        // A host up to 0.1.5 also gives this code if it has loaded the backup, and has failed to record that.
-        Miss::Elsewhere(failure) => failure.problem().is_some_and(|it| it.code == "unavailable"),
-        Miss::Down(_) | Miss::NoReplica(_) | Miss::Refused(_) => false,
     }
 }

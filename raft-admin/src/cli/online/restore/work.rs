@@ -11,7 +11,6 @@ use super::dropped_fields::Loader;
 use super::plan::Job;
 use super::readiness;
 use super::reservations::Reservations;
-use super::unreserved;
 use super::upload;
 use crate::backup::catalog::{Backup, Catalog, History, NO_BACKUP, Source};
 use crate::backup::file::Header;
@@ -44,7 +43,7 @@ pub(super) enum Mode<'a> {
     DryRun,
     /// With the number of the restore.
     Reserved(&'a Reservations<'a>, u64),
-    /// The hosts cannot reserve groups, so clients can use them during the restore.
+    /// The hosts cannot reserve groups, so clients can use them during the restore. No group is created.
     Unreserved,
 }
 
@@ -173,14 +172,8 @@ impl Work<'_> {
         let (group, restore) = match self.mode {
             Mode::DryRun => return self.describe(fleet, job, backup, header).await,
             Mode::Unreserved => {
-                let group = match job.existing {
-                    Some(group) => group.clone(),
-                    None => {
-                        unreserved::create(self.directory()?, &self.inventory.records, &job.saved)
-                            .await?
-                    }
-                };
-                (group, None)
+                let group = job.existing.ok_or_else(|| rejected(CANNOT_CREATE))?;
+                (group.clone(), None)
             }
             Mode::Reserved(reservations, id) => {
                 let record = match reservations.prepare(id, &job.saved.target()).await {

@@ -2,7 +2,6 @@
 
 mod many_groups;
 
-use axum::http::StatusCode;
 use clap::Args;
 use raft_core::node::Verification;
 
@@ -48,7 +47,7 @@ impl Verify {
         if session.is_for_many_groups().await? {
             return many_groups::verify(&session, &route).await;
         }
-        let found: Verification = session.command(&route, &()).await.map_err(explain)?;
+        let found: Verification = session.command(&route, &()).await?;
         if found.is_unanimous() || session.is_for_program() {
             session.tell(&found, &found)?;
         }
@@ -60,49 +59,5 @@ impl Verify {
         } else {
             format!("the verification is incomplete: {found}")
         }))
-    }
-}
-
-/// A node of an earlier release lacks the route, and gives no reason.
-fn explain(failure: Failure) -> Failure {
-    let lacks_route = failure.problem().is_some_and(|problem| {
-        problem.status() == StatusCode::NOT_FOUND && problem.code == "refused"
-    });
-    if !lacks_route {
-        return failure;
-    }
-
-    Failure::new(format!(
-        "{failure}: check the URL, and that this node and the leader run 0.1.3 or later"
-    ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::api::Problem;
-
-    #[test]
-    fn only_a_missing_route_suggests_an_upgrade() {
-        let suggests_upgrade = |status, code, message: &str| {
-            let failure = Failure::of_problem(Problem::new(status, code, &message));
-            explain(failure).to_string().contains("0.1.3")
-        };
-
-        assert!(suggests_upgrade(
-            StatusCode::NOT_FOUND,
-            "refused",
-            "no route"
-        ));
-        assert!(!suggests_upgrade(
-            StatusCode::NOT_FOUND,
-            "no_replica",
-            "no group"
-        ));
-        assert!(!suggests_upgrade(
-            StatusCode::CONFLICT,
-            "refused",
-            "404 Not Found"
-        ));
     }
 }
