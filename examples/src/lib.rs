@@ -15,7 +15,6 @@
 //!
 //! This package also builds the programs `kv` and `bench`, whose code is in [`raft_kv`] and [`raft_bench`].
 
-mod deprecated;
 #[doc(hidden)]
 pub mod local_demo;
 pub mod own;
@@ -23,5 +22,3 @@ pub mod own;
 mod pages;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
-
-pub use deprecated::modules::*;

@@ -14,5 +14,3 @@ pub mod kv;
 pub mod linearizability;
 pub mod local;
 pub mod server;
-
-pub use raft_service::{config, session};

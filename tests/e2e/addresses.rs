@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use raft_admin::server::NodeReport;
-use raft_examples::config::NodeName;
+use raft_service::config::NodeName;
 use raft_test_support::sampled;
 
 use crate::cluster::Cluster;

@@ -84,7 +84,7 @@ async fn a_request_that_is_passed_on_to_a_frozen_node_ends_as_unknown() {
     // Without this token, the leader would wait for the frozen node's local token, and never send the request.
     let cluster = Cluster::running(3, |config| {
         unhurried(config);
-        config.raft.transport = raft_examples::config::TransportKind::Tcp;
+        config.raft.transport = raft_service::config::TransportKind::Tcp;
         config.access.operate_token = "change".into();
     })
     .await;

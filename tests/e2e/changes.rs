@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft_examples::client::Client;
+use raft_kv::client::Client;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -109,7 +109,7 @@ async fn data_from_before_there_were_sessions_is_served() {
     use raft_core::id::ClusterId;
     use raft_core::memory::Network;
     use raft_core::node::{Node, ProposeOptions};
-    use raft_examples::kv::{Change, Command, KvMachine};
+    use raft_kv::kv::{Change, Command, KvMachine};
 
     let (mut cluster, network, mut nodes) =
         (Cluster::create(3, |_| {}), Network::new(), Vec::new());

@@ -11,10 +11,10 @@ use raft_admin::failure::Failure;
 use raft_admin::http::AsLocalOperator;
 use raft_admin::server::NodeReport;
 use raft_core::Config;
-use raft_examples::api::Changed;
-use raft_examples::client::Client;
-use raft_examples::config::ServerConfig;
-use raft_examples::local::LocalCluster;
+use raft_kv::api::Changed;
+use raft_kv::client::Client;
+use raft_kv::local::LocalCluster;
+use raft_service::config::ServerConfig;
 use tempfile::TempDir;
 use tokio::time::Instant;
 

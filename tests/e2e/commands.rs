@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
-use raft_examples::config::StoreKind;
+use raft_service::config::StoreKind;
 use serde_json::json;
 
 use crate::cluster::Cluster;

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use raft_examples::config::{Address, ServerConfig};
-use raft_examples::local::{self, NodeProcess};
+use raft_kv::local::{self, NodeProcess};
+use raft_service::config::{Address, ServerConfig};
 pub(crate) use raft_test_support::PATIENCE;
 use tokio::time::Instant;
 

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use raft_examples::config::ServerConfig;
+use raft_service::config::ServerConfig;
 
 use crate::common::{Killed, await_status, bash, repeat, succeeds};
 

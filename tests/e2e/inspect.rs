@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use raft_admin::server::NodeReport;
-use raft_examples::config::StoreKind;
+use raft_service::config::StoreKind;
 use raft_test_support::sampled;
 use serde_json::Value;
 

@@ -3,9 +3,9 @@
 use std::fs;
 
 use raft_admin::server::NodeReport;
-use raft_examples::client::Client;
-use raft_examples::config::{Address, ServerConfig};
-use raft_examples::local::certified;
+use raft_kv::client::Client;
+use raft_kv::local::certified;
+use raft_service::config::{Address, ServerConfig};
 
 use crate::cluster::Cluster;
 use crate::common::{PATIENCE, free_address, start, unhurried};

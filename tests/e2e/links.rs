@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream::iter};
-use raft_examples::config::TransportKind;
-use raft_examples::local::RemoteServer;
+use raft_kv::local::RemoteServer;
+use raft_service::config::TransportKind;
 use raft_test_support::sampled;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 

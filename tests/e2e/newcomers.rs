@@ -5,7 +5,7 @@
 use std::fs;
 
 use raft_admin::server::NodeReport;
-use raft_examples::config::NodeName;
+use raft_service::config::NodeName;
 
 use crate::cluster::Cluster;
 use crate::common::{free_address, image, kv, start, succeeds};

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use raft_core::store::{ProtectiveStop, StableRecord as _};
-use raft_examples::client::Client;
-use raft_examples::config::NodeName;
+use raft_kv::client::Client;
+use raft_service::config::NodeName;
 
 use crate::cluster::Cluster;
 use crate::common::{

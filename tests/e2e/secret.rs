@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use raft_examples::config::Address;
+use raft_service::config::Address;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 

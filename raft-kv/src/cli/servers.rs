@@ -9,9 +9,9 @@ use raft_admin::online::{AdminClient, ClientProof};
 use raft_core::units::HumanDuration;
 use raft_service::ServiceConfig;
 use raft_service::config::NoSettings;
+use raft_service::config::{Address, InvalidAddress};
 
 use crate::client::Client;
-use crate::config::{Address, InvalidAddress};
 
 /// The servers, and the time limit.
 #[derive(Debug, Args)]

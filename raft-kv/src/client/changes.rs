@@ -15,6 +15,7 @@ use bytes::Bytes;
 use raft_core::node::Outcome;
 use raft_core::sessions::{SessionError, SessionLimits, execute_once};
 use raft_core::time::ClusterTime;
+use raft_service::session::{LIMITS, LazySession};
 use tokio::time::{Instant, timeout_at};
 
 use super::error::ClientError;
@@ -22,7 +23,6 @@ use super::sender::Sender;
 use super::servers::Servers;
 use crate::api::Changed;
 use crate::kv::{Change, Command, Done, Effect, KEY_BYTES_MAX};
-use crate::session::{LIMITS, LazySession};
 
 /// The changes of one client.
 #[derive(Debug)]

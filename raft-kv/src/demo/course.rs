@@ -7,6 +7,7 @@ use std::time::Duration;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::server::NodeReport;
 use raft_admin::terminal::{progress, say, thousands};
+use raft_service::config::ServerConfig;
 use tokio::time::Instant;
 
 use super::input::Input;
@@ -16,7 +17,6 @@ use super::stream::{Measured, Stream};
 use super::verify::verify;
 use crate::api::DigestReport;
 use crate::client::Client;
-use crate::config::ServerConfig;
 use crate::local::LocalCluster;
 
 /// The state that all steps share.

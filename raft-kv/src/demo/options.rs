@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use raft_admin::failure::Failure;
+use raft_service::config::{StoreKind, TransportKind};
 
 use super::machines::MachinesOptions;
-use crate::config::{StoreKind, TransportKind};
 use crate::local::preferred_transport;
 
 /// The demonstration's options.

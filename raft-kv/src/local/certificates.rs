@@ -3,8 +3,7 @@
 use std::path::Path;
 
 use raft_admin::failure::Failure;
-
-use crate::config::{TlsSection, TransportKind};
+use raft_service::config::{TlsSection, TransportKind};
 
 /// The default transport for clusters on one machine: secure, if this build has a secure one.
 pub fn preferred_transport() -> TransportKind {

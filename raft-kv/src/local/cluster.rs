@@ -9,13 +9,13 @@ use raft_admin::failure::{Failure, OrFail};
 use raft_admin::http::HttpLimits;
 use raft_admin::online::{AdminClient, ClientProof, OnlineCommand};
 use raft_admin::server::{AccessConfig, NodeReport};
+use raft_service::config::{Address, BackendConfig, NodeName, PeerConfig, ServerConfig};
 use tokio::time::{Instant, sleep};
 
 use super::certificates::{certified, preferred_transport};
 use super::ports::free_ports;
 use super::process::NodeProcess;
 use crate::client::Client;
-use crate::config::{Address, BackendConfig, NodeName, PeerConfig, ServerConfig};
 
 /// The servers, running or not, and their addresses. Dropping it kills them.
 #[derive(Debug)]

@@ -11,14 +11,13 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use raft_admin::failure::{Failure, OrFail};
 use raft_core::wire::{Frame, HANDSHAKE_LIMITS};
+use raft_service::config::{Address, NodeName, ServerConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
-
-use crate::config::{Address, NodeName, ServerConfig};
 
 /// Connects all servers of a cluster to each other. The data to and from one of them, the remote one,
 /// passes a link with these limits; the others are not affected. Only for the transport `"tcp"`, because

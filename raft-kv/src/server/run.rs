@@ -6,11 +6,11 @@ use std::path::Path;
 use raft_admin::failure::Failure;
 use raft_core::sessions::Sessions;
 use raft_service::App;
+use raft_service::session::LIMITS;
 use tokio::io::{AsyncBufReadExt as _, BufReader, stdin};
 
 use super::service::Service;
 use crate::kv::KvMachine;
-use crate::session::LIMITS;
 
 /// Options besides the configuration.
 #[derive(Clone, Copy, Debug, Default)]

@@ -5,9 +5,9 @@ use raft_admin::cluster::PlacementConfig;
 use raft_admin::server::AccessConfig;
 use raft_backends::{StoreKind, TlsSection, TransportKind, TransportName, from_toml};
 use raft_core::config::Config;
-use raft_examples::config::ServerConfig;
 use raft_service::ServiceConfig;
 use raft_service::config::NoSettings;
+use raft_service::config::ServerConfig;
 use serde::de::DeserializeOwned;
 
 /// The required keys of a service.

@@ -7,7 +7,6 @@ mod command_lines;
 mod configuration;
 mod global_options;
 mod hosts;
-mod paths;
 mod services;
 
 use std::collections::BTreeSet;

@@ -12,7 +12,7 @@ use raft_core::restoration::Restoration;
 use raft_core::sessions::Sessions;
 use raft_core::store::{FileSnapshotStore, SnapshotStore as _, StoreError, stored_entry};
 use raft_core::time::ClusterTime;
-use raft_examples::kv::KvMachine;
+use raft_kv::kv::KvMachine;
 use raft_test_support::assert_matches;
 
 use super::{FIRST, FOURTH, Fixture, SECOND};

@@ -27,12 +27,12 @@ use raft_core::internal::sim::{Call, Reply, Request, Sequence};
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::migrate::{MigrationPaths, migrate};
-use raft_core::node::{BackupMeta, Node, ReadMode, RestoreError};
+use raft_core::node::{BackupDescription, Node, ReadMode, RestoreError};
 use raft_core::sessions::{Proposer as _, SessionId, Sessions};
 use raft_core::snapshot::ContentDigest;
 use raft_core::state_machine::StateMachine as _;
 use raft_core::store::{FileSnapshotStore, SnapshotStore as _, Stores};
-use raft_examples::kv::{Change, Command, KvMachine, SharedState};
+use raft_kv::kv::{Change, Command, KvMachine, SharedState};
 use tempfile::TempDir;
 
 use self::engine::PAIRS;
@@ -221,12 +221,11 @@ impl Fixture {
         }
     }
 
-    #[expect(deprecated, reason = "the released calls must keep working")]
     async fn restores(self) {
         let mut backup = BufReader::new(File::open(self.path("backup")).unwrap());
         let mut line = String::new();
         backup.read_line(&mut line).unwrap();
-        let meta: BackupMeta = serde_json::from_str(&line).unwrap();
+        let meta: BackupDescription = serde_json::from_str(&line).unwrap();
         let (machine, state) = KvMachine::new();
         let (stores, transport) = (MemoryStores::new().open(), Network::new().transport(1));
         let builder = Node::builder(1, stores, transport, Sessions::new(machine))
@@ -240,9 +239,9 @@ impl Fixture {
         let mut digest = ContentDigest::NOTHING;
         digest.add(locks);
         (foreign.snapshot.size, foreign.snapshot.checksum) = (digest.size, digest.checksum);
-        let rejected = node.restore(foreign, locks.as_slice()).await;
+        let rejected = node.restore_backup(foreign, locks.as_slice()).await;
         assert!(matches!(rejected, Err(RestoreError::Unreadable(_))));
-        node.restore(meta, backup).await.unwrap();
+        node.restore_backup(meta, backup).await.unwrap();
         assert_keys(&state, 25, &[("once", "first")]);
     }
 }

@@ -13,7 +13,7 @@ use raft_core::membership::Membership;
 use raft_core::memory::Network;
 use raft_core::node::{Node, ReadMode};
 use raft_core::sessions::{Proposer as _, SessionClient, SessionLimits, Sessions};
-use raft_examples::kv::{Change, Command, KvMachine};
+use raft_kv::kv::{Change, Command, KvMachine};
 
 use super::engine::PAIRS;
 use crate::common::PATIENCE;
@@ -64,7 +64,6 @@ pub(super) async fn set_keys(nodes: &Vec<Node>, numbers: impl Iterator<Item = u3
     }
 }
 
-#[expect(deprecated, reason = "the released calls must keep working")]
 async fn write(store: StoreName, directory: &Path) {
     let (network, mut nodes) = (Network::new(), Vec::new());
     for id in 1..=3 {
@@ -88,7 +87,9 @@ async fn write(store: StoreName, directory: &Path) {
     in_snapshot.await.unwrap();
     set_keys(&nodes, 16..=25).await;
 
-    let (meta, mut data) = nodes[0].backup().await.unwrap();
+    let (mut meta, mut data) = nodes[0].create_backup().await.unwrap();
+    // The test of this backup needs one that only the state machine can reject.
+    meta.kind = None;
     let mut backup = File::create(directory.join("backup")).unwrap();
     writeln!(backup, "{}", serde_json::to_string(&meta).unwrap()).unwrap();
     io::copy(&mut data, &mut backup).unwrap();

@@ -14,6 +14,7 @@ use std::time::Duration;
 use clap::Args;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::terminal::say;
+use raft_service::config::{ServerConfig, StoreKind, TransportKind};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -21,7 +22,6 @@ use self::fates::Fates;
 use self::judge::{Recovery, Verdict};
 use self::load::Load;
 use self::operator::Operator;
-use crate::config::{ServerConfig, StoreKind, TransportKind};
 use crate::local::LocalCluster;
 use crate::local::preferred_transport;
 

@@ -6,8 +6,8 @@ use std::process::Command;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::terminal::say;
 use raft_core::recover::RecoveryPlan;
+use raft_service::config::{NodeName, ServerConfig};
 
-use crate::config::{NodeName, ServerConfig};
 use crate::local::LocalCluster;
 
 /// An operator at a terminal.
