@@ -1,6 +1,5 @@
 //! The configuration file of a service. `docs/reference/configuration.md` in the repository lists its keys.
 
-mod first_release;
 mod paths;
 mod server_config;
 mod service_config;

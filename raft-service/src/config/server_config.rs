@@ -416,7 +416,7 @@ fn ip(address: &Address) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse().ok()
 }
 
-pub(super) const fn yes() -> bool {
+const fn yes() -> bool {
     true
 }
 

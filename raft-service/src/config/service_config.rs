@@ -13,9 +13,17 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
+use super::paths;
 use super::server_config::ServerConfig;
 use super::source::{Source, TakeApp, read_text, take_app};
-use super::{first_release, paths};
+
+/// The error for a file with the key `clients`. It names every edit, because a user who only moved the keys would start the node with
+/// a different store or directory.
+const OBSOLETE_KEYS: &str = "the key `clients` belongs to a file format that is no longer read: rename `clients` to `http`, \
+    also in [peers.N], and add `open = true` unless it is a loopback address; move `listen`, `directory`, `store` and `transport` \
+    to [raft], and write `store = \"redb\"` if there is no `store`; move the keys of [timing] and [limits] to [raft.tuning]; rename \
+    [tls], [network], [redb] and [rocksdb] to [raft.tls] and so on. Check every relative path: it then begins at the file's \
+    directory, and not at the working directory";
 
 /// The configuration of one node of a service. It dereferences to the keys of [`ServerConfig`].
 ///
@@ -96,10 +104,6 @@ impl ServiceConfig {
         let name = path.display();
         let in_file = |error| Failure::new(format!("{name}: {error}"));
         let mut config = Self::of(source, members, take_app).map_err(in_file)?;
-        if source.is_for_first_release() {
-            tracing::warn!("{name} has deprecated keys: {}", first_release::NEW_KEYS);
-            return Ok(config);
-        }
 
         let raft = &mut config.server.raft;
         let base = path.parent().unwrap_or(Path::new(""));
@@ -116,6 +120,10 @@ impl ServiceConfig {
         members: Members,
         take_app: TakeApp,
     ) -> Result<Self, Failure> {
+        if source.document().is_ok_and(|file| file.contains("clients")) {
+            return Err(Failure::new(OBSOLETE_KEYS));
+        }
+
         let read = Self::deserialize(source, take_app);
         let (mut config, others) = read.map_err(|error| Failure::of(&error))?;
 
@@ -201,13 +209,8 @@ impl ServiceConfig {
         let founders: Option<Vec<Address>> = file.take("founders")?;
         let others: Option<Vec<Address>> = file.take("others")?;
 
-        let server = if source.is_for_first_release() {
-            file.finish().map(first_release::File::upgrade)?
-        } else {
-            file.finish()?
-        };
         let config = Self {
-            server,
+            server: file.finish()?,
             founders: founders.or_else(|| others.as_ref().map(|_| Vec::new())),
             backup,
             placement,
@@ -240,6 +243,11 @@ impl ServiceConfig {
             // The list may be outdated, so the address in the membership stays.
             Some(_) => self.raft.clone(),
         }
+    }
+
+    /// Whether the log survives a restart.
+    pub(crate) fn is_durable(&self) -> bool {
+        self.raft.store_config().is_durable()
     }
 
     /// As [`ServerConfig::repairs_itself`], also for a file with `founders`.
@@ -322,8 +330,7 @@ impl fmt::Debug for ServiceConfig {
 }
 
 impl ServerConfig {
-    /// Reads and checks a file, without environment variables. Its paths are relative to its own directory. A file with
-    /// the keys of the first release is read with a warning, and its paths are relative to the working directory.
+    /// Reads and checks a file, without environment variables. Its paths are relative to its own directory.
     ///
     /// # Errors
     /// [`Failure`] names the file, the line and the fix.

@@ -6,8 +6,6 @@ use raft_admin::failure::Failure;
 use raft_backends::{TomlDocument, TomlError};
 use serde::de::DeserializeOwned;
 
-use super::first_release;
-
 /// A configuration before it is parsed.
 pub(crate) struct Source {
     pub(super) text: String,
@@ -55,10 +53,6 @@ impl Source {
 
     pub(super) fn document(&self) -> Result<TomlDocument<'_>, TomlError> {
         document(&self.text, &self.variables)
-    }
-
-    pub(super) fn is_for_first_release(&self) -> bool {
-        TomlDocument::parse(&self.text).is_ok_and(|file| first_release::is_written_for_it(&file))
     }
 }
 

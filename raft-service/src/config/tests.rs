@@ -103,31 +103,18 @@ fn a_node_that_joins_needs_no_peers_and_an_address_of_its_own() {
     assert!(error.contains("write join = [\"HOST:PORT\"]"), "{error}");
 }
 
-#[cfg(feature = "redb")]
 #[test]
-fn a_file_of_the_first_release_keeps_its_meaning() {
-    let old = "cluster = 'orders'\nid = 1\nlisten = 'a:7001'\nclients = 'a:8001'\ndirectory = 'data/1'\n\
-        transport = 'tcp'\nrecovery_epoch = 2\nself_repair = false\n\
-        timing = { heartbeat_interval = '20ms', election_timeout = '600ms', disk_stall_timeout = '9s', \
-        snapshot_interval = '1h', lease_reads = true }\n\
-        limits = { entry_bytes_max = '2MiB', snapshot_entries = 25, snapshot_bytes = '3MiB', trailing_entries = 5 }\n\
-        redb.cache = '5MiB'\nnetwork.queue_max = '90MiB'\n\
-        peers.1 = { raft = 'a:7001', clients = 'a:8001' }";
-    let new = "cluster = 'orders'\nid = 1\nhttp = 'a:8001'\nopen = true\nrecovery_epoch = 2\n\
-        self_repair = false\npeers.1 = { raft = 'a:7001', http = 'a:8001' }\n\
-        [raft]\nlisten = 'a:7001'\ndirectory = 'data/1'\nstore = 'redb'\ntransport = 'tcp'\n\
-        redb.cache = '5MiB'\nnetwork.queue_max = '90MiB'\n\
-        [raft.tuning]\nheartbeat_interval = '20ms'\nelection_timeout = '600ms'\ndisk_stall_timeout = '9s'\n\
-        snapshot_interval = '1h'\nlease_reads = true\nentry_bytes_max = '2MiB'\nsnapshot_entries = 25\n\
-        snapshot_bytes = '3MiB'\ntrailing_entries = 5";
-    let directory = tempfile::TempDir::new().unwrap();
-    let file = directory.path().join("1.toml");
-    std::fs::write(&file, old).unwrap();
-    // The path of the data stays relative to the working directory.
-    let read = ServerConfig::read(&file).unwrap();
-    assert_eq!(read, ServerConfig::parse(new).unwrap());
-    let typo = ServerConfig::parse(&old.replace("timing", "timings"));
-    assert!(typo.unwrap_err().to_string().contains("line 9"));
+fn a_file_with_the_obsolete_keys_is_rejected_with_the_edits_that_keep_its_store_and_directory() {
+    let obsolete = "cluster = 'orders'\nid = 1\nlisten = 'a:7001'\nclients = 'a:8001'\ndirectory = 'data/1'\n\
+        transport = 'tcp'\npeers.1 = { raft = 'a:7001', clients = 'a:8001' }";
+    let half_converted = GOOD.replacen("http =", "clients =", 1);
+
+    for text in [obsolete, &half_converted] {
+        let error = ServerConfig::parse(text).unwrap_err().to_string();
+        for edit in ["rename `clients`", "store = \"redb\"", "relative path"] {
+            assert!(error.contains(edit), "{error}");
+        }
+    }
 }
 
 fn with_variables(text: &str, set: &[(&str, &str)]) -> Result<(ServiceConfig, App), String> {

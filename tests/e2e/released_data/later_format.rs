@@ -196,7 +196,7 @@ fn an_unknown_part_of_a_restore_is_no_corruption() {
 
 #[cfg(feature = "tcp")]
 #[tokio::test]
-async fn a_server_with_an_old_file_warns_once_and_does_not_repair_later_data() {
+async fn a_server_does_not_repair_later_data() {
     let fixture = Fixture::new(FIRST, StoreKind::Redb);
     fs::write(fixture.path("1/raft-format-3"), "").unwrap();
     let before = image(&fixture.path(1));
@@ -204,19 +204,16 @@ async fn a_server_with_an_old_file_warns_once_and_does_not_repair_later_data() {
     let addresses = |id: u16| (10 * raft_ports + id, 10 * client_ports + id);
     let (raft, clients) = addresses(1);
     let mut text = format!(
-        "cluster = 'fixture'\nid = 1\nlisten = '127.0.0.1:{raft}'\nclients = '127.0.0.1:{clients}'\n\
-         directory = '{}'\ntransport = 'tcp'\n",
+        "cluster = 'fixture'\nid = 1\nhttp = '127.0.0.1:{clients}'\n\
+         [raft]\nlisten = '127.0.0.1:{raft}'\ndirectory = '{}'\nstore = 'redb'\ntransport = 'tcp'\n",
         fixture.path(1).display()
     );
     for id in 1..=3 {
         let (raft, clients) = addresses(id);
-        text +=
-            &format!("[peers.{id}]\nraft = '127.0.0.1:{raft}'\nclients = '127.0.0.1:{clients}'\n");
+        text += &format!("[peers.{id}]\nraft = '127.0.0.1:{raft}'\nhttp = '127.0.0.1:{clients}'\n");
     }
     fs::write(fixture.path("1.toml"), text).unwrap();
     let versions = "has format 3, this build reads 1 and 2";
-    let said = refused(&fixture.path("1.toml"), &[versions]).await;
-    let warnings = said.matches("rename `clients` to `http`");
-    assert_eq!(warnings.count(), 1, "{said}");
+    refused(&fixture.path("1.toml"), &[versions]).await;
     assert!(image(&fixture.path(1)) == before);
 }
