@@ -48,8 +48,6 @@ enum Next {
     Http2(Box<dyn Stream>, Box<Client>),
 }
 
-/// The filters of operators name the module in which the server was released.
-const LOG_TARGET: &str = "raft_admin::http::server";
 /// The first byte of a TLS record that begins a handshake.
 const HANDSHAKE: u8 = 22;
 /// The pause after the system has refused to accept a connection, most likely because it has no file
@@ -164,7 +162,7 @@ impl HttpServer {
 
         let started = PortRuntime::take_over(&mut self.listener);
         if let Err(error) = &started {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot start the threads of the HTTP port, so busy handlers can delay Raft");
+            tracing::warn!(%error, "cannot start the threads of the HTTP port, so busy handlers can delay Raft");
         }
         started.ok()
     }
@@ -238,7 +236,7 @@ async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
         match listener.accept().await {
             Ok(accepted) => return accepted,
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, %error, "cannot accept an HTTP connection");
+                tracing::warn!(%error, "cannot accept an HTTP connection");
             }
         }
         sleep(ACCEPT_PAUSE).await;
@@ -281,7 +279,7 @@ impl Shared {
         let shared = Arc::clone(self);
         open.spawn(boxed(async move {
             if let Err(error) = shared.connected(stream, address, place).await {
-                tracing::debug!(target: LOG_TARGET, %address, %error, "an HTTP connection failed");
+                tracing::debug!(%address, %error, "an HTTP connection failed");
             }
         }));
     }

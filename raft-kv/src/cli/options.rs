@@ -96,7 +96,6 @@ pub enum KvCommand {
         servers: ServersOptions,
     },
     /// Show the health of the cluster, and how to repair it. Fails if the cluster cannot commit anything.
-    #[command(alias = "members")]
     Status {
         /// Print JSON, for programs.
         #[arg(long)]

@@ -94,7 +94,7 @@ impl Reply {
         };
 
         if let Err(error) = sent {
-            tracing::debug!(target: "raft_admin::http::http2::send", %error, "an HTTP/2 stream failed");
+            tracing::debug!(%error, "an HTTP/2 stream failed");
             self.head.send_reset(Reason::INTERNAL_ERROR);
         }
     }
