@@ -208,7 +208,6 @@
 
 pub mod cluster;
 mod contract;
-mod deprecated;
 mod environment;
 mod registered;
 pub mod state_machine;

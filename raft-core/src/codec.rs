@@ -188,7 +188,7 @@ pub(crate) fn encode_within<T: Serialize>(
 ///
 /// # Errors
 /// As [`encode`]; part or all of the value may then be in `out`.
-#[cfg_attr(not(api_check), doc(hidden))]
+#[doc(hidden)]
 pub fn encode_into<T: Serialize>(
     what: &'static str,
     value: &T,
@@ -468,7 +468,7 @@ fn whole<T>(
 ///
 /// # Errors
 /// [`CodecError::Malformed`], as [`decode`].
-#[cfg_attr(not(api_check), doc(hidden))]
+#[doc(hidden)]
 pub fn decode_grown<T: DeserializeOwned>(
     what: &'static str,
     bytes: &[u8],

@@ -11,16 +11,3 @@ pub mod states;
 pub mod stores;
 pub mod tasks;
 pub mod text;
-
-use crate::entry::Entry;
-
-// The paths of release 0.1.3.
-pub use self::cluster::*;
-pub use self::sim::*;
-pub use self::stores::*;
-
-/// Whether the entry belongs to a verification of the state.
-#[deprecated(since = "0.1.4", note = "use `cluster::EntryKind`")]
-pub fn is_of_verification(entry: &Entry) -> bool {
-    matches!(EntryKind::of(entry), EntryKind::Verification(_))
-}

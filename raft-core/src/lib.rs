@@ -125,17 +125,13 @@ pub mod host;
 pub mod id;
 #[doc(hidden)]
 pub mod internal;
-#[cfg_attr(not(api_check), doc(hidden))]
-pub mod manual;
 pub mod membership;
 pub mod memory;
 pub mod message;
 pub mod migrate;
 pub mod node;
 pub mod recover;
-// Hides released items that applications do not need. `scripts/check-api.sh` sets `api_check`, so that it still
-// checks them.
-#[cfg_attr(not(api_check), doc(hidden))]
+#[doc(hidden)]
 pub mod restoration;
 pub mod sessions;
 pub mod snapshot;
@@ -148,7 +144,6 @@ pub mod units;
 pub mod wire;
 
 mod build_id;
-mod deprecated;
 mod first_release;
 mod former_incarnations;
 mod hard_state;
@@ -162,7 +157,6 @@ mod waiting_line;
 
 pub use change::MembershipChange;
 pub use config::{Config, ConfigError};
-pub use deprecated::*;
 pub use former_incarnations::FormerIncarnations;
 pub use hard_state::{HardState, Identity};
 pub use host::Host;

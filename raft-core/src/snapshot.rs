@@ -10,8 +10,6 @@ use crate::id::{ChainLink, LogId, Term};
 use crate::membership::Membership;
 use crate::time::ClusterTime;
 
-pub use crate::deprecated::snapshot::*;
-
 /// The part of the description that is known before the first byte is written.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SnapshotHeader {

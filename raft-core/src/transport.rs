@@ -21,7 +21,6 @@ mod inbox;
 mod incoming;
 mod outgoing;
 
-pub use crate::deprecated::transport::*;
 pub use host::{Envelope, HOST_MESSAGE_BYTES_MAX, HostIdentity};
 pub use inbox::{Inbound, Inbox, InboxReceiver, Stopped};
 pub use incoming::{IncomingSnapshot, SnapshotReceiver};

@@ -9,8 +9,6 @@ use std::time::Duration;
 use serde::de::{self, Deserialize, Deserializer, Error as _, Visitor};
 use serde::ser::{Serialize, Serializer};
 
-pub use crate::deprecated::units::*;
-
 /// A length of time, written as whole numbers with units, such as `150ms`, `2s` or `1m 30s`. The unit `M` is
 /// rejected, because it could mean minutes or months.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -33,7 +33,6 @@
 //! | `plan`, `report` | what a seed determines, and what a run returns |
 
 mod check;
-mod deprecated;
 #[doc(hidden)]
 pub mod driven;
 mod durable;
@@ -54,11 +53,6 @@ mod wal;
 mod workload;
 mod world;
 
-/// How to test a state machine in the simulator: see `docs/build/testing.md` in the repository.
-#[cfg_attr(not(api_check), doc(hidden))]
-pub mod simulate_your_own_machine {}
-
-pub use deprecated::*;
 pub use durable::{replay_durable, replay_durable_groups, run_durable, run_durable_groups};
 pub use plan::Plan;
 pub use plan::adversary::Adversary;

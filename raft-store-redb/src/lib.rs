@@ -111,7 +111,6 @@
 
 mod config;
 mod database;
-mod deprecated;
 mod error;
 mod gathered;
 mod open;
@@ -125,7 +124,6 @@ mod verified;
 mod tests;
 
 pub use config::RedbConfig;
-pub use deprecated::*;
 pub use open::{
     compact, open, open_host, open_host_or_rebuild, open_host_read_only, open_or_rebuild,
     open_read_only, open_with, rebuild, salvage_host,

@@ -156,7 +156,6 @@
 
 mod config;
 mod database;
-mod deprecated;
 mod error;
 mod open;
 mod salvage;
@@ -170,7 +169,6 @@ mod tests;
 use raft_rocksdb_fullfsync as _;
 
 pub use config::RocksdbConfig;
-pub use deprecated::*;
 pub use open::{
     compact, open, open_host, open_host_or_rebuild, open_host_read_only, open_or_rebuild,
     open_read_only, open_with, rebuild, salvage_host,

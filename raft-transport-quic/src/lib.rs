@@ -46,7 +46,6 @@ mod accepting;
 mod close_frame;
 mod closing;
 mod connections;
-mod deprecated;
 mod endpoint;
 mod errors;
 mod reset;
@@ -55,7 +54,6 @@ mod stream;
 mod streams;
 mod transport;
 
-pub use deprecated::*;
 pub use raft_transport_stream::tls::{NamePattern, TlsConfig, TlsError};
 pub use raft_transport_stream::{AuthFailure, TransportConfig, TransportStats};
 pub use transport::QuicTransport;

@@ -61,7 +61,6 @@ mod config;
 mod connection;
 mod context;
 mod delegate;
-mod deprecated;
 #[doc(hidden)]
 pub mod dns;
 mod listener;
@@ -80,7 +79,6 @@ pub use auth_failure::{AuthFailure, PeerStopped};
 pub use config::TransportConfig;
 #[doc(hidden)]
 pub use connection::CallCut;
-pub use deprecated::*;
 pub use stats::TransportStats;
 pub use streams::connection_limit::{ConnectionLimit, ConnectionPermit, LimitReached};
 pub use streams::renewal::CredentialExpiry;

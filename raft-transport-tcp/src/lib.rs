@@ -23,12 +23,10 @@
 //! others. The loss of a machine is noticed after [`write_timeout`](TransportConfig::write_timeout) if data
 //! was sent (`TCP_USER_TIMEOUT`, on Linux), and on an idle connection by missing keepalives.
 
-mod deprecated;
 #[cfg(feature = "tls")]
 mod secure;
 mod transport;
 
-pub use deprecated::*;
 #[cfg(feature = "tls")]
 pub use raft_transport_stream::tls::{NamePattern, TlsConfig, TlsError};
 pub use raft_transport_stream::{AuthFailure, TransportConfig, TransportStats};

@@ -5,7 +5,6 @@ use raft_core::store::{StableKey, StoreError, Stores};
 use super::Backend;
 use super::calls::reopen;
 use super::history::{Call, History, State, Step, run, vote};
-pub use crate::deprecated::*;
 
 /// A backend whose device can be made to fail.
 pub trait FaultyBackend: Backend {

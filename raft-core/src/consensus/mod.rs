@@ -49,14 +49,13 @@ mod step;
 mod stored_state;
 mod transitions;
 
-pub use crate::deprecated::consensus::*;
 pub use effect::{
     ChangeRefusal, Effect, Effects, Fault, InvalidMessage, Leadership, Refusal, RoleName,
     TransferError, Write,
 };
 pub use event::{Conditions, Event, IndexRange, Reader, Sequence, TransferTarget};
 pub use reasons::{LeadershipReason, Obstacle};
-#[cfg_attr(not(api_check), doc(hidden))]
+#[doc(hidden)]
 pub use snapshot::restore::{Backup, Gathered, Gathering};
 pub(crate) use state::Integrity;
 pub(crate) use state::quorum::has_majority;

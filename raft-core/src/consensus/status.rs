@@ -234,7 +234,7 @@ impl Raft {
     }
 
     /// Term and index of every entry that is not purged, for tests and inspection.
-    #[cfg_attr(not(api_check), doc(hidden))]
+    #[doc(hidden)]
     pub fn log_ids(&self) -> Vec<LogId> {
         let log = &self.state.log;
         let (base, last) = (log.base().id.index, log.last().id.index);

@@ -40,7 +40,6 @@ mod layout;
 mod outline;
 mod proposal;
 
-pub use crate::deprecated::entry::*;
 pub(crate) use batches::Batches;
 pub use entries::Entries;
 pub use error::RecordError;

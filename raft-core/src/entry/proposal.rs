@@ -59,7 +59,7 @@ impl Proposal {
     }
 
     /// The earliest time that the entry may have, if there is one.
-    #[cfg_attr(not(api_check), doc(hidden))]
+    #[doc(hidden)]
     pub fn not_before(&self) -> Option<ClusterTime> {
         match self.payload.as_restoration()? {
             Restoration::End { time, .. } | Restoration::Jump { time, .. } => Some(*time),

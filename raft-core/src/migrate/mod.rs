@@ -40,7 +40,6 @@ mod error;
 mod progress;
 pub(crate) mod replica;
 
-pub use crate::deprecated::migrate::*;
 pub use error::MigrateError;
 pub use progress::{Progress, ProgressFn, Stage};
 

@@ -90,7 +90,6 @@ mod stores;
 pub(crate) mod support;
 pub(crate) mod walk;
 
-pub use crate::deprecated::store::*;
 pub use directory_per_group::DirectoryPerGroup;
 pub use error::StoreError;
 pub(crate) use file_snapshot::marks;

@@ -367,7 +367,7 @@ impl Inbox {
     }
 
     /// Sets the node's term and commit index, by which snapshots that the node does not need are rejected.
-    #[cfg_attr(not(api_check), doc(hidden))]
+    #[doc(hidden)]
     pub fn set_term_and_commit(&self, term: Term, committed: LogIndex) {
         if let Some(replica) = &self.replica {
             replica.term_and_commit.set(term, committed);

@@ -94,7 +94,6 @@ mod records;
 mod response;
 mod session;
 
-pub use crate::deprecated::typed::*;
 pub use asynchronous::{Async, AsyncBatch, AsyncDurableStateMachine, AsyncStateMachine, block_on};
 pub use durable::{Batch, Durable, DurableError, DurableStateMachine};
 #[expect(deprecated, reason = "released programs import them from here")]

@@ -1,4 +1,4 @@
-//! Bootstrap: the first election of a group, which needs the vote of every initial member. The released names call it a founding.
+//! Bootstrap: the first election of a group, which needs the vote of every initial member. Some names call it a founding.
 //!
 //! Later elections count only votes of recorded incarnations (`incarnations`). But an initial membership has
 //! no recorded incarnation, because no member has been heard yet. The same is true for a membership that a

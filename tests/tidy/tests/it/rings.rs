@@ -13,7 +13,6 @@ const WORDS: Ring = &[
     "codec",
     "shape",
     "config",
-    "deprecated",
     "entry",
     "first_release",
     "former_incarnations",
@@ -40,7 +39,6 @@ const SHELL: Ring = &["node", "host", "waiting_line"];
 
 /// Each module, and the rings it may import besides itself. `None`: everything.
 const TABLE: &[(Ring, Option<&[Ring]>)] = &[
-    (&["deprecated"], None), // Every module gives out its former names from there.
     (WORDS, Some(&[WORDS])),
     (CORE, Some(&[WORDS])),
     (CONTRACTS, Some(&[WORDS, CONTRACTS])),
@@ -55,7 +53,6 @@ const TABLE: &[(Ring, Option<&[Ring]>)] = &[
     (&["migrate"], Some(&[WORDS, CONTRACTS])),
     (&["sessions"], Some(&[WORDS, CORE, CONTRACTS, SHELL])),
     (&["internal"], None),
-    (&["manual"], Some(&[])),
     (&["lib"], None),
 ];
 
