@@ -98,7 +98,7 @@ impl DirectoryOptions {
 
     /// Lets the host run its replica of the directory. That replica does not reach the host's own state machines, lists, sums
     /// and events.
-    pub fn install<H>(&self, builder: HostBuilder<H>) -> HostBuilder<H> {
+    pub fn install(&self, builder: HostBuilder) -> HostBuilder {
         with_internal_machines(builder, Box::new(self.copies.clone()))
     }
 

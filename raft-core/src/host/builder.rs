@@ -22,10 +22,8 @@ use crate::store::HostStore;
 use crate::transport::{HostIdentity, Transport};
 
 /// Builds a host. Settings without a good default are arguments of [`Host::builder`].
-///
-/// `H` is the handle that [`HostBuilder::start`] returns, normally a [`Host`].
 #[must_use = "a builder does nothing before `start`"]
-pub struct HostBuilder<H = Host> {
+pub struct HostBuilder {
     identity: HostIdentity,
     store: Box<dyn HostStore>,
     transport: Arc<dyn Transport>,
@@ -35,7 +33,6 @@ pub struct HostBuilder<H = Host> {
     runtime: Option<Handle>,
     waits_for_slow_replicas: bool,
     ledger: Option<Arc<BuildLedger>>,
-    handle: fn(Host) -> H,
 }
 
 impl Host {
@@ -56,20 +53,8 @@ impl Host {
         transport: Box<dyn Transport>,
         machines: Box<dyn StateMachines>,
     ) -> HostBuilder {
-        HostBuilder::new(id.into(), store, transport, machines, |host| host)
-    }
-}
-
-impl<H> HostBuilder<H> {
-    pub(crate) fn new(
-        id: NodeId,
-        store: Box<dyn HostStore>,
-        transport: Box<dyn Transport>,
-        machines: Box<dyn StateMachines>,
-        handle: fn(Host) -> H,
-    ) -> Self {
-        Self {
-            identity: HostIdentity::new(ClusterId::from_name("default"), id),
+        HostBuilder {
+            identity: HostIdentity::new(ClusterId::from_name("default"), id.into()),
             store,
             transport: transport.into(),
             machines: AllMachines {
@@ -81,10 +66,11 @@ impl<H> HostBuilder<H> {
             runtime: None,
             waits_for_slow_replicas: true,
             ledger: None,
-            handle,
         }
     }
+}
 
+impl HostBuilder {
     /// The cluster. Default: the one named `default`. Hosts of different clusters reject each other, and each other's stores.
     pub fn cluster(mut self, cluster: ClusterId) -> Self {
         self.identity.cluster = cluster;
@@ -127,14 +113,13 @@ impl<H> HostBuilder<H> {
     /// # Errors
     /// [`StartError`], with the remedy. A failed start loses no stored data, and drops the store and the transport before it
     /// returns.
-    pub async fn start(self) -> Result<H, StartError> {
+    pub async fn start(self) -> Result<Host, StartError> {
         self.config.validate()?;
         self.limits.validate()?;
         check_transport(self.transport.as_ref(), &self.config)?;
         let node = self.identity.node;
         let runtime = self.runtime.clone();
         let waits = self.waits_for_slow_replicas;
-        let handle = self.handle;
         let load = self.loader();
         let host = Host::new(start(node, runtime, |_: &Executor| load()).await?);
         let opened = host.until(move |groups| match waits {
@@ -142,7 +127,7 @@ impl<H> HostBuilder<H> {
             false => groups.is_serving().then_some(()),
         });
         opened.await.map_err(StartError::Stopped)?;
-        Ok(handle(host))
+        Ok(host)
     }
 
     /// The function that reads the store. It may block.
@@ -179,19 +164,16 @@ impl<H> HostBuilder<H> {
 }
 
 /// Sets the machines of the groups with the internal label.
-pub fn with_internal_machines<H>(
-    mut builder: HostBuilder<H>,
+pub fn with_internal_machines(
+    mut builder: HostBuilder,
     machines: Box<dyn StateMachines>,
-) -> HostBuilder<H> {
+) -> HostBuilder {
     builder.machines.internal = Some(machines);
     builder
 }
 
 /// Lets the replicas of the user's groups keep track of builds in `ledger`.
-pub fn host_with_ledger<H>(
-    mut builder: HostBuilder<H>,
-    ledger: Arc<BuildLedger>,
-) -> HostBuilder<H> {
+pub fn host_with_ledger(mut builder: HostBuilder, ledger: Arc<BuildLedger>) -> HostBuilder {
     builder.ledger = Some(ledger);
     builder
 }
@@ -210,7 +192,7 @@ pub fn start_without_threads(
     Ok((Host::new(started), task))
 }
 
-impl<H> fmt::Debug for HostBuilder<H> {
+impl fmt::Debug for HostBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("HostBuilder")
             .field("identity", &self.identity)

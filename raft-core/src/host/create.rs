@@ -12,15 +12,14 @@ use crate::id::GroupId;
 use crate::membership::Membership;
 use crate::node::Node;
 
-/// The creation of a group, from [`Host::create`]. Await it. `H` is the handle that it returns.
+/// The creation of a group, from [`Host::create`]. Await it.
 #[must_use = "nothing is created before this is awaited"]
-pub struct Create<H = Node> {
+pub struct Create {
     host: Host,
     info: GroupInfo,
     membership: Membership,
     within: Duration,
     accepts_existing: bool,
-    handle: fn(Node) -> H,
 }
 
 /// The default deadline of a creation, in election timeouts.
@@ -39,7 +38,13 @@ impl Host {
     /// The future fails with [`GroupError`]. After [`GroupError::NoLeader`] the group exists, and goes on trying.
     #[doc(alias("StartReplica", "StartCluster", "add_group"))]
     pub fn create(&self, group: GroupId, membership: Membership) -> Create {
-        Create::new(self, group, membership, |node| node)
+        Create {
+            host: self.clone(),
+            info: GroupInfo::new(group, ""),
+            membership,
+            within: CREATE_TIMEOUTS * self.config().election_timeout,
+            accepts_existing: false,
+        }
     }
 
     /// Waits until a group that exists has a leader, and checks its label.
@@ -59,23 +64,7 @@ impl Host {
     }
 }
 
-impl<H> Create<H> {
-    pub(crate) fn new(
-        host: &Host,
-        group: GroupId,
-        membership: Membership,
-        handle: fn(Node) -> H,
-    ) -> Self {
-        Self {
-            host: host.clone(),
-            info: GroupInfo::new(group, ""),
-            membership,
-            within: CREATE_TIMEOUTS * host.config().election_timeout,
-            accepts_existing: false,
-            handle,
-        }
-    }
-
+impl Create {
     /// A text that every host gets with the group: for lists, and to choose the group's [state machine](super::StateMachines).
     /// It has at most [`LABEL_BYTES_MAX`](super::LABEL_BYTES_MAX) bytes, and no control characters. Default: empty.
     pub fn label(mut self, label: impl AsRef<str>) -> Self {
@@ -101,8 +90,8 @@ impl<H> Create<H> {
     }
 }
 
-impl<H: 'static> IntoFuture for Create<H> {
-    type Output = Result<H, GroupError>;
+impl IntoFuture for Create {
+    type Output = Result<Node, GroupError>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
@@ -125,16 +114,12 @@ impl<H: 'static> IntoFuture for Create<H> {
                 }
                 created => created?,
             }
-            let node = self
-                .host
-                .any_node(group)
-                .ok_or(GroupError::Unknown(group))?;
-            Ok((self.handle)(node))
+            self.host.any_node(group).ok_or(GroupError::Unknown(group))
         })
     }
 }
 
-impl<H> fmt::Debug for Create<H> {
+impl fmt::Debug for Create {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Create")
             .field("info", &self.info)

@@ -10,11 +10,12 @@ use crate::id::LogIndex;
 use crate::node::restore::InitialState;
 use crate::node::startup::stores::{self, Process};
 use crate::node::workers::log_reader::{self, ReadJob};
-use crate::node::{BackupMeta, StartError};
+use crate::node::{BackupMeta, Node, StartError};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{SnapshotView, StateMachine};
 use crate::store::{LogReader, Stores};
 use crate::transport::IncomingSnapshot;
+use crate::typed::{TypedCommands, TypedNode};
 
 pub use crate::checkpoint::store::NodeSnapshots;
 pub use crate::consensus::checker_view::{Belief, Brief};
@@ -78,6 +79,11 @@ pub fn recover_with_state(
 ) -> Result<Recovered, StartError> {
     let state = state.map(|(meta, data)| InitialState::new(meta, Box::new(io::Cursor::new(data))));
     stores::recover(spec, config, stores, machine, Process::Lone(state), None)
+}
+
+/// The typed handle of a host's replica. The caller must know that its machine is an `S`.
+pub fn typed_node<S: TypedCommands>(node: Node) -> TypedNode<S> {
+    TypedNode::of(node)
 }
 
 /// Whether the view is a [placeholder](SnapshotView::placeholder).

@@ -87,7 +87,6 @@
 
 mod asynchronous;
 mod durable;
-mod host;
 pub(crate) mod node;
 pub(crate) mod panic;
 mod records;
@@ -96,8 +95,6 @@ mod session;
 
 pub use asynchronous::{Async, AsyncBatch, AsyncDurableStateMachine, AsyncStateMachine, block_on};
 pub use durable::{Batch, Durable, DurableError, DurableStateMachine};
-#[expect(deprecated, reason = "released programs import them from here")]
-pub use host::{TypedHost, TypedStateMachines};
 pub use node::{TypedCommands, TypedError, TypedNode};
 pub use records::Records;
 pub use session::TypedSession;

@@ -2,11 +2,12 @@
 
 use std::io::Read;
 
-use raft_core::host::{GroupError, GroupInfo, GroupState, LABEL_BYTES_MAX};
+use raft_core::host::{GroupError, GroupInfo, GroupState, Host, LABEL_BYTES_MAX};
+use raft_core::internal::sim::typed_node;
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryHostStores, Network};
 use raft_core::message::Body;
-use raft_core::state_machine::{SnapshotView, StateMachineError};
+use raft_core::state_machine::{SnapshotView, StateMachine, StateMachineError};
 use raft_core::typed::{EntryMeta, TypedAdapter, TypedStateMachine};
 use raft_test_support::{
     Disk, Hosts, TIMEOUT, add_learner, add_voter, assert_matches, assert_says, fails, group, id,
@@ -288,19 +289,22 @@ impl TypedStateMachine for Sum {
 }
 
 #[tokio::test(start_paused = true)]
-#[expect(deprecated, reason = "released programs use it")]
-async fn a_typed_host_returns_typed_nodes_and_tells_each_machine_its_label() {
-    let machines = |info: &GroupInfo| Ok(TypedAdapter(Sum(info.label.parse().unwrap())));
+async fn a_host_tells_each_machine_its_label() {
+    let machines = |info: &GroupInfo| {
+        let machine = TypedAdapter(Sum(info.label.parse().unwrap()));
+        Ok(Box::new(machine) as Box<dyn StateMachine>)
+    };
     let (store, transport) = (MemoryHostStores::new().open(), Network::new().transport(1));
-    let builder = raft_core::typed::TypedHost::builder(1, store, transport, machines);
+    let builder = Host::builder(1, store, transport, machines);
     let host = succeeds(builder.runtime(Handle::current()).start()).await;
-    let node = succeeds(host.create(group(1), members(1)).label("100").into_future()).await;
+    let typed = typed_node::<TypedAdapter<Sum>>;
+
+    let node = typed(succeeds(host.create(group(1), members(1)).label("100").into_future()).await);
     assert_eq!(succeeds(node.propose(&1)).await.1, 101);
-    let node = host.node(group(1)).unwrap();
-    assert_eq!(succeeds(node.propose(&2)).await.1, 103);
-    let node = succeeds(host.restart(group(1))).await;
-    succeeds(node.watch().wait_for(|it| it.leader.is_some())).await;
-    assert_eq!(succeeds(node.propose(&3)).await.1, 106);
+
+    let node = typed(succeeds(host.restart(group(1))).await);
+    succeeds(node.watch().wait_for(|now| now.leader.is_some())).await;
+    assert_eq!(succeeds(node.propose(&3)).await.1, 104);
     succeeds(host.shutdown()).await;
 }
 

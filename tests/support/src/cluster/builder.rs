@@ -9,6 +9,7 @@ use raft_core::config::Config;
 use raft_core::host::{GroupError, GroupInfo, Host, HostBuilder, HostLimits, StateMachines};
 use raft_core::id::{ClusterId, RecoveryEpoch};
 use raft_core::internal::cluster::{BuildLedger, host_with_ledger, node_with_ledger};
+use raft_core::internal::sim::typed_node;
 use raft_core::membership::Membership;
 use raft_core::node::{BackupMeta, Node, NodeBuilder, StartError};
 use raft_core::state_machine::{StateMachine, StateMachineError};
@@ -144,10 +145,6 @@ impl ReplicaBuilder {
 }
 
 impl Launch {
-    #[expect(
-        deprecated,
-        reason = "only `TypedHost` returns the typed node of a host"
-    )]
     pub(super) async fn start_typed<S: TypedCommands>(
         self,
         transport: impl Transport,
@@ -157,16 +154,12 @@ impl Launch {
             let builder = TypedNode::builder(self.id, self.stores(), transport, machine);
             return succeeds(self.for_node(builder).start()).await;
         }
-        self.hosts.stop(self.id).await;
-        let machine = Mutex::new(Some(machine));
-        let machines = move |_: &GroupInfo| take_machine(&machine);
-        let builder =
-            raft_core::typed::TypedHost::builder(self.id, self.disk.open(), transport, machines);
-        let host = succeeds(self.for_host(builder).start()).await;
-        self.hosts.insert(&host);
+
+        let machines = OneMachine::default();
+        machines.put(Box::new(machine));
+        let host = succeeds(self.start_host(Box::new(transport), machines)).await;
         self.create_if_alone(&host).await;
-        replica_on(&host).await;
-        host.node(GROUP).unwrap()
+        typed_node(replica_on(&host).await)
     }
 
     fn stores(&self) -> Stores {
@@ -193,7 +186,7 @@ impl Launch {
         }
     }
 
-    pub(super) fn for_host<H>(&self, builder: HostBuilder<H>) -> HostBuilder<H> {
+    pub(super) fn for_host(&self, builder: HostBuilder) -> HostBuilder {
         let mut builder = builder
             .cluster(self.cluster)
             .config(self.config.clone())
@@ -262,13 +255,9 @@ impl OneMachine {
 
 impl StateMachines for OneMachine {
     fn open(&self, _: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
-        take_machine(&self.0)
+        let machine = self.0.lock().take();
+        machine.ok_or_else(|| StateMachineError::new("the test has no machine for this start"))
     }
-}
-
-fn take_machine<M>(machine: &Mutex<Option<M>>) -> Result<M, StateMachineError> {
-    let machine = machine.lock().take();
-    machine.ok_or_else(|| StateMachineError::new("the test has no machine for this start"))
 }
 
 pub(super) async fn has_replica(host: &Host) -> bool {
