@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
-use super::backup::{BackupDescription, BackupMeta};
+use super::backup::BackupDescription;
 use super::clock::Clock;
 use super::error::{
     ChangeMembershipError, ReadError, SnapshotError, StopReason, TransferLeadershipError,
@@ -402,16 +402,6 @@ impl Node {
             created_at: date(),
         };
         Ok((description, data))
-    }
-
-    /// As [`Node::create_backup`], without the date and the kind of the state machine.
-    ///
-    /// # Errors
-    /// As [`Node::create_backup`].
-    #[deprecated(note = "use `create_backup`, whose backups a different service rejects")]
-    pub async fn backup(&self) -> Result<(BackupMeta, Box<dyn SnapshotRead>), SnapshotError> {
-        let (description, data) = self.create_backup().await?;
-        Ok((description.meta(), data))
     }
 
     /// Changes the membership, and returns the entry of the final membership when that is committed. Only

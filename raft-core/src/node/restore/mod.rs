@@ -32,7 +32,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
 use self::reading::BackupReader;
-use super::backup::{BackupDescription, BackupMeta, BackupRejection, check_space};
+use super::backup::{BackupDescription, BackupRejection, check_space};
 use super::error::{Outcome, RestoreError};
 use super::handle::Node;
 use super::requests::loss_hook::{LOSS_HOOK_WITHIN, StateLoss};
@@ -120,36 +120,6 @@ impl Node {
     ) -> Result<Restored, RestoreError> {
         let deadline = self.shared.clock.now() + deadline;
         self.restore_until(backup, Box::new(data), Some(deadline))
-            .await
-    }
-
-    /// As [`Node::restore_backup`], for a backup from [`Node::backup`]. **Its kind is not known, and is not
-    /// checked.** If the machine cannot restore the bytes and has no
-    /// [check](crate::state_machine::StateMachine::restore_check), every member stops permanently.
-    ///
-    /// # Errors
-    /// As [`Node::restore_backup`].
-    #[deprecated(note = "use `restore_backup`, which checks the kind of the state machine")]
-    pub async fn restore(
-        &self,
-        meta: BackupMeta,
-        data: impl Read + Send + 'static,
-    ) -> Result<Restored, RestoreError> {
-        self.restore_backup(meta.into(), data).await
-    }
-
-    /// As [`Node::restore`], with a deadline as in [`Node::restore_backup_within`].
-    ///
-    /// # Errors
-    /// As [`Node::restore_backup_within`].
-    #[deprecated(note = "use `restore_backup_within`, which checks the kind of the state machine")]
-    pub async fn restore_within(
-        &self,
-        meta: BackupMeta,
-        data: impl Read + Send + 'static,
-        deadline: Duration,
-    ) -> Result<Restored, RestoreError> {
-        self.restore_backup_within(meta.into(), data, deadline)
             .await
     }
 

@@ -1,7 +1,5 @@
 //! Backups of a running group, and new groups that begin with a backup.
 
-#![expect(deprecated, reason = "the calls without a kind must keep working")]
-
 use std::io::{self, Cursor, Write};
 use std::sync::{Arc, OnceLock};
 
@@ -20,7 +18,8 @@ use raft_test_support::{
 async fn backup_of(lines: usize) -> (BackupMeta, Vec<u8>) {
     let (cluster, leader) = Cluster::with_lines(3, 0..0).await;
     write_at_once(cluster.node(leader), 0..lines).await;
-    let (meta, bytes) = in_memory(succeeds(cluster.node(leader).backup()).await);
+    let (description, bytes) = in_memory(succeeds(cluster.node(leader).create_backup()).await);
+    let meta = description.meta();
     assert_eq!(bytes.len() as u64, meta.snapshot.size);
     (meta, bytes)
 }
@@ -257,7 +256,7 @@ async fn another_cluster_begins_with_a_backup_only_if_that_is_meant() {
     found_if_new(&node).await;
     known_leader(&node).await;
     assert_eq!(book.lines(), lines(0..5));
-    let (taken, _) = succeeds(node.backup()).await;
+    let (taken, _) = succeeds(node.create_backup()).await;
     assert_eq!(taken.cluster, Some(test), "from now on it is its own");
 }
 
@@ -267,7 +266,12 @@ async fn a_running_group_takes_a_backup_of_another_cluster_only_if_that_is_meant
     let here = meta.cluster.replace(ClusterId::from_name("elsewhere"));
     let (cluster, leader) = Cluster::with_lines(3, 0..7).await;
     let data = || Cursor::new(bytes.clone());
-    let error = fails(cluster.node(leader).restore(meta.clone(), data())).await;
+    let error = fails(
+        cluster
+            .node(leader)
+            .restore_backup(meta.clone().into(), data()),
+    )
+    .await;
     let RestoreError::Foreign(foreign) = &error else {
         panic!("{error}");
     };
@@ -277,7 +281,12 @@ async fn a_running_group_takes_a_backup_of_another_cluster_only_if_that_is_meant
     );
     assert_eq!(error.outcome(), Outcome::NeverApplied);
     assert_eq!(cluster.book(leader).lines(), lines(0..7));
-    succeeds(cluster.node(leader).restore(meta.for_any_cluster(), data())).await;
+    succeeds(
+        cluster
+            .node(leader)
+            .restore_backup(meta.for_any_cluster().into(), data()),
+    )
+    .await;
     cluster.all_hold(&lines(0..5)).await;
 }
 

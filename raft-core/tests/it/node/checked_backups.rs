@@ -1,7 +1,5 @@
 //! Intact backups of another kind of state machine. Neither a running group nor a new one may accept them.
 
-#![expect(deprecated, reason = "the calls without a kind must keep working")]
-
 use std::io::{Cursor, Read};
 
 use raft_core::node::{BackupMeta, Node, Outcome, RestoreError, Restored, StartError};
@@ -70,7 +68,8 @@ async fn backup_with(content: impl AsRef<[u8]>) -> (BackupMeta, Vec<u8>) {
     let content = content.as_ref();
     let cluster = Cluster::start(1).await;
     cluster.leader().await;
-    let (mut meta, _) = succeeds(cluster.node(1).backup()).await;
+    let (description, _) = succeeds(cluster.node(1).create_backup()).await;
+    let mut meta = description.meta();
     meta.snapshot.size = content.len() as u64;
     meta.snapshot.checksum = crc32c::crc32c(content);
     (meta, content.to_vec())
@@ -82,7 +81,12 @@ async fn restore(
 ) -> Result<Restored, RestoreError> {
     let leader = cluster.leader().await;
     let (meta, bytes) = backup.clone();
-    soon(cluster.node(leader).restore(meta, Cursor::new(bytes))).await
+    soon(
+        cluster
+            .node(leader)
+            .restore_backup(meta.into(), Cursor::new(bytes)),
+    )
+    .await
 }
 
 fn assert_is_unreadable(error: &RestoreError) {
@@ -164,8 +168,8 @@ async fn sessions_take_a_backup_that_was_taken_without_and_none_of_a_later_versi
     assert_says(error, "format 9");
     let leader = cluster.leader().await;
     snapshot_of(cluster.node(leader)).await;
-    let own = in_memory(succeeds(cluster.node(leader).backup()).await);
-    restore(&cluster, &own).await.unwrap();
+    let (own, bytes) = in_memory(succeeds(cluster.node(leader).create_backup()).await);
+    restore(&cluster, &(own.meta(), bytes)).await.unwrap();
 }
 
 /// A group of one on `disk` that begins with a state.

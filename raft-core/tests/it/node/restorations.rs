@@ -1,7 +1,5 @@
 //! Backups that replace the state of a running group.
 
-#![expect(deprecated, reason = "the calls without a kind must keep working")]
-
 use std::io::{self, Cursor, Read};
 use std::ops::Range;
 use std::sync::mpsc as threads;
@@ -41,7 +39,8 @@ async fn group_with(numbers: Range<usize>) -> (Cluster, u64) {
 }
 
 async fn backup_of(node: &Node) -> (BackupMeta, Vec<u8>) {
-    in_memory(succeeds(node.backup()).await)
+    let (description, bytes) = in_memory(succeeds(node.create_backup()).await);
+    (description.meta(), bytes)
 }
 
 /// A backup of a group after these lines.
@@ -94,7 +93,7 @@ impl Halted {
             go_on: may_go_on,
         };
         let (node, meta) = (node.clone(), meta.clone());
-        let outcome = tokio::spawn(async move { node.restore(meta, data).await });
+        let outcome = tokio::spawn(async move { node.restore_backup(meta.into(), data).await });
         soon(is_reached.recv()).await.unwrap();
         Self { outcome, go_on }
     }
@@ -106,7 +105,7 @@ impl Halted {
 }
 
 async fn restore(node: &Node, meta: &BackupMeta, bytes: &[u8]) -> Result<Restored, RestoreError> {
-    soon(node.restore(meta.clone(), Cursor::new(bytes.to_vec()))).await
+    soon(node.restore_backup(meta.clone().into(), Cursor::new(bytes.to_vec()))).await
 }
 
 async fn a_running_group_is_restored(book: fn() -> Book, config: Config) {
@@ -311,7 +310,12 @@ async fn a_backup_that_is_not_what_it_should_be_changes_nothing() {
         Box::new(Cursor::new(bytes[..40].to_vec()).chain(Unreadable { panics: true })),
     ];
     for data in wrong {
-        let error = fails(cluster.node(leader).restore(meta.clone(), data)).await;
+        let error = fails(
+            cluster
+                .node(leader)
+                .restore_backup(meta.clone().into(), data),
+        )
+        .await;
         assert_matches!(error, RestoreError::Data(_));
         assert_eq!(error.outcome(), Outcome::NeverApplied);
     }
@@ -345,7 +349,7 @@ async fn only_a_leader_restores_and_not_while_it_hands_over() {
     let handing_over = cluster.hand_over_in_vain(leader, follower).await;
     let (node, data) = (cluster.node(leader).clone(), Cursor::new(bytes.clone()));
     let described = meta.clone();
-    let restoring = tokio::spawn(async move { node.restore(described, data).await });
+    let restoring = tokio::spawn(async move { node.restore_backup(described.into(), data).await });
     // Time does not pass while a request is answered.
     while !restoring.is_finished() {
         tokio::task::yield_now().await;
@@ -436,7 +440,7 @@ async fn a_backup_larger_than_every_limit_of_the_log_is_restored() {
         let leader = cluster.leader().await;
         let node = cluster.node(leader).clone();
         let (meta, data) = (meta.clone(), Cursor::new(bytes.clone()));
-        let restoring = tokio::spawn(async move { node.restore(meta, data).await });
+        let restoring = tokio::spawn(async move { node.restore_backup(meta.into(), data).await });
 
         // There is always room for a write.
         let mut written = 0;
@@ -511,7 +515,10 @@ async fn a_deadline_ends_a_restoration_that_cannot_go_on() {
     let (node, data) = (cluster.node(leader).clone(), Cursor::new(bytes.clone()));
     let last = node.status().await.unwrap().raft.last;
     let soon_enough = Duration::from_millis(100);
-    let restoring = tokio::spawn(async move { node.restore_within(meta, data, soon_enough).await });
+    let restoring = tokio::spawn(async move {
+        node.restore_backup_within(meta.into(), data, soon_enough)
+            .await
+    });
     // Time does not pass while a request is answered.
     while cluster.node(leader).status().await.unwrap().raft.last == last {
         tokio::task::yield_now().await;
