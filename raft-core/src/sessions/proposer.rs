@@ -54,7 +54,10 @@ impl Proposer for Vec<Node> {
             .filter(|node| leadership(node).role == RoleName::Leader)
             .max_by_key(|node| leadership(node).term);
         match leader {
-            Some(leader) => leader.propose_within(command, within).await,
+            Some(leader) => {
+                let options = ProposeOptions::new().deadline(within);
+                leader.propose_with(command, options).await
+            }
             None if running.count() == 0 => Err(ProposeError::Stopped {
                 reason: StopReason::Shutdown,
                 outcome: Outcome::NeverApplied,

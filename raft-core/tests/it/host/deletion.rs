@@ -4,6 +4,7 @@ use raft_core::MembershipChange;
 use raft_core::host::{GroupError, GroupState};
 use raft_core::id::LogIndex;
 use raft_core::message::Body;
+use raft_core::node::ProposeOptions;
 use raft_core::store::HostStore as _;
 use raft_test_support::{
     Hosts, TIMEOUT, add_learner, add_voter, assert_matches, assert_says, cluster_test, fails,
@@ -153,7 +154,7 @@ async fn a_destruction_in_the_log_admits_nothing_after_it_and_outlasts_its_leade
     .await;
     let leader = hosts.node(1, 1);
     let last = succeeds(leader.status()).await.raft.last;
-    fails(leader.propose_within("late", TIMEOUT / 4)).await;
+    fails(leader.propose_with("late", ProposeOptions::new().deadline(TIMEOUT / 4))).await;
     let status = succeeds(leader.status()).await.raft;
     assert_eq!(status.last, last);
     let aborted = MembershipChange::abort().first_step(&status.membership, status.membership_at);

@@ -83,7 +83,9 @@ async fn a_command_that_is_given_up_does_not_reverse_the_others_of_its_task() {
 
     let unrelated = async {
         sleep(SECOND / 10).await;
-        nodes[0].propose_within("line", SECOND).await
+        nodes[0]
+            .propose_with("line", ProposeOptions::new().deadline(SECOND))
+            .await
     };
     let bulk = load_in_bulk(&nodes[0], 150);
     let (is_in_order, unrelated) = soon(async { tokio::join!(bulk, unrelated) }).await;
@@ -133,7 +135,8 @@ async fn a_command_whose_deadline_passes_before_the_log_is_never_applied() {
     let before = succeeds(nodes[0].status()).await.raft.last.index;
     let began = Instant::now();
 
-    let calls = (0..100).map(|_| nodes[0].propose_within("line", SECOND));
+    let calls =
+        (0..100).map(|_| nodes[0].propose_with("line", ProposeOptions::new().deadline(SECOND)));
     let results = soon(join_all(calls)).await;
     assert!(began.elapsed() < SECOND + SECOND / 100);
 
