@@ -237,17 +237,13 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T
     decode_as(what, bytes, layout())
 }
 
-/// Encodes a typed command, and makes sure that a replica decodes it as itself. A command above
-/// [`CONTROL_BYTES_MAX`] needs `may_be_large`; its limit is then that of the node.
+/// Encodes a typed command, and makes sure that a replica decodes it as itself. The node limits its size.
 ///
 /// # Errors
 /// [`CodecError::Unencodable`], [`CodecError::UnsupportedCommand`], [`CodecError::MisreadCommand`] or
 /// [`CodecError::ChangedCommand`].
 #[doc(hidden)]
-pub fn encode_command<T: Serialize + DeserializeOwned>(
-    command: &T,
-    may_be_large: bool,
-) -> Result<Vec<u8>, CodecError> {
+pub fn encode_command<T: Serialize + DeserializeOwned>(command: &T) -> Result<Vec<u8>, CodecError> {
     let sum = match shallow_variant_sum(command) {
         Some(sum) => Some(sum),
         None => {
@@ -257,7 +253,7 @@ pub fn encode_command<T: Serialize + DeserializeOwned>(
     };
 
     let (bytes, has_names) = watch_for_names(|| encode_within("command", command, LARGE_BYTES_MAX));
-    let bytes = admit_size(bytes?, may_be_large)?;
+    let bytes = bytes?;
 
     let decoded = decode_large::<T>("command", &bytes).map_err(Box::new);
     let decoded = decoded.map_err(|source| CodecError::UnsupportedCommand { source })?;
@@ -273,7 +269,7 @@ pub fn encode_command<T: Serialize + DeserializeOwned>(
     if !has_names || exact::is_same(command, &decoded) {
         return Ok(bytes);
     }
-    admit_size(respell(command, &decoded)?, may_be_large)
+    respell(command, &decoded)
 }
 
 #[cold]
@@ -287,20 +283,6 @@ fn respell<T: Serialize + DeserializeOwned>(built: &T, misread: &T) -> Result<Ve
     exact::respell(built, misread, round_trip).map_err(|changed| CodecError::ChangedCommand {
         field: Some(changed.path).filter(|path| !path.is_empty()),
     })
-}
-
-#[inline]
-fn admit_size(command: Vec<u8>, may_be_large: bool) -> Result<Vec<u8>, CodecError> {
-    if may_be_large || command.len() <= CONTROL_BYTES_MAX {
-        return Ok(command);
-    }
-
-    let text = format!(
-        "{TOO_LARGE} {} bytes, and the limit is 1 MiB: split it, or set LARGE_COMMANDS_SINCE in the state machine",
-        command.len()
-    );
-    let source = bincode::error::EncodeError::OtherString(text);
-    Err(unencodable("command", source))
 }
 
 /// Encodes the response to a typed command, without a limit.
@@ -563,9 +545,9 @@ mod tests {
             Delete,
         }
 
-        encode_command(&vec![Some(Command::Open)], false).unwrap();
+        encode_command(&vec![Some(Command::Open)]).unwrap();
         for command in [Command::Expire, Command::Archive, Command::Delete] {
-            let error = encode_command(&vec![Some(command)], false).unwrap_err();
+            let error = encode_command(&vec![Some(command)]).unwrap_err();
             assert!(error.to_string().contains(SKIPPED), "{error}");
         }
     }
@@ -585,7 +567,7 @@ mod tests {
             }
         }
 
-        encode_command(&Command::Former(7), false).unwrap();
+        encode_command(&Command::Former(7)).unwrap();
     }
 
     #[test]
@@ -602,7 +584,7 @@ mod tests {
             serde::Deserialize::deserialize(from).map(Some)
         }
 
-        let error = encode_command(&Patch { phone: None }, false).unwrap_err();
+        let error = encode_command(&Patch { phone: None }).unwrap_err();
         assert!(matches!(error, CodecError::ChangedCommand { field: None }));
     }
 
@@ -616,7 +598,7 @@ mod tests {
     fn is_proposed<Room: Default + Serialize + DeserializeOwned>(depth: usize) -> bool {
         let all = Filter::All(Room::default());
         let mut filter = (0..depth).fold(all, |inner, _| Filter::Not(Box::new(inner)));
-        let encoded = encode_command(&filter, true);
+        let encoded = encode_command(&filter);
 
         // Dropping it whole would recurse too.
         while let Filter::Not(inner) = filter {

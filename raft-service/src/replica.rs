@@ -148,9 +148,7 @@ impl Replica {
         &self,
         command: &M::Command,
     ) -> Result<M::Response, Problem> {
-        let response = self
-            .execute(encode(command, M::LARGE_COMMANDS_SINCE.is_some())?)
-            .await?;
+        let response = self.execute(encode(command)?).await?;
         decode(&response)
     }
 
@@ -404,7 +402,6 @@ impl Proposer for Local {
 
 pub(crate) fn encode<T: serde::Serialize + serde::de::DeserializeOwned>(
     command: &T,
-    may_be_large: bool,
 ) -> Result<Bytes, Problem> {
     let rejected = |error: CodecError| {
         let status = match error {
@@ -417,7 +414,7 @@ pub(crate) fn encode<T: serde::Serialize + serde::de::DeserializeOwned>(
         };
         Problem::new(status, "refused", &error)
     };
-    let encoded = codec::encode_command(command, may_be_large);
+    let encoded = codec::encode_command(command);
     Ok(encoded.map_err(rejected)?.into())
 }
 

@@ -64,7 +64,7 @@ pub(crate) fn encode<T: Serialize + DeserializeOwned>(
     program: Option<&[u8]>,
     value: &T,
 ) -> Result<Vec<u8>, Error> {
-    let fields = codec::encode_command(value, true).map_err(|error| Error::Failed(error.into()))?;
+    let fields = codec::encode_command(value).map_err(|error| Error::Failed(error.into()))?;
     let Some(program) = program else {
         return Ok([[1].as_slice(), &fields].concat());
     };

@@ -19,9 +19,7 @@ pub(super) type Trial = fn(&mut Samples<'_>) -> Option<Vec<u8>>;
 pub(super) fn trial<T: Serialize + DeserializeOwned>(samples: &mut Samples<'_>) -> Option<Vec<u8>> {
     let command = T::deserialize(samples).ok()?;
     let encoded = codec::encode("command", &command).ok()?;
-    codec::encode_command(&command, false)
-        .is_err()
-        .then_some(encoded)
+    codec::encode_command(&command).is_err().then_some(encoded)
 }
 
 /// Leaves out the variants for which no command can be made up.

@@ -77,7 +77,7 @@ impl TypeReader {
         let writer = Writer {
             rewrite: |encoded| {
                 let command: T = codec::decode_large("command", encoded).ok()?;
-                codec::encode_command(&command, true).ok()
+                codec::encode_command(&command).ok()
             },
             trial: trial::<T>,
         };

@@ -485,7 +485,7 @@ impl<M: DurableStateMachine> StateMachine for Durable<M> {
 
     fn command_versions(&self) -> CommandVersions {
         let stamping = self.machine.stamper().map(Stamping::new).map(Arc::new);
-        command_versions::<_, M::Response>(M::COMMAND_VERSION, Some(0), M::version_of)
+        command_versions::<_, M::Response>(M::COMMAND_VERSION, M::version_of)
             .with_stamping(stamping)
     }
 
@@ -498,7 +498,6 @@ impl<M: DurableStateMachine> StateMachine for Durable<M> {
 impl<M: DurableStateMachine> TypedCommands for Durable<M> {
     type Command = M::Command;
     type Response = M::Response;
-    const LARGE_COMMANDS: bool = true;
 }
 
 impl<M: DurableStateMachine> fmt::Debug for Batch<'_, M> {

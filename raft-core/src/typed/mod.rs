@@ -6,8 +6,8 @@
 //!
 //! Both sides encode with [`crate::codec`], which is compact and not self-describing. So a command or a
 //! response cannot contain a `serde_json::Value`, or use serde's `skip_serializing_if`, `flatten`, `untagged`
-//! or `tag`, except within `raft_service::ByName`. Such a command is rejected before it is proposed. Commands and responses may be as large as
-//! entries; for commands above 1 MiB, set [`TypedStateMachine::LARGE_COMMANDS_SINCE`].
+//! or `tag`, except within `raft_service::ByName`. Such a command is rejected before it is proposed. A command may be as large as
+//! [`entry_bytes_max`](crate::config::Config::entry_bytes_max) allows.
 //!
 //! A command's encoding is stored in the log, and read again after an upgrade: add variants to an enum at
 //! its end, and never change or remove one that was ever proposed. Give new variants a new
@@ -107,7 +107,7 @@ use serde::de::DeserializeOwned;
 
 use self::panic::naming_command;
 use self::response::encode_response;
-use crate::codec::{self, CONTROL_BYTES_MAX};
+use crate::codec;
 use crate::id::LogId;
 use crate::machine_error::not_understood;
 use crate::membership::Membership;
@@ -131,14 +131,6 @@ pub trait TypedStateMachine: Send + 'static {
     /// The latest version of the commands. Increase it whenever you add commands, and let
     /// [`TypedStateMachine::version_of`] return it for them. See [`CommandVersions`].
     const COMMAND_VERSION: u16 = 0;
-
-    /// The [version](TypedStateMachine::COMMAND_VERSION) from which an encoded command may exceed 1 MiB, up to
-    /// [`entry_bytes_max`](crate::config::Config::entry_bytes_max). By default such a command is rejected,
-    /// because it would stop a member that was built with release 0.1.1.
-    ///
-    /// Use `Some(0)` for a new group. For a running one, increase the version and give the new one here. The
-    /// leader then accepts large commands once every member knows that version.
-    const LARGE_COMMANDS_SINCE: Option<u16> = None;
 
     /// The version in which `command` was added.
     fn version_of(command: &Self::Command) -> u16 {
@@ -275,11 +267,7 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
 
     /// A command that cannot be decoded is unknown.
     fn command_versions(&self) -> CommandVersions {
-        command_versions::<_, M::Response>(
-            M::COMMAND_VERSION,
-            M::LARGE_COMMANDS_SINCE,
-            M::version_of,
-        )
+        command_versions::<_, M::Response>(M::COMMAND_VERSION, M::version_of)
     }
 
     fn last_applied(&self) -> Option<LogId> {
@@ -297,16 +285,11 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
 
 fn command_versions<C: Serialize + DeserializeOwned, R: DeserializeOwned>(
     latest: u16,
-    large_since: Option<u16>,
     version_of: impl Fn(&C) -> u16 + Send + Sync + 'static,
 ) -> CommandVersions {
     CommandVersions::new(latest, move |command| {
-        let of_size = match command.len() > CONTROL_BYTES_MAX {
-            true => large_since?,
-            false => 0,
-        };
         let command = codec::decode_large("command", command).ok()?;
-        Some(version_of(&command).max(of_size))
+        Some(version_of(&command))
     })
     .with_shapes(Some(|| {
         [TypeReader::of_commands::<C>(), TypeReader::of::<R>()]

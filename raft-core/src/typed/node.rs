@@ -34,9 +34,6 @@ pub trait TypedCommands: StateMachine {
     /// The type of the responses, which the proposer gets.
     type Response: Serialize + DeserializeOwned;
 
-    /// Whether an encoded command may exceed 1 MiB. See [`TypedStateMachine::LARGE_COMMANDS_SINCE`].
-    const LARGE_COMMANDS: bool = false;
-
     /// The bytes to propose for an encoded command. By default the command as it is.
     fn proposal(command: Bytes) -> Bytes {
         command
@@ -76,13 +73,11 @@ pub enum TypedError {
 impl<M: TypedStateMachine> TypedCommands for TypedAdapter<M> {
     type Command = M::Command;
     type Response = M::Response;
-    const LARGE_COMMANDS: bool = M::LARGE_COMMANDS_SINCE.is_some();
 }
 
 impl<S: TypedCommands> TypedCommands for Sessions<S> {
     type Command = S::Command;
     type Response = S::Response;
-    const LARGE_COMMANDS: bool = S::LARGE_COMMANDS;
 
     fn proposal(command: Bytes) -> Bytes {
         plain(S::proposal(command))
@@ -190,7 +185,7 @@ const _: () = assert!(codec::LARGE_BYTES_MAX == crate::config::ENTRY_BYTES_LIMIT
 
 /// The bytes to propose for a command of the machine `S`.
 fn proposal<S: TypedCommands>(command: &S::Command) -> Result<Bytes, CodecError> {
-    let bytes = codec::encode_command(command, S::LARGE_COMMANDS)?;
+    let bytes = codec::encode_command(command)?;
     Ok(S::proposal(bytes.into()))
 }
 
@@ -211,7 +206,7 @@ mod tests {
     use crate::codec::CONTROL_BYTES_MAX;
 
     fn encoded<C: Serialize + DeserializeOwned>(command: &C) -> Result<Vec<u8>, TypedError> {
-        Ok(codec::encode_command(command, false)?)
+        Ok(codec::encode_command(command)?)
     }
 
     #[test]
@@ -224,15 +219,6 @@ mod tests {
         let text = "x".repeat(CONTROL_BYTES_MAX - 8);
         let bytes = encoded(&text).unwrap();
         assert_eq!(codec::decode::<String>("command", &bytes).unwrap(), text);
-    }
-
-    #[test]
-    fn a_command_over_the_decoders_bound_is_never_proposed() {
-        let error = encoded(&"x".repeat(CONTROL_BYTES_MAX)).unwrap_err();
-        assert_eq!(error.outcome(), Outcome::NeverApplied);
-        let text = error.to_string();
-        assert!(text.contains("limit is 1 MiB"), "{text}");
-        assert!(text.contains("LARGE_COMMANDS_SINCE"), "{text}");
     }
 
     #[test]

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::codec::CONTROL_BYTES_MAX;
 use raft_core::internal::program::{NamedPart, TypeReader, TypeShape, VariantId, Variants};
 use rmp::Marker;
 use rmp::decode::read_map_len;
@@ -58,9 +57,7 @@ impl<'a> Encoded<'a> {
             }
         }
 
-        let adapted = self.without(&fields, Appendix::Written)?;
-        let becomes_large = (self.bytes.len()..adapted.len()).contains(&CONTROL_BYTES_MAX);
-        (!becomes_large).then_some(adapted)
+        self.without(&fields, Appendix::Written)
     }
 
     fn have_defaults(self, fields: &Variants) -> bool {

@@ -157,7 +157,7 @@ pub(super) fn echoed<T: Serialize + DeserializeOwned + Send + Sync + 'static>(
     let committed = Committed {
         id: LogId::new(Term::new(1), LogIndex::new(1)),
         time: ClusterTime::default(),
-        command: codec::encode_command(command, false).unwrap().into(),
+        command: codec::encode_command(command).unwrap().into(),
     };
 
     let mut machine = InMemory::new(Echo::<T>(PhantomData));
@@ -361,7 +361,7 @@ fn check_values(mut check: impl FnMut(&Any, bool) -> &'static str) -> Vec<&'stat
 fn a_command_is_applied_as_it_was_built_or_rejected_and_keeps_its_bytes_if_they_work() {
     let fates = check_values(|value, is_lossy| {
         let command = (7_u8, ByName::new(value.clone()));
-        let bytes = match codec::encode_command(&command, false) {
+        let bytes = match codec::encode_command(&command) {
             Err(CodecError::ChangedCommand { .. }) if is_lossy => return "rejected",
             encoded => encoded.unwrap_or_else(|error| panic!("{value:?}: {error}")),
         };

@@ -98,7 +98,7 @@ fn the_bytes_of_a_mark_are_pinned_in_a_command_and_in_a_response() {
     type Cleared = ByName<Option<Option<u8>>>;
     let cleared: Cleared = ByName(Some(None));
 
-    let bytes = codec::encode_command(&cleared, false).unwrap();
+    let bytes = codec::encode_command(&cleared).unwrap();
     assert_eq!(bytes, b"\x05\0\0\0\0\0\0\0\x02\xd5S\x00\x01");
     assert_eq!(as_command(&bytes), Ok(*cleared));
 
@@ -140,7 +140,7 @@ fn the_depth_is_limited() {
 fn a_value_that_would_overflow_the_stack_is_not_encoded() {
     let mut value = ByName((0..200_000).fold(Value::Null, |inner, _| Value::Array(vec![inner])));
 
-    let error = codec::encode_command(&value, true).unwrap_err();
+    let error = codec::encode_command(&value).unwrap_err();
     assert!(error.to_string().contains("nested too deeply"), "{error}");
 
     // Dropping it whole would recurse too.
@@ -178,7 +178,7 @@ fn proposed<Old: DeserializeOwned, New: Serialize + DeserializeOwned>(
         &found - &used
     };
 
-    let bytes = codec::encode_command(command, false).unwrap();
+    let bytes = codec::encode_command(command).unwrap();
     let encoded = Encoded {
         shape: &shape,
         reader: TypeReader::of_commands::<New>(),

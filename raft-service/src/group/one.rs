@@ -71,10 +71,8 @@ impl<S: Replicated> Group<S> {
     }
 
     pub(crate) fn of_replica(replica: Replica, state: &InMemory<S>) -> Self {
-        Self::pinned(Local {
-            replica,
-            view: state.view(),
-        })
+        let view = state.view();
+        Self::of(Target::pinned(Local { replica, view }))
     }
 }
 
@@ -447,7 +445,7 @@ impl<S: TypedState> Group<S> {
 
     fn submission(&self, name: Option<Name>, command: &S::Command) -> Result<Submission, Problem> {
         Ok(Submission {
-            command: encode(command, S::HAS_LARGE_COMMANDS)?,
+            command: encode(command)?,
             name,
             limits: self.target.limits,
             sessions_since: S::USES_SESSIONS_FROM,
@@ -498,10 +496,6 @@ impl<S> Group<S> {
 
     pub(crate) fn of_link(link: Arc<Link>) -> Self {
         Self::of(Target::in_service(link, GroupId::default()))
-    }
-
-    pub(crate) fn pinned(local: Local) -> Self {
-        Self::of(Target::pinned(local))
     }
 
     pub(super) fn of(target: Target) -> Self {

@@ -22,9 +22,6 @@ pub trait TypedState: sealed::Sealed + 'static {
     /// The argument of a [read](crate::Group::read): the [`Replicated`] state, or the reader that was opened with the machine.
     type View;
 
-    /// Whether a command may exceed 1 MiB.
-    #[doc(hidden)]
-    const HAS_LARGE_COMMANDS: bool;
     /// The command version from which every member has sessions. `None` if the commands need none.
     #[doc(hidden)]
     const USES_SESSIONS_FROM: Option<u16>;
@@ -57,7 +54,6 @@ impl<S: Replicated> TypedState for S {
     type Response = S::Response;
     type View = S;
 
-    const HAS_LARGE_COMMANDS: bool = S::LARGE_COMMANDS_SINCE.is_some();
     const USES_SESSIONS_FROM: Option<u16> = match S::IDEMPOTENT {
         true => None,
         false => Some(S::SESSIONS_SINCE),
@@ -79,7 +75,6 @@ impl<M: TypedStateMachine, R: 'static> TypedState for Machine<M, R> {
     type Response = M::Response;
     type View = R;
 
-    const HAS_LARGE_COMMANDS: bool = M::LARGE_COMMANDS_SINCE.is_some();
     const USES_SESSIONS_FROM: Option<u16> = Some(0);
 
     fn older_command(_: M::Command) -> Option<M::Command> {
@@ -96,7 +91,6 @@ impl<M: DurableStateMachine, R: 'static> TypedState for OnDisk<M, R> {
     type Response = M::Response;
     type View = R;
 
-    const HAS_LARGE_COMMANDS: bool = true;
     const USES_SESSIONS_FROM: Option<u16> = Some(0);
 
     fn older_command(_: M::Command) -> Option<M::Command> {

@@ -145,9 +145,6 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// ```
     const COMMAND_VERSION: u16 = 0;
 
-    /// The version from which a command may exceed 1 MiB. See [`TypedStateMachine::LARGE_COMMANDS_SINCE`].
-    const LARGE_COMMANDS_SINCE: Option<u16> = None;
-
     /// Whether it is harmless to apply any command twice, even with other commands in between. Commands are then retried
     /// without a session, so members need no [`Sessions`](raft_core::sessions::Sessions).
     const IDEMPOTENT: bool = false;
@@ -181,8 +178,8 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// | is always null, empty, zero or `false` | The state loads, unless the program fills a missing field of that struct with any other default, or the zero is in an `Option`. |
     /// | is retired, or the configuration key `accept_loss` names it | The state loads, with a warning in the log. |
     /// | is in a backup | The backup loads. Without `--yes`, `raftctl restore` lists the fields. |
-    /// | is in a state of release 0.1.4 | The state loads, unless the struct has a new field of a similar type. |
-    /// | is in an older state, or in JSON | The state loads. |
+    /// | is in a state with format revision 1 | The state loads, unless the struct has a new field of a similar type. |
+    /// | is in a state without a revision, or in JSON | The state loads. |
     /// | in any other case | The state is rejected. A running member waits for an upgrade. |
     ///
     /// Only stored data counts, so two losses go unnoticed:
@@ -377,7 +374,6 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
     type Command = S::Command;
     type Response = S::Response;
     const COMMAND_VERSION: u16 = S::COMMAND_VERSION;
-    const LARGE_COMMANDS_SINCE: Option<u16> = S::LARGE_COMMANDS_SINCE;
 
     fn version_of(command: &S::Command) -> u16 {
         S::version_of(command)

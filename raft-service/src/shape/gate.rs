@@ -269,7 +269,7 @@ impl ProgramHooks for Gate {
     fn can_run_on(&self, process: NodeId, command_version: u16) -> bool {
         let known = self.known.read();
         let Some(lacked) = known.lacked.get(&process) else {
-            // A release before 0.1.4 announces nothing.
+            // Nothing is known of a process that has not announced its program.
             return command_version == 0;
         };
 
@@ -304,7 +304,7 @@ mod tests {
             record.peers.insert(peer, former.clone());
             let (gate, _inbox) = Gate::new(&record, is_host);
             let admission = |limit| {
-                let payload = encode_command::<Command>(&ByName::new(limit), false).unwrap();
+                let payload = encode_command::<Command>(&ByName::new(limit)).unwrap();
                 gate.admit_to(GroupId::default(), &payload.into(), &|| Some(0), None)
             };
 

@@ -154,7 +154,6 @@ impl<M: AsyncStateMachine> TypedStateMachine for Async<M> {
     type Response = M::Response;
 
     const COMMAND_VERSION: u16 = M::COMMAND_VERSION;
-    const LARGE_COMMANDS_SINCE: Option<u16> = Some(0);
 
     fn version_of(command: &M::Command) -> u16 {
         M::version_of(command)

@@ -204,14 +204,12 @@ fn wrappers_have_the_backup_kind_of_their_machine() {
     assert_eq!(machine.backup_kind(), "a name of its own");
 }
 
-/// Responds with its command. A `VERSION` of one takes large commands.
-struct Echo<const VERSION: u16>;
+/// Responds with its command.
+struct Echo;
 
-impl<const VERSION: u16> TypedStateMachine for Echo<VERSION> {
+impl TypedStateMachine for Echo {
     type Command = String;
     type Response = String;
-    const COMMAND_VERSION: u16 = VERSION;
-    const LARGE_COMMANDS_SINCE: Option<u16> = if VERSION == 0 { None } else { Some(1) };
 
     fn apply(&mut self, _: EntryMeta, text: String) -> String {
         text
@@ -230,23 +228,17 @@ impl<const VERSION: u16> TypedStateMachine for Echo<VERSION> {
 async fn a_large_command_is_limited_only_by_the_size_of_an_entry() {
     let mut cluster = Cluster::stopped(1).await;
     cluster.config.entry_bytes_max = 2 * codec::CONTROL_BYTES_MAX;
-    let node = start(&cluster, Sessions::new(TypedAdapter(Echo::<1>))).await;
+    let node = start(&cluster, Sessions::new(TypedAdapter(Echo))).await;
     let text = "x".repeat(cluster.config.entry_bytes_max - 8);
     assert!(node.propose(&text).await.unwrap().1 == text);
     let error = node.propose(&(text + "x")).await.unwrap_err();
     assert_says(error, "entry_bytes_max");
 }
 
-/// A member of an earlier version may be unable to decode it.
+/// So it waits for no member's upgrade, and every member applies it.
 #[test]
-fn a_large_command_has_the_version_that_allows_it() {
-    let [small, large] = [1, codec::CONTROL_BYTES_MAX].map(|bytes| {
-        codec::encode_command(&"x".repeat(bytes), true)
-            .unwrap()
-            .into()
-    });
-    let earlier = TypedAdapter(Echo::<0>).command_versions();
-    let later = TypedAdapter(Echo::<1>).command_versions();
-    assert_eq!((earlier.of(&small), earlier.of(&large)), (Some(0), None));
-    assert_eq!((later.of(&small), later.of(&large)), (Some(0), Some(1)));
+fn the_size_of_a_command_does_not_raise_its_version() {
+    let large = codec::encode_command(&"x".repeat(codec::CONTROL_BYTES_MAX)).unwrap();
+    let versions = TypedAdapter(Echo).command_versions();
+    assert_eq!(versions.of(&large.into()), Some(0));
 }

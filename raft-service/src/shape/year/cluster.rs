@@ -239,7 +239,7 @@ impl Cluster {
     /// Panics if a running member cannot apply a command that has passed the gate.
     pub(super) fn propose(&mut self, id: usize, group: usize, write: &Write) -> Proposed {
         self.nodes[id].enter();
-        let Ok(encoded) = codec::encode_command(&write.command(), false) else {
+        let Ok(encoded) = codec::encode_command(&write.command()) else {
             return Proposed::Unencodable;
         };
 

@@ -23,7 +23,7 @@ pub(super) fn comes_from_command<C: Command>(
     word: &str,
     probe: &mut Probe<'_>,
 ) -> Result<bool, Error> {
-    let Ok(bytes) = codec::encode_command(&entry.command, true) else {
+    let Ok(bytes) = codec::encode_command(&entry.command) else {
         return Ok(false);
     };
     let misspelt = misspell(word);

@@ -1,6 +1,6 @@
 //! Answers requests on one [`Host`].
 //!
-//! The ranges have no sessions, which hosts of release 0.1.2 could not read. So this uses `Node`, and not `raft_service::Group`.
+//! The ranges have no sessions, so this uses `Node`, and not `raft_service::Group`.
 
 use std::time::Duration;
 
@@ -93,7 +93,7 @@ impl Server {
     async fn propose(&self, range: Key, command: &Command) -> Result<Reply, Error> {
         // A follower forwards the command, so clients need not know the leader.
         let options = ProposeOptions::new().forward();
-        let command = codec::encode_command(command, false).map_err(Error::rejected)?;
+        let command = codec::encode_command(command).map_err(Error::rejected)?;
         match self.node(range)?.propose_with(command, options).await {
             Ok(applied) => {
                 match codec::decode_response(&applied.response).map_err(Error::unknown)? {
