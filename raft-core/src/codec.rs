@@ -15,6 +15,7 @@ pub(crate) mod stack;
 pub(crate) mod variant_sum;
 
 use std::cell::Cell;
+use std::io;
 
 use bincode::config::{Configuration, Fixint, LittleEndian};
 use bincode::de::read::{BorrowReader, Reader, SliceReader};
@@ -98,12 +99,10 @@ impl CodecError {
         let Self::Unencodable { source, .. } = self else {
             return false;
         };
-        matches!(&**source, bincode::error::EncodeError::OtherString(text) if !text.starts_with(TOO_LARGE))
+        matches!(**source, bincode::error::EncodeError::OtherString(_))
     }
 }
 
-/// Begins the message for a value above a limit.
-const TOO_LARGE: &str = "it takes";
 const SKIPPED: &str =
     "move each variant that has serde's `skip` or `skip_deserializing` to the end of its enum";
 const CHANGED: &str = "its `Deserialize` does not read back what its `Serialize` writes. The usual causes are `untagged` \
@@ -138,6 +137,7 @@ fn describe_encoding(error: &bincode::error::EncodeError) -> String {
     match error {
         EncodeError::OtherString(text) => text.clone(),
         EncodeError::Other(text) => (*text).to_owned(),
+        EncodeError::Io { inner, .. } => inner.to_string(),
         other => other.to_string(),
     }
 }
@@ -209,8 +209,14 @@ fn check_size(what: &'static str, bytes: usize, bytes_max: usize) -> Result<(), 
 
 #[cold]
 fn too_large(what: &'static str, bytes: usize, bytes_max: usize) -> CodecError {
-    let text = format!("{TOO_LARGE} {bytes} bytes, and the limit is {bytes_max}");
-    unencodable(what, bincode::error::EncodeError::OtherString(text))
+    let text = format!("it takes {bytes} bytes, and the limit is {bytes_max}");
+
+    // `OtherString` is for the errors of a value's own `Serialize`.
+    let source = bincode::error::EncodeError::Io {
+        inner: io::Error::new(io::ErrorKind::FileTooLarge, text),
+        index: bytes_max,
+    };
+    unencodable(what, source)
 }
 
 fn unencodable(what: &'static str, source: bincode::error::EncodeError) -> CodecError {
@@ -478,6 +484,26 @@ const UNLIMITED: Configuration<LittleEndian, Fixint> =
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_invalid_value_is_told_from_a_large_one_whatever_its_message() {
+        struct Invalid;
+
+        impl Serialize for Invalid {
+            fn serialize<S: serde::Serializer>(&self, _: S) -> Result<S::Ok, S::Error> {
+                Err(serde::ser::Error::custom("it takes two"))
+            }
+        }
+
+        assert!(encode("value", &Invalid).unwrap_err().is_invalid_value());
+
+        let large = encode("text", &"x".repeat(CONTROL_BYTES_MAX)).unwrap_err();
+        assert!(!large.is_invalid_value());
+        assert_eq!(
+            large.to_string(),
+            "cannot encode text: it takes 1048584 bytes, and the limit is 1048576"
+        );
+    }
 
     #[test]
     fn errors_are_plain_text_without_a_cause_of_bincode() {
