@@ -1,7 +1,7 @@
 //! The facts about a core's log by which a host decides about its replica's data.
 
 use crate::consensus::{Raft, Recovery};
-use crate::id::{ChainLink, FoundingId, Incarnation, LogId, LogIndex, NodeId};
+use crate::id::{ChainLink, FoundingId, Incarnation, LogId, LogIndex};
 
 /// The extent of a replica's log.
 #[derive(Clone, Copy, Debug)]
@@ -50,16 +50,6 @@ impl Raft {
     pub(crate) fn has_final_membership(&self) -> bool {
         let state = &self.state;
         state.memberships.current_at().index <= state.committed.min(state.log.durable())
-    }
-
-    /// The entry of the last committed membership, if `node` is not a member there or in any later entry.
-    pub(crate) fn removal_of(&self, node: NodeId) -> Option<LogId> {
-        self.state.removal_of(node)
-    }
-
-    /// The entry that has removed this node, according to a member that has rejected its pre-vote.
-    pub(crate) fn reported_removal(&self) -> Option<LogId> {
-        self.state.removed
     }
 }
 

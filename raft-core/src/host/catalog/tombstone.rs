@@ -93,7 +93,7 @@ impl Tombstone {
     }
 
     /// As [`Self::reaches`], for the replica that has sent `origin`.
-    pub(in crate::host) fn reaches_origin(&self, holder: NodeId, origin: &Origin) -> bool {
+    fn reaches_origin(&self, holder: NodeId, origin: &Origin) -> bool {
         let membership = origin.membership.as_ref();
         !origin.is_revived && membership.is_some_and(|it| self.reaches(holder, origin.since, it))
     }

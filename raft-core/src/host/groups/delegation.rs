@@ -1,6 +1,6 @@
 //! Lets a follower delegate its election timer to the link with its leader's host, so that an idle group sends nothing.
 //!
-//! A follower that gets a heartbeat of its leader says `Follows`, and stops its timer. The leader's host accepts that, or
+//! A follower that gets a heartbeat of its leader says `FollowsAs`, and stops its timer. The leader's host accepts that, or
 //! answers `Ends`. Either host says `Ends` as soon as its replica no longer has that role in that term. The follower's host
 //! also says it when the leader's host has: so the follower's last notice always tells its state.
 //!
@@ -49,14 +49,8 @@ impl<D: Driver> Groups<D> {
         peer_state.delegation = Delegation::Follows(term);
         hosted.replica.set_contact(leader, Contact::Delegated);
 
-        let notice = match self.is_of_first_revision(leader) {
-            true => Notice::Follows(term),
-            false => Notice::FollowsAs {
-                term,
-                label: self.label_checksum(hosted.key),
-            },
-        };
-        self.notify(leader, group, notice);
+        let label = self.label_checksum(hosted.key);
+        self.notify(leader, group, Notice::FollowsAs { term, label });
     }
 
     pub(super) fn on_follows(&mut self, from: NodeId, group: GroupId, term: Term) {

@@ -8,7 +8,6 @@ use super::driver::Driver;
 use super::neighbor::Neighbor;
 use super::slots::Hosted;
 use super::state::Groups;
-use crate::host::catalog::{Cause, Tombstone};
 use crate::host::link::notice::{HostHeartbeat, Notice, REVISION};
 use crate::host::link::{Link, LinkLimits};
 use crate::host::status::{HostEvent, LinkState};
@@ -58,24 +57,15 @@ impl<D: Driver> Groups<D> {
         self.link_state(peer) == LinkState::Lone
     }
 
-    /// Whether the link with `peer` is up, and its build knows only the notices of revision 0.
-    pub(super) fn is_of_first_revision(&self, peer: NodeId) -> bool {
-        let neighbor = self.neighbors.get(&peer);
-        neighbor.is_some_and(|it| it.link.is_up() && it.revision == 0)
-    }
-
     /// Whether the link takes a notice that the peer's next message would cause again.
     pub(super) fn has_room_for_notices(&self, peer: NodeId) -> bool {
         let neighbor = self.neighbors.get(&peer);
         neighbor.is_some_and(|it| it.link.backlog() < self.settings.notices_max)
     }
 
-    /// Tells a different host something about a group, if the link is up and the host knows the notice. If the link is down,
-    /// both begin again when it is up.
+    /// Tells a different host something about a group, if the link is up. If the link is down, both begin again when it is up.
     pub(super) fn notify(&mut self, peer: NodeId, group: GroupId, notice: Notice) {
-        if let Some(neighbor) = self.neighbors.get_mut(&peer)
-            && notice.revision() <= neighbor.revision
-        {
+        if let Some(neighbor) = self.neighbors.get_mut(&peer) {
             neighbor.link.notify(self.now, group, notice);
             self.links_busy_at = self.now;
         }
@@ -105,6 +95,11 @@ impl<D: Driver> Groups<D> {
         let Some(mut heartbeat) = HostHeartbeat::decode(data) else {
             return tracing::warn!(peer = %from, "dropped an invalid message from a host");
         };
+        if heartbeat.revision == 0 {
+            return self.reject_old_host(from);
+        }
+        self.old_hosts.remove(&from);
+
         let may_link = self.neighbors.contains_key(&from)
             || (heartbeat.is_needed && self.neighbors.len() < NEIGHBORS_MAX && from != self.id());
         if self.opening > 0 || !may_link {
@@ -122,7 +117,6 @@ impl<D: Driver> Groups<D> {
         if counts {
             (neighbor.last_contact, neighbor.has_lone_nodes) = (Some(now), false);
             neighbor.is_draining = heartbeat.is_draining;
-            neighbor.revision = heartbeat.revision;
             neighbor.meter.hear(now, &heartbeat);
             self.driver.heard(from, now);
             self.note_condition(from, heartbeat.condition);
@@ -140,9 +134,20 @@ impl<D: Driver> Groups<D> {
         }
     }
 
+    /// A host of revision 0 compares no labels, and erases a replica without evidence. Its heartbeats are ignored, so neither
+    /// end of the link comes up, and each host treats the other as down.
+    #[cold]
+    fn reject_old_host(&mut self, peer: NodeId) {
+        if self.old_hosts.len() < NEIGHBORS_MAX && self.old_hosts.insert(peer) {
+            tracing::error!(
+                %peer,
+                "rejected a host whose release is too old for this one, so it counts as down: upgrade to 0.1.8 first, on every host"
+            );
+        }
+    }
+
     fn on_notice(&mut self, from: NodeId, group: GroupId, notice: Notice) {
         match notice {
-            Notice::Follows(term) => self.on_follows(from, group, term),
             Notice::Ends(term) => self.on_ends(from, group, term),
             Notice::Committed(relayed) => self.on_relayed(from, group, &relayed),
             Notice::Unknown => {
@@ -153,20 +158,6 @@ impl<D: Driver> Groups<D> {
             Notice::Present => {
                 self.note_present(from, group);
                 self.on_present(from, group);
-            }
-            Notice::Ask => self.on_ask(from, group),
-            Notice::Removed(removal) => self.on_removed(group, removal),
-            Notice::Destroyed(founding, epoch) => {
-                let cause = Cause::Destroyed;
-                self.on_tombstone(
-                    from,
-                    group,
-                    Tombstone {
-                        founding,
-                        epoch,
-                        cause,
-                    },
-                );
             }
             Notice::FollowsAs { term, label } => self.on_follows_as(from, group, term, label),
             Notice::Identify(theirs) => self.on_identify(from, group, theirs.as_ref()),
@@ -186,6 +177,9 @@ impl<D: Driver> Groups<D> {
                 founding,
                 epoch,
             } => self.on_replaceable(group, serial, founding, epoch),
+            Notice::Follows(_) | Notice::Ask | Notice::Removed(_) | Notice::Destroyed(..) => {
+                tracing::warn!(peer = %from, %group, "dropped an invalid notice from a host");
+            }
         }
     }
 

@@ -37,8 +37,6 @@ pub(super) struct Neighbor {
     /// The flags of its last heartbeat.
     pub(super) needs_link: bool,
     pub(super) is_draining: bool,
-    /// The revision in its last heartbeat that has counted.
-    pub(super) revision: u8,
     /// The number of replicas that have it as a peer.
     pub(super) groups: usize,
     /// The number of those that have the internal label.
@@ -80,7 +78,6 @@ impl Neighbor {
             broken_at: None,
             needs_link: false,
             is_draining: false,
-            revision: 0,
             groups: 0,
             internal_groups: 0,
             asked_until: None,

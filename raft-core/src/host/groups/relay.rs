@@ -20,7 +20,6 @@ impl<D: Driver> Groups<D> {
             let has_room = neighbor.link.backlog() < self.settings.notices_max / 2;
             if has_room
                 && neighbor.link.is_up()
-                && neighbor.revision > 0
                 && let Some(message) = hosted.replica.raft_mut().take_relayed_heartbeat(peer)
                 && let Body::Heartbeat {
                     commit,

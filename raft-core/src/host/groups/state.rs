@@ -67,6 +67,8 @@ pub struct Groups<D: Driver> {
     pub(super) stated: BTreeMap<NodeId, (String, u64)>,
     /// The address that each lone node has stated in its group. Its connection may outlast a restart of the replica.
     pub(super) stated_by_lone: BTreeMap<(GroupId, NodeId), String>,
+    /// The hosts that were reported as too old, and have sent no valid heartbeat since.
+    pub(super) old_hosts: BTreeSet<NodeId>,
     pub(super) next_heartbeat: Timestamp,
     /// The time at which a link last changed, or carried a notice.
     pub(super) links_busy_at: Timestamp,
@@ -266,6 +268,7 @@ impl<D: Driver> Groups<D> {
             neighbors: BTreeMap::new(),
             stated: BTreeMap::new(),
             stated_by_lone: BTreeMap::new(),
+            old_hosts: BTreeSet::new(),
             next_heartbeat: now,
             links_busy_at: now,
             has_new_addresses: false,

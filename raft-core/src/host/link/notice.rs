@@ -30,7 +30,7 @@ pub(crate) struct HostHeartbeat {
     /// Whether the sender has any use for the link.
     pub(crate) is_needed: bool,
     pub(crate) is_draining: bool,
-    /// The sender's [`REVISION`]. This field and the following ones are zero if the sender's build lacks them.
+    /// The sender's [`REVISION`]. It is zero if the sender's build lacks the field, and such a host is rejected.
     pub(crate) revision: u8,
     pub(crate) condition: Option<HostCondition>,
     /// The sender's time, in milliseconds.
@@ -51,9 +51,11 @@ pub(crate) struct HostCondition {
 }
 
 /// A fact about one group. Within a generation of the link, each arrives once, and in order.
+///
+/// The position of a variant is its encoding, so the retired ones stay. No host sends them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Notice {
-    /// The sender follows the receiver in this term, and has stopped its election timer.
+    /// Retired.
     Follows(Term),
     /// The delegation in this term is over, or is rejected.
     Ends(Term),
@@ -63,25 +65,24 @@ pub(crate) enum Notice {
     Create(Bytes),
     /// The sender runs a replica of the group.
     Present,
-    /// The sender has no leader, and asks whether it is still a member.
+    /// Retired.
     Ask,
-    /// The answer to `Ask`, if the receiver is not a member.
+    /// Retired.
     Removed(Removal),
-    /// The group with this bootstrap id was destroyed, in this recovery epoch.
+    /// Retired.
     Destroyed(Option<FoundingId>, RecoveryEpoch),
-
-    /// Replaces `Follows`, with the checksum of the sender's label. This notice and the following ones are of revision 1.
+    /// The sender follows the receiver in this term, and has stopped its election timer. `label` is the checksum of its label.
     FollowsAs { term: Term, label: u32 },
     /// Asks for `Identity`, and tells the sender's own unless its record is lost.
     Identify(Option<Introduction>),
     /// The group, as the sender's replica knows it.
     Identity(Introduction),
-    /// Replaces `Ask`, with the last committed entry and the last entry of the sender's log.
+    /// The sender has no leader, and asks whether it is still a member. It names its last committed entry and its last entry.
     AskAfter {
         committed: ChainLink,
         last: ChainLink,
     },
-    /// Replaces `Removed`. The sender's log does not contradict the committed entry in the question.
+    /// Answers `AskAfter`: the receiver is not a member, and the sender's log does not contradict the committed entry in the question.
     RemovedAfter {
         removal: Removal,
         /// The index of the sender's last committed membership.
@@ -91,7 +92,7 @@ pub(crate) enum Notice {
     },
     /// Asks the leader to destroy the group, with the tombstone that the sender would make on its own word.
     Destroy(Tombstone),
-    /// Replaces `Destroyed`, with the evidence.
+    /// The group was destroyed, with this evidence.
     Tombstone(Tombstone),
     /// Corruption has stopped the start of the sender's replica that has this serial number.
     Corrupt { serial: u32 },
@@ -151,31 +152,6 @@ impl HostHeartbeat {
 }
 
 impl Notice {
-    /// The first revision that knows the notice.
-    pub(crate) fn revision(&self) -> u8 {
-        match self {
-            Self::Follows(_)
-            | Self::Ends(_)
-            | Self::Unknown
-            | Self::Create(_)
-            | Self::Present
-            | Self::Ask
-            | Self::Removed(_)
-            | Self::Destroyed(..) => 0,
-            Self::FollowsAs { .. }
-            | Self::Identify(_)
-            | Self::Identity(_)
-            | Self::AskAfter { .. }
-            | Self::RemovedAfter { .. }
-            | Self::Destroy(_)
-            | Self::Tombstone(_)
-            | Self::Corrupt { .. }
-            | Self::Replaceable { .. }
-            | Self::Committed(_)
-            | Self::AskThese(_) => 1,
-        }
-    }
-
     /// The size of the notice in a heartbeat, at most.
     pub(crate) fn bytes(&self) -> usize {
         const FIXED: usize = 48;

@@ -473,7 +473,7 @@ fn the_bytes_of_the_later_notices_are_those_of_revision_1() {
     ];
     let encoded = notices.map(|notice| {
         let bytes = crate::codec::encode("notice", &notice).unwrap();
-        assert!(notice.revision() == 1 && size_of::<GroupId>() + bytes.len() <= notice.bytes());
+        assert!(size_of::<GroupId>() + bytes.len() <= notice.bytes());
         hex(&bytes)
     });
     let expected = [

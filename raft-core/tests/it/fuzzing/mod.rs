@@ -146,17 +146,21 @@ fn the_inputs_of_heartbeats_find_no_fault() {
     let members = Membership::of_voters([(1, "a"), (2, "b")]).unwrap();
     let since = LogId::new(Term::new(1), LogIndex::FIRST);
     let origin = codec::encode("origin", &("orders", 0_u64, since, Some(members))).unwrap();
+    let removal = (None::<u64>, 0_u64, since);
     // Each notice is its group, the number of its kind, and its fields.
     let notices = [
         (
             "follows",
-            codec::encode("notice", &(1_u64, 0_u32, Term::new(2))),
+            codec::encode("notice", &(1_u64, 8_u32, Term::new(2), 0_u32)),
         ),
         ("unknown", codec::encode("notice", &(1_u64, 2_u32))),
         ("create", codec::encode("notice", &(3_u64, 3_u32, origin))),
         (
             "removed",
-            codec::encode("notice", &(2_u64, 6_u32, None::<u64>, 0_u64, since)),
+            codec::encode(
+                "notice",
+                &(2_u64, 12_u32, removal, since.index, None::<ChainLink>),
+            ),
         ),
     ];
     let seeds = notices.map(|(name, notice)| {

@@ -16,6 +16,7 @@ mod passing_errors;
 mod queries;
 mod removal;
 mod repair;
+mod revisions;
 mod set_aside;
 mod start;
 mod threads;

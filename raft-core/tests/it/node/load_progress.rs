@@ -16,10 +16,10 @@ const PIECE_TAKES: Duration = Duration::from_secs(60);
 static LINES: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 /// The lines that this process has logged at the default level.
-pub(super) struct Log;
+pub(crate) struct Log;
 
 impl Log {
-    pub(super) fn collect() -> Self {
+    pub(crate) fn collect() -> Self {
         tracing_subscriber::fmt()
             .with_ansi(false)
             .with_writer(|| Self)
@@ -27,7 +27,7 @@ impl Log {
         Self
     }
 
-    pub(super) fn lines_with(&self, words: &str) -> Vec<String> {
+    pub(crate) fn lines_with(&self, words: &str) -> Vec<String> {
         let mut lines = LINES.lock().clone();
         lines.retain(|line| line.contains(words));
         lines

@@ -25,7 +25,7 @@ mod jumps;
 mod large_state;
 mod leading;
 mod limits;
-mod load_progress;
+pub(crate) mod load_progress;
 mod membership;
 mod misuse;
 mod on_disk;

@@ -133,7 +133,7 @@ impl<D: Driver> Groups<D> {
     /// Answers `peer`, which has sent something for a group that does not run here.
     pub(in crate::host::groups) fn say_unknown(&mut self, peer: NodeId, group: GroupId) {
         let slot = self.slots.key_of(group).and_then(|key| self.slots.get(key));
-        let destruction = self.destruction_notice(peer, group, None);
+        let destruction = self.destruction_notice(group);
         // An invitation would be dropped now, and repeated only much later. The next message asks again.
         let is_changing = slot.is_some_and(|it| match it.stage {
             Stage::Queued | Stage::Starting(_) => true,
@@ -185,11 +185,10 @@ impl<D: Driver> Groups<D> {
         if !Self::may_invite(hosted) {
             return;
         }
-        let mut origin = self.current_origin(hosted);
+        let origin = self.current_origin(hosted);
         if !origin.names(peer) {
             return;
         }
-        origin.is_revived &= !self.is_of_first_revision(peer);
         match origin.encode() {
             Ok(origin) => self.notify(peer, hosted.group, Notice::Create(origin)),
             Err(error) => tracing::error!(group = %hosted.group, %error, "cannot create a replica"),
@@ -215,7 +214,7 @@ impl<D: Driver> Groups<D> {
             return tracing::warn!(peer = %from, %group, "dropped an invalid notice from a host");
         };
 
-        let destruction = self.destruction_notice(from, group, Some(&origin));
+        let destruction = self.destruction_notice(group);
         if let Some(key) = self.slots.key_of(group) {
             self.learn_label(key, &origin);
             self.ask_for_repair(from, group);

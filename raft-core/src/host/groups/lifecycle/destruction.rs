@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use crate::change::MembershipChange;
 use crate::consensus::RoleName;
-use crate::host::catalog::{Cause, Origin, Tombstone};
+use crate::host::catalog::{Cause, Tombstone};
 use crate::host::error::{DestroyedGroup, GroupError};
 use crate::host::groups::agenda::Task;
 use crate::host::groups::deletion::{Evidence, decide};
@@ -116,9 +116,7 @@ impl<D: Driver> Groups<D> {
             Some(leader) if leader == self.id() => {
                 request_change(hosted, MembershipChange::destroy());
             }
-            Some(leader) if self.is_lone_node(leader) || self.is_of_first_revision(leader) => {
-                return false;
-            }
+            Some(leader) if self.is_lone_node(leader) => return false,
             Some(leader) => {
                 let request = Notice::Destroy(Tombstone {
                     founding: hosted.founding(),
@@ -195,26 +193,9 @@ impl<D: Driver> Groups<D> {
         })
     }
 
-    /// The notice that tells `peer` of the group's destruction. `invitation` is the peer's membership, if it has sent that.
-    pub(super) fn destruction_notice(
-        &self,
-        peer: NodeId,
-        group: GroupId,
-        invitation: Option<&Origin>,
-    ) -> Option<Notice> {
-        let tombstone = self.destruction(group)?;
-        if !self.is_of_first_revision(peer) {
-            return Some(Notice::Tombstone(tombstone));
-        }
-        // Such a host erases its replica without a check, so this one makes the check.
-        let applies = match invitation {
-            _ if tombstone.founding.is_none() => true,
-            Some(origin) => {
-                origin.founding().is_none() || tombstone.reaches_origin(self.id(), origin)
-            }
-            None => matches!(tombstone.cause, Cause::DestroyedInLog { .. }),
-        };
-        applies.then_some(Notice::Destroyed(tombstone.founding, tombstone.epoch))
+    /// The notice that tells a member of the group's destruction.
+    pub(super) fn destruction_notice(&self, group: GroupId) -> Option<Notice> {
+        self.destruction(group).map(Notice::Tombstone)
     }
 
     pub(in crate::host::groups) fn on_tombstone(

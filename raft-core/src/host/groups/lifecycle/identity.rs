@@ -4,7 +4,7 @@
 //! the two have compared their labels and initial members. The first election needs every initial voter, so one bootstrap id
 //! never gets two labels. A follower also tells each leader its label, which finds the differences that are already stored.
 //!
-//! A lone node has no label, and a host of the first revision does not tell it. Only their bootstrap ids are compared.
+//! A lone node has no label, so only its bootstrap id is compared.
 
 use bytes::Bytes;
 
@@ -77,7 +77,7 @@ impl<D: Driver> Groups<D> {
             Match::Same(incarnation) => is_identified || incarnation == message.incarnation,
             Match::Different => false,
         };
-        if agrees || self.is_of_first_revision(from) {
+        if agrees {
             return Some(message);
         }
 

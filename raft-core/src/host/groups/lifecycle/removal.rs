@@ -35,12 +35,9 @@ impl<D: Driver> Groups<D> {
         peer: NodeId,
     ) {
         let history = hosted.replica.raft().history();
-        let question = match self.is_of_first_revision(peer) {
-            true => Notice::Ask,
-            false => Notice::AskAfter {
-                committed: history.committed,
-                last: history.last,
-            },
+        let question = Notice::AskAfter {
+            committed: history.committed,
+            last: history.last,
         };
         self.notify(peer, hosted.group, question);
     }
@@ -131,36 +128,9 @@ impl<D: Driver> Groups<D> {
         });
     }
 
-    /// Answers a host of the first revision, which erases its replica unless it knows a later membership than the answer
-    /// names. So the answer names the membership's own entry: on an old disk that is an old one.
-    pub(in crate::host::groups) fn on_ask(&mut self, from: NodeId, group: GroupId) {
-        let removal = self.slots.running(group).and_then(|hosted| {
-            Some(Notice::Removed(Removal {
-                founding: hosted.founding(),
-                epoch: hosted.epoch,
-                as_of: hosted.replica.raft().removal_of(from)?,
-            }))
-        });
-        self.answer_question(from, group, removal);
-    }
-
     fn answer_question(&mut self, peer: NodeId, group: GroupId, removal: Option<Notice>) {
-        if let Some(notice) = removal.or_else(|| self.destruction_notice(peer, group, None)) {
+        if let Some(notice) = removal.or_else(|| self.destruction_notice(group)) {
             self.notify(peer, group, notice);
-        }
-    }
-
-    /// A host of the first revision does not name the entry of its membership. A voter learns that from its pre-votes.
-    pub(in crate::host::groups) fn on_removed(&mut self, group: GroupId, removal: Removal) {
-        let Some(raft) = self.slots.running(group).map(|it| it.replica.raft()) else {
-            return;
-        };
-        let membership = match raft.membership_in_force().1.is_voter(self.id()) {
-            true => raft.reported_removal(),
-            false => Some(removal.as_of),
-        };
-        if let Some(membership) = membership {
-            self.on_removed_after(group, removal, membership.index, None);
         }
     }
 

@@ -377,7 +377,7 @@ impl<D: Driver> Groups<D> {
         }
 
         for peer_state in std::mem::take(&mut hosted.peer_states) {
-            if let Some(notice) = self.destruction_notice(peer_state.peer, hosted.group, None) {
+            if let Some(notice) = self.destruction_notice(hosted.group) {
                 self.notify(peer_state.peer, hosted.group, notice);
             }
             self.neighbor(peer_state.peer).internal_groups -= usize::from(hosted.is_internal);
