@@ -144,12 +144,12 @@ pub mod units;
 pub mod wire;
 
 mod build_id;
-mod first_release;
 mod former_incarnations;
 mod hard_state;
 mod lineage;
 mod machine_error;
 mod node_map;
+mod old_formats;
 mod queue;
 mod remedy;
 mod shape;

@@ -34,9 +34,8 @@ mod batches;
 mod entries;
 mod error;
 mod findings;
-mod first_format;
 pub(crate) mod kind;
-mod layout;
+pub(crate) mod layout;
 mod outline;
 mod proposal;
 
@@ -44,8 +43,6 @@ pub(crate) use batches::Batches;
 pub use entries::Entries;
 pub use error::RecordError;
 pub(crate) use findings::{Findings, Suspect};
-pub(crate) use first_format::SHORT_HEADER_BYTES;
-pub(crate) use first_format::current_size;
 pub use layout::{HEADER_BYTES, RECORD_VERSION};
 pub use outline::LogOutline;
 pub(crate) use outline::OutlinedEntry;
@@ -290,7 +287,8 @@ impl Entry {
     #[cold]
     #[inline(never)]
     fn first_chain_check(&self) -> u32 {
-        first_format::chain_check(&self.header()).expect("the header was verified when it was read")
+        Self::first_format_chain_check(&self.header())
+            .expect("the header was verified when it was read")
     }
 
     /// The checksum of the predecessor's record.
@@ -366,8 +364,8 @@ impl Entry {
         record: &[u8],
         keep: impl FnOnce(&[u8]) -> Bytes,
     ) -> Result<Self, RecordError> {
-        if record.first() == Some(&first_format::VERSION) {
-            let (header, payload) = first_format::widen(record)?;
+        if record.first() == Some(&Self::FIRST_FORMAT) {
+            let (header, payload) = Self::widen_first_format(record)?;
             return Self::from_parts(&header, keep(payload));
         }
         let (header, payload) = record.split_first_chunk().ok_or(RecordError::Short {
@@ -490,7 +488,8 @@ impl Fields {
 
         let [version, kind] = array_at(header, 0);
         let id = LogId::new(Term::new(u64_at(TERM_AT)), LogIndex::new(u64_at(INDEX_AT)));
-        let is_known = version == RECORD_VERSION || first_format::chain_check(header).is_some();
+        let is_known =
+            version == RECORD_VERSION || Entry::first_format_chain_check(header).is_some();
         if !is_known || kind > KIND_RESTORATION {
             return Err(RecordError::Unknown { id, version, kind });
         }

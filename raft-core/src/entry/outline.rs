@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{Fields, HEADER_BYTES, KIND_COMMAND, RECORD_VERSION, first_format};
+use super::{Entry, Fields, HEADER_BYTES, KIND_COMMAND, RECORD_VERSION};
 use crate::id::LogIndex;
 
 /// The checksums and sizes of consecutive stored entries: 12 bytes of memory for each.
@@ -121,7 +121,7 @@ fn take_record(records: &mut &[u8], index: LogIndex) -> Option<(Fields, u32)> {
     let (header, rest) = records.split_first_chunk()?;
     let mut fields = Fields::verified(header).ok()?;
     if fields.version != RECORD_VERSION {
-        fields.check = first_format::chain_check(header)?;
+        fields.check = Entry::first_format_chain_check(header)?;
     }
     let (payload, rest) = rest.split_at_checked(fields.length)?;
     *records = rest;

@@ -10,9 +10,10 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use crate::entry::{Entry, HEADER_BYTES, SHORT_HEADER_BYTES};
+use crate::entry::{Entry, HEADER_BYTES};
 use crate::hard_state::{HardState, Identity};
 use crate::id::GroupId;
+use crate::old_formats::record::SHORT_HEADER_BYTES;
 use crate::store::error::is_unreadable;
 use crate::store::salvage::Salvage;
 use crate::store::support::paths::place;

@@ -32,8 +32,9 @@ use super::support::other_store::reject_other_store;
 use super::support::records::StableRecords;
 use super::support::reserve::{WriteSize, with_reserve};
 use super::{MigrationMarker, SnapshotStore, StableKey, StableRecord, StoreError};
-use crate::codec::{self, CodecError};
+use crate::codec;
 use crate::former_incarnations::FormerIncarnations;
+use crate::old_formats::rebuild_marker;
 use crate::remedy::without_remedy;
 use crate::snapshot::SnapshotMeta;
 use crate::store::support::paths::exists;
@@ -211,7 +212,13 @@ impl<'a> Rebuild<'a> {
                 "checksum {found:08x}, expected {expected:08x}"
             )));
         };
-        let marker = codec::decode("marker", encoded).or_else(|_| first_marker(encoded));
+        let marker = codec::decode("marker", encoded).or_else(|_| {
+            rebuild_marker::decode(encoded).map(|(former, aside, is_moved)| Marker {
+                former,
+                aside,
+                is_moved,
+            })
+        });
         Ok(Some(marker.map_err(|error| damaged(&error))?))
     }
 
@@ -252,25 +259,6 @@ pub fn name_for_damaged(directory: &Path) -> Result<String, StoreError> {
     Err(StoreError::KeepsFailing {
         place: directory.display().to_string(),
         times: TIMES_MAX,
-    })
-}
-
-/// Decodes a marker of the first release, which lacks [`FormerIncarnations::stores_were_empty`].
-fn first_marker(encoded: &[u8]) -> Result<Marker, CodecError> {
-    let ((identity, earlier, unknown, reason, is_repaired), aside, is_moved) =
-        codec::decode("marker", encoded)?;
-    let former = FormerIncarnations {
-        identity,
-        earlier,
-        unknown,
-        reason,
-        is_repaired,
-        stores_were_empty: false,
-    };
-    Ok(Marker {
-        former,
-        aside,
-        is_moved,
     })
 }
 

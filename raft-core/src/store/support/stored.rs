@@ -4,8 +4,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::entry::{Entry, RecordError, current_size};
+use crate::entry::{Entry, RecordError};
 use crate::id::{ChainLink, LogIndex};
+use crate::old_formats::record::current_size;
 use crate::store::{LogBounds, StoreError};
 
 /// The entry `index`, decoded from the record that the database has for it. The entry must exist.

@@ -13,11 +13,11 @@
 //! format 2, with zeros for `needs` and `committed`. The reader computes the `check` of format 1 from its
 //! fields.
 
-use super::error::RecordError;
-use super::layout::{CHECK_AT, COMMITTED_AT, HEADER_BYTES, PREVIOUS_AT};
+use crate::entry::layout::{CHECK_AT, COMMITTED_AT, PREVIOUS_AT};
+use crate::entry::{Entry, HEADER_BYTES, RecordError};
 
 /// The version of a stored record with the short header.
-pub(super) const VERSION: u8 = 1;
+const VERSION: u8 = 1;
 /// The version of a record with the current header and the chain checksum of format 1.
 const WIDENED_VERSION: u8 = 3;
 
@@ -34,26 +34,48 @@ pub(crate) fn current_size(record: &[u8]) -> usize {
     }
 }
 
-/// Verifies the header of a record of format 1. Returns it in format 3, and the payload.
-pub(super) fn widen(record: &[u8]) -> Result<([u8; HEADER_BYTES], &[u8]), RecordError> {
-    let Some((short, payload)) = record.split_first_chunk::<SHORT_HEADER_BYTES>() else {
-        return Err(RecordError::Short {
-            have: record.len(),
-            need: SHORT_HEADER_BYTES,
-        });
-    };
-    let [checked @ .., a, b, c, d] = short;
-    let (found, expected) = (
-        crc32c::crc32c(checked),
-        u32::from_le_bytes([*a, *b, *c, *d]),
-    );
-    if found != expected {
-        return Err(RecordError::Header { found, expected });
+impl Entry {
+    /// The version of a stored record with the short header.
+    pub(crate) const FIRST_FORMAT: u8 = VERSION;
+
+    /// Verifies the header of a record of format 1. Returns it in format 3, and the payload.
+    pub(crate) fn widen_first_format(
+        record: &[u8],
+    ) -> Result<([u8; HEADER_BYTES], &[u8]), RecordError> {
+        let Some((short, payload)) = record.split_first_chunk::<SHORT_HEADER_BYTES>() else {
+            return Err(RecordError::Short {
+                have: record.len(),
+                need: SHORT_HEADER_BYTES,
+            });
+        };
+        let [checked @ .., a, b, c, d] = short;
+        let (found, expected) = (
+            crc32c::crc32c(checked),
+            u32::from_le_bytes([*a, *b, *c, *d]),
+        );
+        if found != expected {
+            return Err(RecordError::Header { found, expected });
+        }
+        let (before, after) = short.split_at(COMMITTED_AT);
+        let mut header = [0; HEADER_BYTES];
+        header.copy_from_slice(&[before, &[0; LACKING_BYTES], after].concat());
+        Ok((seal(header), payload))
     }
-    let (before, after) = short.split_at(COMMITTED_AT);
-    let mut header = [0; HEADER_BYTES];
-    header.copy_from_slice(&[before, &[0; LACKING_BYTES], after].concat());
-    Ok((seal(header), payload))
+
+    /// The chain checksum of the entry with this header of format 3. `None` for a different version, and for
+    /// a field that format 1 lacks, which the chain would not cover.
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn first_format_chain_check(header: &[u8; HEADER_BYTES]) -> Option<u32> {
+        let [WIDENED_VERSION, kind, 0, 0, rest @ ..] = header else {
+            return None;
+        };
+        let (before, rest) = rest.split_at(COMMITTED_AT - 4);
+        let (committed, rest) = rest.split_at(LACKING_BYTES);
+        let (after, _) = rest.split_at(CHECK_AT - PREVIOUS_AT);
+        let check = crc32c::crc32c(&[&[VERSION, *kind, 0, 0], before, after].concat());
+        (committed == [0; LACKING_BYTES]).then_some(check)
+    }
 }
 
 /// Gives a header the version and the check of format 3.
@@ -65,27 +87,12 @@ fn seal(mut header: [u8; HEADER_BYTES]) -> [u8; HEADER_BYTES] {
     header
 }
 
-/// The chain checksum of the entry with this header of format 3. `None` for a different version, and for
-/// a field that format 1 lacks, which the chain would not cover.
-#[cold]
-#[inline(never)]
-pub(super) fn chain_check(header: &[u8; HEADER_BYTES]) -> Option<u32> {
-    let [WIDENED_VERSION, kind, 0, 0, rest @ ..] = header else {
-        return None;
-    };
-    let (before, rest) = rest.split_at(COMMITTED_AT - 4);
-    let (committed, rest) = rest.split_at(LACKING_BYTES);
-    let (after, _) = rest.split_at(CHECK_AT - PREVIOUS_AT);
-    let check = crc32c::crc32c(&[&[VERSION, *kind, 0, 0], before, after].concat());
-    (committed == [0; LACKING_BYTES]).then_some(check)
-}
-
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::entry::{Entry, Payload, Proposal, RECORD_VERSION};
+    use crate::entry::{Payload, Proposal, RECORD_VERSION};
     use crate::id::{LogId, LogIndex, Term};
     use crate::time::ClusterTime;
 

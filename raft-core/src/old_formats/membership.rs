@@ -1,11 +1,11 @@
-//! Decodes the values of the first release that have gained fields since.
+//! Decodes memberships without a founding: in entries of format 1, and in the headers of snapshot files of version 1.
 
 use crate::codec::{self, CodecError};
 use crate::id::{FoundingId, LogId, LogIndex};
 use crate::membership::Membership;
 use crate::snapshot::SnapshotHeader;
 
-/// The founding of every group that the first release bootstrapped. It recorded none, and each member must
+/// The founding of every group that was bootstrapped in format 1. That has none, and each member must
 /// supply the same one. With it, members that have lost their disks do not bootstrap the group again.
 const FOUNDING: FoundingId = FoundingId::new(1);
 
