@@ -55,7 +55,6 @@ pub enum Restoration {
     },
     /// Ends the restore like [`Self::End`], and lets the log skip ahead: the backup becomes the state at the entry's
     /// [landing](crate::entry::Entry::landing), and the log continues there. No proposal may follow it in its batch.
-    /// Releases before 0.1.3 reject it as an unknown format.
     Jump {
         /// The entry that began the restore.
         begin: LogIndex,
@@ -82,7 +81,7 @@ const END: u8 = 2;
 const ABORT: u8 = 3;
 const JUMP: u8 = 4;
 
-/// The largest index of an imported snapshot. Release 0.1.3 reads no jump beyond it.
+/// The largest index of an imported snapshot.
 pub(crate) const IMPORT_INDEX_MAX: LogIndex = LogIndex::new(1 << 44);
 /// No log reaches this index, so a backup that claims a later one is corrupt. From the largest import it takes a million
 /// jumps, or a million entries a second for a century.

@@ -23,7 +23,7 @@ pub struct SnapshotHeader {
     pub membership_at: LogId,
     /// The command version that a state machine must know to continue from this snapshot: the
     /// [`Entry::command_version`](crate::entry::Entry::command_version) of the last entry.
-    #[serde(default)] // The backups of the first release lack it.
+    #[serde(default)] // The backups of a snapshot of version 1 lack it.
     pub command_version: u16,
 }
 

@@ -164,7 +164,7 @@ pub trait StateMachine: Send + 'static {
         CommandVersions::default()
     }
 
-    /// Converts a command from an entry of format 1, which only the first release wrote, before it is
+    /// Converts a command from an entry of format 1, which is no longer written, before it is
     /// [applied](StateMachine::apply). The result must depend on the command alone.
     ///
     /// [`Sessions`](crate::sessions::Sessions) converts its own commands here. The default does the same for a wrapper

@@ -49,7 +49,7 @@ pub fn open_with(directory: impl AsRef<Path>, config: &RedbConfig) -> Result<Sto
 /// Opens the store of a [`Host`](raft_core::host::Host) in `directory`; creates it if it is new. All groups share one
 /// database, and a commit is one transaction with one fsync. See [Many groups](crate#many-groups).
 ///
-/// Adopts the directory of a lone node. From the host's first commit on, [`open`] and earlier releases reject it.
+/// Adopts the directory of a lone node. From the host's first commit on, [`open`] rejects it.
 ///
 /// ```no_run
 /// let store = raft_store_redb::open_host("data/node-1", &Default::default())?;

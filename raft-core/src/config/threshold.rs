@@ -1,7 +1,7 @@
 //! The meaning of the two snapshot thresholds.
 //!
 //! Their public fields are plain numbers, so one value of each stands for `"auto"`. Those values are not round, so that no
-//! number that a user has chosen is taken for them. They are written as numbers, which earlier releases can read.
+//! number that a user has chosen is taken for them. They are written as numbers.
 
 use std::fmt;
 

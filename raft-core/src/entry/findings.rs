@@ -16,7 +16,7 @@ pub struct Findings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Suspect {
     pub(crate) node: NodeId,
-    /// The incarnation that was compared. In release 0.1.3, the finding ends with it.
+    /// The incarnation that was compared.
     pub(crate) incarnation: Incarnation,
     /// Whether a majority agrees on a different state. Otherwise this one may be the best.
     pub(crate) has_diverged: bool,

@@ -1,7 +1,7 @@
 //! Classifies log entries by their meaning. A [`Payload`] only tells how an entry is stored.
 //!
-//! An entry that earlier releases must skip is stored as a chunk of a restore that begins at index zero. No restore
-//! begins there, so every release replicates such an entry and changes no state for it. The chunk's offset is the number
+//! An entry that changes no state is stored as a chunk of a restore that begins at index zero. No restore
+//! begins there, so even a member that does not know its kind replicates and skips it. The chunk's offset is the number
 //! of its kind. Only this file knows that: give a new kind the next number.
 
 use bytes::Bytes;
@@ -38,7 +38,7 @@ pub enum EntryKind<'a> {
 pub enum VerificationEntry {
     /// Every member digests the state that it has at this entry.
     Digest {
-        /// The leader's build, which only release 0.1.4 writes. Its members give no digest if they run a different one.
+        /// The leader's build. Only old stored entries have it.
         build: Option<BuildId>,
     },
     /// The leader has compared the digests.

@@ -68,8 +68,7 @@ const KIND_BLANK: u8 = 0;
 const KIND_COMMAND: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 const KIND_RESTORATION: u8 = 3;
-/// A blank entry with a payload is the only new record that every store of 0.1.2 reports as a newer format. Its WAL
-/// takes a new kind or version for corruption, and each store takes a new part of a restore for that.
+/// A jump is stored as a blank entry with a payload.
 const KIND_JUMP: u8 = KIND_BLANK;
 
 /// One entry of the log. Cloning shares the payload.

@@ -71,7 +71,7 @@ pub struct HealthSums {
     /// the member has that fault.
     pub faults: BTreeMap<(NodeId, &'static str), usize>,
     /// For each host with a link that is up: the number of its running replicas that have this host as a member. Compare it
-    /// with [`PeerHost::groups`](super::PeerHost::groups). Hosts of a release that does not tell it are left out.
+    /// with [`PeerHost::groups`](super::PeerHost::groups).
     pub expected: BTreeMap<NodeId, usize>,
     /// Whether one of those hosts has a replica that is [electing](Finding::Electing). Only a leader recreates a lost replica.
     pub peers_are_electing: bool,

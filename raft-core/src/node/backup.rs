@@ -103,7 +103,7 @@ pub enum BackupRejection {
     /// The backup is too far ahead to fill the log up to its index, and a running member cannot skip there.
     #[error(
         "the backup is {gap} indexes ahead of the log, and node {member} has not confirmed that it can skip them: \
-         upgrade or stop that node if it runs an earlier release, or else check its load and its network, and restore again"
+         check that node's load and its network, or stop it, and restore again"
     )]
     #[non_exhaustive]
     TooFarAhead {

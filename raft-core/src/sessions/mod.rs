@@ -41,11 +41,6 @@
 //! - The same name with a different command is an error ([`SessionError::NameReused`]). Commands are
 //!   compared by length and CRC. If a retry may be encoded differently, use [`execute_named_from`].
 //!
-//! During a rolling upgrade, all replicas apply the same commands. A replica of a release without
-//! [`NamedLimits`] only replies differently: it answers a reused name with the first response, and does not
-//! tell a client that its own table still has room. A client of such a release counts both tables against
-//! its [`SessionLimits::sessions_max`].
-//!
 //! # Commands without a session
 //!
 //! They are proposed with [`Node::propose`](crate::node::Node::propose) as before, applied as often as they

@@ -93,8 +93,8 @@ pub async fn execute_named_with<P: Proposer>(
 /// As [`execute_named_with`], for a command whose bytes may differ in a retry, because it has a `HashMap`, a timestamp or a random
 /// ID. `request_hash` is a hash of the client's request from which the command was built.
 ///
-/// A retry gets the first response if its command or its hash is the same. If only the hash is, the retry takes a second entry,
-/// and a replica of 0.1.3 does not recognise it. The group keeps about 20 bits of the hash, so one in a million reuses of a name
+/// A retry gets the first response if its command or its hash is the same. If only the hash is, the retry takes a second entry.
+/// The group keeps about 20 bits of the hash, so one in a million reuses of a name
 /// for a different request gets the first response instead of an error. The name is remembered for up to a second longer.
 ///
 /// # Errors

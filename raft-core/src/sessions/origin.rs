@@ -1,12 +1,12 @@
 //! Recognises a retry whose command has different bytes, by the client's request from which the command was built.
 //!
-//! Replicas of 0.1.3 must apply the same entries and keep the same table, so this uses no new field or kind of request. Only this
+//! This uses no field or kind of request of its own. Only this
 //! file knows the encoding:
 //!
 //! - A named request stores its origin as the microseconds within the last second of its deadline.
 //! - After `NameReused`, the client sends a *lookup*: the same request with the deadline zero, and with the origin in place of its
-//!   limit. No release applies a request after its deadline. If the origins match, the reply is the first response. Otherwise it
-//!   is `Expired`, as it always is from 0.1.3.
+//!   limit. No replica applies a request after its deadline. If the origins match, the reply is the first response. Otherwise it
+//!   is `Expired`.
 
 use std::time::Duration;
 

@@ -19,8 +19,8 @@
 //! [`super::Sessions`]. The magic is eight random bytes, and the first of them occurs in no text, so no
 //! program writes them by accident. A command that begins with them all the same gets a header of kind 5.
 //!
-//! Two values ask for a reply that not every release gives: the session [`USAGE`], and a limit that
-//! [compares](Once::compares_commands). A replica that does not know them changes its state in the same way.
+//! Two values ask for a special reply: the session [`USAGE`], and a limit that
+//! [compares](Once::compares_commands). They change the state as any other value does.
 //! The same holds for the lookups of `origin.rs`.
 
 use std::time::Duration;

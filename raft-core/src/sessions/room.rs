@@ -1,7 +1,7 @@
 //! Gives each of the two tables a limit of its own.
 //!
 //! Replicas admit a session or a named request by one rule: both tables together hold fewer entries than
-//! the number in the request. Every release applies that rule, so replicas of different releases agree, and
+//! the number in the request. Stored entries replay by that rule, so
 //! it must not change. The client chooses the number:
 //!
 //! 1. The first attempt uses a number that is safe without knowing the tables.

@@ -20,7 +20,6 @@ use super::request::{Call, Once};
 use super::{Sequence, SessionId};
 use crate::id::LogIndex;
 use crate::node::SessionUsage;
-use crate::state_machine::meter::Reading;
 use crate::state_machine::{StateHasher, StateMachineError};
 use crate::time::ClusterTime;
 
@@ -87,7 +86,7 @@ impl Session {
 
 impl FrozenTable {
     /// Adds what decides whether a command is applied. Responses are left out, because equal ones may be encoded
-    /// differently, as a `HashMap` is. So are fingerprints, which not every release has computed.
+    /// differently, as a `HashMap` is. So are fingerprints, which old stored requests lack.
     pub(super) fn add_to(&self, hasher: &mut StateHasher<'_>) -> Result<(), StateMachineError> {
         for (id, session) in &self.sessions {
             let id = id.index().get().to_le_bytes();
@@ -166,7 +165,7 @@ impl Table {
         Ok(id)
     }
 
-    /// Counts both tables, as every release does. Clients choose the limit accordingly (`room.rs`).
+    /// Counts both tables, because stored entries replay by this rule. Clients choose the limit accordingly (`room.rs`).
     fn has_room(&self, entries_max: u32) -> bool {
         self.len() < usize::try_from(entries_max).unwrap_or(usize::MAX)
     }
@@ -295,13 +294,6 @@ impl Table {
             sessions: self.sessions.len() as u64,
             named_requests: self.named.len() as u64,
             named_bytes: self.named.bytes(),
-        }
-    }
-
-    pub(super) fn reading(&self) -> Reading {
-        Reading {
-            usage: self.usage(),
-            has_uncompared_names: self.named.has_uncompared(),
         }
     }
 

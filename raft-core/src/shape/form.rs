@@ -17,7 +17,7 @@ pub struct TypeShape {
     pub(super) undecodable: BTreeSet<usize>,
 }
 
-/// The [parts in `ByName`](super::named). Release 0.1.5 ignores them, and sees each wrapper as a newtype around bytes.
+/// The [parts in `ByName`](super::named). Without them, each wrapper is a newtype around bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct NamedTypes {
     /// The content of each wrapper, by the wrapper's index among the types.

@@ -14,7 +14,7 @@ pub struct Comparison {
     pub used: Variants,
     /// The same without those that only an opaque part of the stored shape may contain.
     pub matched: Variants,
-    /// Further mismatches, unless one of the shapes was read without its names, as by release 0.1.5. Such a shape has bytes in
+    /// Further mismatches, unless one of the shapes was read without its names. Such a shape has bytes in
     /// the place of each `ByName`.
     pub doubtful: Vec<Mismatch>,
 }

@@ -98,7 +98,7 @@ impl TypeReader {
         Some(shifted_variants(shape, self.writer?.trial, real))
     }
 
-    /// The shape without the contents of `ByName`, exactly as release 0.1.5 reads it.
+    /// The shape without the contents of `ByName`.
     pub fn shape_without_names(self) -> TypeShape {
         self.trace(&RealSamples::new(), Detail::Positions)
     }

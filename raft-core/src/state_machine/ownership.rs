@@ -61,7 +61,7 @@ pub(crate) struct Binding {
 
 #[derive(Debug, Default)]
 struct Facts {
-    /// Whether the records name their owner. Those that an earlier release began do not, so that it can still read them.
+    /// Whether the records name their owner. Those that were begun in the format without an owner do not.
     is_stored: bool,
     /// The owner that the records named when they were read.
     found: Option<Owner>,

@@ -43,7 +43,7 @@ impl Context {
                 None => continue,
                 // One process can have both addresses, for example behind a NAT.
                 Some(answer) if answer.is_stated && answer.address == claimed => return Ok(()),
-                // A release without probes does not tell its address, and may be that process too.
+                // A process that tells no address may be that one too.
                 Some(answer) if answer.address.is_empty() => return Ok(()),
                 Some(_) => {}
             }
@@ -78,7 +78,6 @@ impl Context {
     /// The answer to a probe, if `node` answers at `address`.
     async fn answer_at(&self, local: Identity, node: NodeId, address: &str) -> Option<Hello> {
         let probe = async {
-            // A release without probes replaces its connection of this lane, which disturbs it least.
             let hello = self.hello(local, node, Lane::Snapshot);
             let established = self.streams.dial(node, address, hello.lane).await?;
             handshake::probe(&mut Connection::new(self, established), &hello).await

@@ -11,7 +11,7 @@ use crate::id::NodeId;
 pub const SILENT_MILLIS: u64 = 3_000;
 /// A member that has lacked an entry for this many milliseconds cannot take the place of one that fails.
 pub const BEHIND_MILLIS: u64 = 3_000;
-/// Nor can one that lacks more entries than this, which is all that a leader of release 0.1.7 tells.
+/// Nor can one that lacks more entries than this.
 /// The alert `RaftMemberLags` repeats this limit for leaders that publish no verdict.
 pub const LAG_MAX: u64 = 100_000;
 /// A state machine is reported if it is this many milliseconds behind.

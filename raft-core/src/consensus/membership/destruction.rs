@@ -3,7 +3,7 @@
 //! The leader appends the membership in force with a goal that no member belongs to, and accepts no command after it. Once that
 //! entry is committed, every later leader has it. The core only reports this; its host deletes the replica.
 //!
-//! The entry is an ordinary membership, so snapshots carry it, and a member of an earlier release stores and acknowledges it.
+//! The entry is an ordinary membership, so snapshots carry it.
 
 use crate::consensus::Raft;
 use crate::id::LogId;

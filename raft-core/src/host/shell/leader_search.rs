@@ -1,7 +1,7 @@
 //! Finds out whether the group of a node with empty stores has a leader, before the node stores an initial state.
 //!
-//! The stored state counts as committed at the backup's index, and no store can take that back. But release 0.1.1 began a
-//! group's log at index 1, so such a group has a different entry at that index, or none yet.
+//! The stored state counts as committed at the backup's index, and no store can take that back. But a running group's
+//! log may have begun at index 1, and then has a different entry at that index, or none yet.
 //!
 //! Only a leader counts. The survivor of a group without a quorum must not keep its successor from being bootstrapped.
 

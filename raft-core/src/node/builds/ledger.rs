@@ -45,7 +45,7 @@ struct Stored {
 pub(super) struct Record {
     /// The end of the log when this build first started the replica. `None` before that, and in a first build.
     pub(super) foreign_through: Option<LogIndex>,
-    /// The entry at which the group was verified under this build. Release 0.1.4 stores a different index here, and only beside
+    /// The entry at which the group was verified under this build. An old ledger may have a different index here, but only beside
     /// a verification that is due or done.
     pub(super) verified_at: Option<LogIndex>,
     /// Whether the group needs a verification.

@@ -1,4 +1,4 @@
-//! The messages in which members compare their builds. A member of a release before 0.1.4 gives no answer.
+//! The messages in which members compare their builds.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,11 +8,11 @@ use crate::id::LogIndex;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum BuildMessage {
     Question {
-        /// Only release 0.1.4 uses this.
+        /// Unused, but part of the encoding.
         applied_from: Option<LogIndex>,
     },
     Answer {
-        /// The sender's last foreign entry. Only release 0.1.4 uses it.
+        /// The sender's last foreign entry. Unused, but part of the encoding.
         foreign_through: LogIndex,
     },
     /// To the leader: the sender's log is new, and is about to be filled.

@@ -1,7 +1,7 @@
 //! Proposes the commands of a machine that uses [stamps](crate::state_machine::stamp).
 //!
-//! While a member runs a release with an earlier format of stamps, or with none, the commands are proposed as that release would
-//! propose them.
+//! While a member is not known to read the latest format of stamps, the commands are proposed in an earlier format, or without
+//! a stamp.
 
 use std::future::poll_fn;
 use std::pin::Pin;

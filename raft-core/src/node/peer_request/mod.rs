@@ -33,7 +33,7 @@ pub(crate) enum PeerRequest {
 
 /// Precedes a whole [`PeerRequest`].
 const PREFIX: &[u8] = b"P";
-// The two framings of release 0.1.3. Each precedes the content of its variant.
+// Two variants have framings of their own. Each prefix precedes the content of its variant.
 const DIGEST_PREFIX: &[u8] = b"\xffverify";
 const RESTORE_PREFIX: &[u8] = b"R";
 

@@ -24,7 +24,7 @@ pub(crate) enum Notice {
     /// It does.
     JumpAnswer {
         member: NodeId,
-        /// The largest index of a backup beyond which it can jump. Zero from release 0.1.3.
+        /// The largest index of a backup beyond which it can jump.
         index_max: LogIndex,
     },
 }

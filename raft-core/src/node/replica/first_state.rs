@@ -10,7 +10,7 @@
 //! 3. When every voter has made an offer in this term, the leader chooses a database, unless the offers conflict.
 //! 4. Each voter with that database adopts it. The other members get a snapshot, after a leader without a state has handed over.
 //!
-//! A member that has a state makes no offer, so no second state is ever chosen. That includes the members of release 0.1.6.
+//! A member that has a state makes no offer, so no second state is ever chosen.
 
 use super::Replica;
 use super::output::Output;

@@ -3,7 +3,7 @@
 //! Entity tags, fencing tokens and the names of sessions are log indexes, and a backup contains those of a
 //! different log. So the group's log continues beyond the backup's last index (`replica/restore/gap.rs`), and the
 //! backup's sessions are left out, because this group may have given their names to other clients. They are left out
-//! before the backup enters the log, so members of every release apply it alike.
+//! before the backup enters the log, so all members apply it alike.
 
 use std::io::{self, Cursor, Read};
 

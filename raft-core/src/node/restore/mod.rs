@@ -71,8 +71,8 @@ impl Node {
     ///
     /// Then each member checks its own disk space, reads its copy back, and passes it to the machine's
     /// [check](crate::state_machine::StateMachine::restore_check), if there is one. If one of them objects, the old state
-    /// stays. The leader does not wait for a member that gives no answer for two election timeouts, because it is down or of a
-    /// release before 0.1.3. [`Status::restore`](super::Status::restore) shows the progress.
+    /// stays. The leader does not wait for a member that gives no answer for two election timeouts.
+    /// [`Status::restore`](super::Status::restore) shows the progress.
     ///
     /// If the node's admin API has a backup schedule, that first backs up the old state, or else keeps it on this node's disk.
     /// If both fail, the backup is [rejected](BackupRejection::StateNotSaved).
@@ -85,8 +85,8 @@ impl Node {
     ///
     /// No log index repeats. If the backup ends more than 16,384 indexes after the log, the log jumps beyond it, by
     /// at least 2³². Proposals then fail as [overloaded](super::ProposeError::Overloaded) while the leader loads the
-    /// backup. A smaller gap is filled with empty entries. So is any gap while a running member is of a release before
-    /// 0.1.3: that takes time in proportion to the gap, and a call that has failed continues where the last one stopped.
+    /// backup. A smaller gap is filled with empty entries. So is any gap while a running member has not confirmed
+    /// the jump: that takes time in proportion to the gap, and a call that has failed continues where the last one stopped.
     ///
     /// `data` is read on a thread, in chunks, and verified against the size and the checksum in `backup`
     /// before the restore is completed. Until the restore ends or is cancelled, no member takes a

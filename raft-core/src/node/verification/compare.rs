@@ -13,8 +13,7 @@ use crate::membership::Membership;
 /// The answer of each member, with the incarnation that has given it.
 pub(super) type Answers = BTreeMap<NodeId, (Incarnation, Answer)>;
 
-const SILENT: &str =
-    "it has not answered in time: it is down, slow, or runs a release before 0.1.3";
+const SILENT: &str = "it has not answered in time: it is down or slow";
 const OTHER_VERSION: &str = "its digest differs, which proves nothing: it runs a different build, or computes a different version of the digest";
 const TOO_FEW: &str = "no majority of the voters has given a comparable digest";
 

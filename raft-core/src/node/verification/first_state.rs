@@ -23,7 +23,7 @@ pub struct Database {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Offer {
     pub(crate) term: Term,
-    /// All that release 0.1.7 sends and reads of `database`.
+    /// The digest of the database's snapshot. It stands in for `database` if the sender has left that out.
     snapshot: Option<ContentDigest>,
     /// `None` until the replica has heard that the leader has no state.
     database: Option<Database>,
@@ -33,9 +33,9 @@ pub(crate) struct Offer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Choice {
     pub(crate) term: Term,
-    /// All that release 0.1.7 sends and reads of `database`.
+    /// The digest of the database's snapshot. It stands in for `database` if the sender has left that out.
     snapshot: ContentDigest,
-    /// Without this, release 0.1.7 holds commands until it has sent a snapshot.
+    /// Unused, but part of the encoding.
     is_shared: bool,
     pub(crate) is_of_leader: bool,
     database: Option<Database>,

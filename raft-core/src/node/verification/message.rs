@@ -20,7 +20,7 @@ pub(crate) enum DigestMessage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RemedyMessage {
     /// A member repeats this in each election timeout, with the index that a snapshot for it must reach. Only a new replica
-    /// adds an offer, which 0.1.6 ignores.
+    /// adds an offer.
     Needs(Need, LogIndex, Option<Offer>),
     /// The leader's state has passed the checks of a snapshot at this index.
     CheckPassed(LogIndex),
@@ -43,7 +43,7 @@ pub(crate) enum Need {
     Snapshot,
     /// There is a finding against it, and its state may have changed since.
     Verification,
-    /// Its program cannot understand a committed entry. A leader of release 0.1.4 ignores this.
+    /// Its program cannot understand a committed entry.
     Upgrade,
 }
 

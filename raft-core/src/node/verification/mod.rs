@@ -9,7 +9,7 @@
 //! ```
 //!
 //! `round` is the leader's part, `digesting` that of a member, and `compare` has the rule. `replica/verifying.rs`
-//! connects them with the core. A member of an earlier release ignores all of it, and so gives no answer.
+//! connects them with the core.
 
 mod compare;
 pub(crate) mod digest;

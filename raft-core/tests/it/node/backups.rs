@@ -93,7 +93,7 @@ async fn a_state_that_is_not_what_it_should_be_is_refused_and_leaves_the_stores_
     assert_eq!(book.lines(), lines(0..5));
 }
 
-/// With this description a log begins at index 1, as it did with every backup in release 0.1.1.
+/// With this description a log begins at index 1.
 fn at_first_index(meta: &BackupMeta) -> BackupMeta {
     let mut meta = meta.clone();
     meta.snapshot.header.last.id.index = LogIndex::FIRST;

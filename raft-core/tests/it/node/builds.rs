@@ -28,7 +28,7 @@ enum Build {
     WithNewField,
     WithoutSnapshots,
     WithoutDigest,
-    /// Keeps no ledger, like release 0.1.3.
+    /// Keeps no ledger.
     Untracked,
 }
 

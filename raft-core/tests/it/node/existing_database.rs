@@ -365,7 +365,6 @@ async fn a_backup_is_restored_into_a_group_that_has_only_just_begun() {
     }
 }
 
-/// Release 0.1.6 reads only format 1, so a rollback depends on this.
 #[cluster_test(start_paused = true)]
 async fn records_that_an_earlier_release_began_keep_their_format() {
     let (mut cluster, [till]) = start_all([0]).await;

@@ -17,7 +17,7 @@ use super::staged_backups::{
     stop_members_and_undo,
 };
 
-/// Lets a member ignore the leader's questions, as the releases before 0.1.3 do.
+/// Lets a member ignore the leader's questions.
 fn downgrade(cluster: &Cluster, member: u64) {
     cluster
         .network

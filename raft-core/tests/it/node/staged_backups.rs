@@ -162,7 +162,6 @@ async fn a_member_that_falls_silent_in_its_trial_ends_the_restore() {
     serves_old_state(&cluster).await;
 }
 
-/// The releases before 0.1.3 do that.
 #[cluster_test(start_paused = true)]
 async fn members_that_ignore_the_question_restore_without_a_trial() {
     let (cluster, leader) = group().await;

@@ -1,4 +1,4 @@
-//! State machines that wrap a different one, and forward only the methods of an earlier release.
+//! State machines that wrap a different one, and forward only some of its methods.
 
 use bytes::Bytes;
 use raft_core::StateMachine;
@@ -14,7 +14,7 @@ fn wrapped(machine: impl StateMachine) -> Altered {
 
 #[test]
 fn a_wrapper_converts_commands_of_the_first_format_as_its_machine_does() {
-    // `sessions::plain(b"line")` of release 0.1.0.
+    // `sessions::plain(b"line")` in an entry of format 1.
     let stored = Bytes::from_static(b"\x5e\x01\x05\x00line");
     let with_sessions = wrapped(Sessions::new(Book::new()));
     assert_eq!(with_sessions.upgrade_first_format(stored.clone()), "line");

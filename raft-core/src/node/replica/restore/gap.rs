@@ -1,8 +1,8 @@
 //! Decides how the log gets beyond the backup's index (`node/restore/identifiers.rs`).
 //!
 //! A small gap is padded with empty entries. A large one is skipped by a jump (`consensus/snapshot/jump.rs`), unless a
-//! running member does not know such a jump. Then it is padded too, up to a limit. A member that is down does not prevent
-//! a jump: whatever its release, it gets an ordinary snapshot later.
+//! running member has not confirmed that it can jump. Then it is padded too, up to a limit. A member that is down does not prevent
+//! a jump: it gets an ordinary snapshot later.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -104,7 +104,7 @@ impl Gap {
             }
             if now >= self.logs_at {
                 self.logs_at = now + PROGRESS_INTERVAL;
-                tracing::warn!(%reached, target = %self.target, ?members, "the restore fills the log up to the backup's index, because members have not confirmed that they can skip to it; upgrade them if they run an earlier release, or else check their load and their network");
+                tracing::warn!(%reached, target = %self.target, ?members, "the restore fills the log up to the backup's index, because members have not confirmed that they can skip to it; check their load and their network");
             }
         }
 

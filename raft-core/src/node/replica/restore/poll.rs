@@ -1,7 +1,7 @@
 //! Decides when the members have shown that a staged backup loads.
 //!
 //! The leader tries it first, so a backup that crashes the process takes only one member. Then it waits for every member
-//! that answers. One that never does is down, or of a release without trials. It does not prevent the restore, which may be
+//! that answers. One that never does is down. It does not prevent the restore, which may be
 //! needed most while members are down.
 
 use std::collections::BTreeMap;
@@ -91,7 +91,7 @@ impl Poll {
         let mut members = membership.members().keys().copied();
         match members.find(|id| membership.is_voter(*id) && !has_answered(*id)) {
             Some(silent) if !has_majority(membership, has_answered) => {
-                let reason = "it no longer answers, and may run a release before 0.1.3 now".into();
+                let reason = "it no longer answers".into();
                 Err(rejection(silent, Objection::NotStaged(reason)))
             }
             Some(_) | None => Ok(()),
