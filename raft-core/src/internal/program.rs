@@ -41,21 +41,6 @@ pub fn can_run_on(host: &Host, receiver: NodeId, command_version: u16) -> bool {
     receiver == host.id() || hooks.is_none_or(|hooks| hooks.can_run_on(receiver, command_version))
 }
 
-/// Whether every other member has announced a program that knows this command version. Without a service, none has.
-pub fn do_peers_know(node: &Node, membership: &Membership, command_version: u16) -> bool {
-    let hooks = hooks_of_node(node).get();
-    let announced = hooks.map(ProgramHooks::last_versions).unwrap_or_default();
-
-    let mut peers = membership.members().keys().filter(|id| **id != node.id());
-    peers.all(|id| announced.get(id).is_some_and(|it| *it >= command_version))
-}
-
-/// Whether the node's machine may remember a named request of a release before 0.1.2, which did not compare commands.
-pub fn may_have_uncompared_names(node: &Node) -> bool {
-    let meter = node.shared.session_meter.as_ref();
-    meter.is_none_or(|meter| meter.reading().has_uncompared_names)
-}
-
 /// Sends up to 1 MiB to the [hooks](ProgramHooks::hear) of a member of the node's group. It may be lost.
 pub fn announce(node: &Node, to: NodeId, announcement: Vec<u8>) {
     node.send(Request::Announce(to, announcement));

@@ -102,7 +102,7 @@ impl<M: StateMachine> Sessions<M> {
         let apply = self.keeping.apply;
         let responses = apply(&mut self.machine, &taken, through, &mut self.table)?;
         self.left_at = Some(through);
-        self.meter.set(self.table.reading());
+        self.meter.set(self.table.usage());
         Ok(taken.replies(&responses))
     }
 
@@ -150,7 +150,7 @@ impl<M: DurableSessions> Sessions<M> {
     ) -> Result<Self, StateMachineError> {
         let table = saved::from_records(records)?;
         let meter = SessionMeter::default();
-        meter.set(table.reading());
+        meter.set(table.usage());
         let ownership = machine.ownership();
 
         Ok(Self {
@@ -222,7 +222,7 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
         let mut from = own.bytes(from);
         (self.keeping.restore)(&mut self.machine, &own.meta(meta), &mut from, &table)?;
         self.left_at = self.machine.last_applied();
-        self.meter.set(table.reading());
+        self.meter.set(table.usage());
         self.table = table;
         Ok(())
     }

@@ -29,7 +29,7 @@ pub(crate) enum Test {
 
 /// The version of a command with guards. That of a plain [`Command`] is 0.
 const GUARDS_VERSION: u16 = 1;
-/// The latest command version. No command has it, so it never prevents a rollback. It tells the other servers that this one
+/// The latest command version. No command has it, so it never prevents a rollback. It tells a server of 0.1.8 that this one
 /// recognises a write whose `Idempotency-Key` has no reservation.
 pub(crate) const VERSION: u16 = 2;
 /// The first byte of a command with guards. Those of [`Command`] are lower.

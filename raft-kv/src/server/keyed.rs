@@ -3,24 +3,21 @@
 //! The write is one named request, whose name is made of the header and the written keys. So the group answers a repetition, and
 //! rejects a different write under that name.
 //!
-//! Servers before 0.1.5 use that name for a *reservation*, a command that changes nothing. They then apply the write under a second
-//! name, and 0.1.1 uses only that one. While a retry may reach such a server, or the group remembers a write of 0.1.1, this server
-//! does the same. Both forms begin with the same name, so the first attempt decides the form for all others.
+//! A server of 0.1.8 that has not heard from every peer uses that name for a *reservation*, a command that changes nothing. It then
+//! applies the write under a second name. So a retry that finds a different command under the first name tries that form.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::http::{HeaderValue, StatusCode};
 use bytes::Bytes;
 use raft_admin::server::Problem;
-use raft_core::internal::program::{do_peers_know, may_have_uncompared_names};
-use raft_core::node::{Outcome, ReadMode};
+use raft_core::node::Outcome;
 use raft_core::sessions::{NamedLimits, SessionError};
 use raft_service::NamedRequests;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::service::{Service, failed};
-use crate::kv::{Change, Command, Condition, Transaction, VERSION};
+use crate::kv::{Change, Command, Condition, Transaction};
 
 /// How long a write is remembered.
 const REMEMBERED: Duration = Duration::from_secs(700);
@@ -37,12 +34,6 @@ struct Write<'a> {
     command: Bytes,
 }
 
-#[derive(Clone, Copy)]
-enum Form {
-    Direct,
-    Reserved,
-}
-
 /// Returns the response to the first write with this header and these keys. `command` is the encoded transaction.
 pub(super) async fn execute(
     service: &Service,
@@ -50,12 +41,6 @@ pub(super) async fn execute(
     transaction: &Transaction,
     command: Bytes,
 ) -> Result<Bytes, Problem> {
-    let forms = if needs_reservations(service).await? {
-        [Form::Reserved, Form::Direct]
-    } else {
-        [Form::Direct, Form::Reserved]
-    };
-
     let mut limits = NamedLimits::default();
     limits.lifetime = REMEMBERED;
     limits.response_bytes_max = RESPONSE_BYTES_MAX;
@@ -67,14 +52,11 @@ pub(super) async fn execute(
         command,
     };
 
-    for form in forms {
-        let response = match form {
-            Form::Direct => write.directly().await?,
-            Form::Reserved => write.after_reservation().await?,
-        };
-        if let Some(response) = response {
-            return Ok(response);
-        }
+    if let Some(response) = write.directly().await? {
+        return Ok(response);
+    }
+    if let Some(response) = write.after_reservation().await? {
+        return Ok(response);
     }
 
     let text = "nothing was changed: this Idempotency-Key was used for a different change of the same keys. Give each change \
@@ -84,27 +66,6 @@ pub(super) async fn execute(
         "refused",
         &text,
     ))
-}
-
-async fn needs_reservations(service: &Service) -> Result<bool, Problem> {
-    if service.has_left_reservations.load(Ordering::Relaxed) {
-        return Ok(false);
-    }
-
-    let node = service.node();
-    let membership = node.status().await?.raft.membership;
-    if !membership.contains(node.id()) || !do_peers_know(node, &membership, VERSION) {
-        return Ok(true);
-    }
-
-    // Afterwards this replica has all that the former servers have written.
-    service.replica.read_point(ReadMode::Linearizable).await?;
-    if may_have_uncompared_names(node) {
-        return Ok(true);
-    }
-
-    service.has_left_reservations.store(true, Ordering::Relaxed);
-    Ok(false)
 }
 
 impl Write<'_> {
@@ -174,30 +135,17 @@ fn not_reserved(error: SessionError) -> Problem {
 mod tests {
     use std::sync::Arc;
 
-    use raft_core::id::NodeId;
-    use raft_core::internal::program::{LastVersions, ProgramHooks, hooks_of_node};
-    use raft_core::internal::sim::{Once, Request};
     use raft_core::sessions::Sessions;
     use raft_test_support::{
         Cluster, DistantTransport, cluster_test, known_leader, round_trips, succeeds,
     };
+    use xxhash_rust::xxh3::xxh3_128;
 
     use super::*;
     use crate::kv::{Done, KvMachine};
 
-    /// All members have announced this command version.
-    struct Announced(u16);
-
-    impl ProgramHooks for Announced {
-        fn hear(&self, _: NodeId, _: Vec<u8>) {}
-
-        fn last_versions(&self) -> Arc<LastVersions> {
-            Arc::new((1..=3).map(|id| (NodeId::new(id), self.0)).collect())
-        }
-    }
-
-    /// Three distant servers, with the leader first. Each believes that its peers have the version at its position.
-    async fn servers(versions: [u16; 3]) -> (Cluster, Vec<Arc<Service>>) {
+    /// Three distant servers, with the leader first.
+    async fn servers() -> (Cluster, Vec<Arc<Service>>) {
         let cluster = Cluster::stopped(3).await;
         let mut servers = Vec::new();
         for id in 1..=3 {
@@ -211,10 +159,7 @@ mod tests {
         // The first leader may still hand over to a preferred one.
         tokio::time::sleep(Duration::from_secs(10)).await;
         let leader = known_leader(servers[0].node()).await;
-        servers.sort_by_key(|it| it.node().id() != leader);
-        for (server, version) in servers.iter().zip(versions) {
-            hooks_of_node(server.node()).set(Arc::new(Announced(version)));
-        }
+        servers.sort_by_key(|server| server.node().id() != leader);
         (cluster, servers)
     }
 
@@ -235,7 +180,7 @@ mod tests {
 
     #[cluster_test(start_paused = true)]
     async fn a_keyed_write_takes_one_entry_and_the_round_trips_of_any_other() {
-        let (_cluster, servers) = servers([VERSION; 3]).await;
+        let (_cluster, servers) = servers().await;
 
         for (server, expected_trips) in servers.iter().zip([1, 2]) {
             let key = |name| format!("{name}-{expected_trips}");
@@ -246,37 +191,45 @@ mod tests {
     }
 
     #[cluster_test(start_paused = true)]
-    async fn a_server_reserves_while_a_peer_is_older_and_each_form_recognises_the_other() {
-        let (_cluster, servers) = servers([VERSION, VERSION - 1, VERSION]).await;
-        let (direct, reserving) = (&servers[0], &servers[1]);
+    async fn a_retry_is_answered_at_any_server_and_a_different_write_is_rejected() {
+        let (_cluster, servers) = servers().await;
+        let first = put(&servers[0], "key", "Delft").await.unwrap();
 
-        let before = put(direct, "direct", "Delft").await.unwrap();
-        assert_eq!(put(reserving, "reserved", "Delft").await, Ok(before + 2));
+        for server in &servers {
+            assert_eq!(put(server, "key", "Delft").await, Ok(first));
+            let different = put(server, "key", "Gouda").await;
+            assert_eq!(different, Err(StatusCode::UNPROCESSABLE_ENTITY));
+        }
+    }
 
-        for server in [direct, reserving] {
-            for (key, first) in [("direct", before), ("reserved", before + 2)] {
+    #[cluster_test(start_paused = true)]
+    async fn a_write_whose_key_the_previous_release_has_reserved_is_applied_once() {
+        let (_cluster, servers) = servers().await;
+        let transaction = transaction("Delft");
+        let command = transaction.encode().unwrap();
+
+        // The server may have stopped between its two commands.
+        for (key, was_applied) in [("applied", true), ("only-reserved", false)] {
+            let name = name_of(&HeaderValue::from_static(key), &transaction);
+            let second_name = xxh3_128(&[key.as_bytes(), &command].concat());
+            let replica = &servers[0].replica;
+            let requests = replica.named_requests(NamedLimits::default()).await;
+            let requests = requests.unwrap();
+
+            let reservation = reservation_of(second_name).unwrap();
+            requests.execute(name, reservation).await.unwrap();
+            let first = if was_applied {
+                let response = requests.execute(second_name, command.clone()).await;
+                Done::decode(&response.unwrap()).unwrap().id.index.get()
+            } else {
+                put(&servers[1], key, "Delft").await.unwrap()
+            };
+
+            for server in &servers {
                 assert_eq!(put(server, key, "Delft").await, Ok(first));
                 let different = put(server, key, "Gouda").await;
                 assert_eq!(different, Err(StatusCode::UNPROCESSABLE_ENTITY));
             }
         }
-    }
-
-    #[cluster_test(start_paused = true)]
-    async fn a_write_of_release_0_1_1_is_recognised_without_a_reservation() {
-        let (_cluster, servers) = servers([VERSION; 3]).await;
-        let node = servers[0].node();
-
-        let command = transaction("Delft").encode().unwrap();
-        let once = Once {
-            token: xxhash_rust::xxh3::xxh3_128(&[b"old".as_slice(), &command].concat()),
-            until: node.estimated_time().unwrap().plus(REMEMBERED),
-            sessions_max: 10_000,
-            response_bytes_max: RESPONSE_BYTES_MAX,
-        };
-        let released = Request::Once { once, command }.encode();
-        let first = node.propose(released).await.unwrap().id.index.get();
-
-        assert_eq!(put(&servers[1], "old", "Delft").await, Ok(first));
     }
 }

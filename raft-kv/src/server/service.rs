@@ -1,7 +1,6 @@
 //! The state that all handlers of the HTTP API share.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use axum::http::StatusCode;
 use raft_admin::server::Problem;
@@ -15,8 +14,6 @@ use crate::kv::SharedState;
 pub struct Service {
     pub(super) replica: Replica,
     pub(super) state: SharedState,
-    /// Whether a [keyed](super::keyed) write is known to need no reservation.
-    pub(super) has_left_reservations: AtomicBool,
 }
 
 impl Service {
@@ -26,11 +23,7 @@ impl Service {
     }
 
     pub(super) fn on(replica: Replica, state: SharedState) -> Arc<Self> {
-        Arc::new(Self {
-            replica,
-            state,
-            has_left_reservations: AtomicBool::new(false),
-        })
+        Arc::new(Self { replica, state })
     }
 
     pub(super) fn node(&self) -> &Node {
