@@ -36,13 +36,12 @@ use raft_admin::http::{AsLocalOperator, HttpClient};
 use raft_admin::server::Problem;
 use raft_core::change::MembershipChange;
 use raft_core::id::{GroupId, NodeId};
-use raft_core::memory::MemoryStores;
 use raft_core::{EntryMeta, Membership};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{interval, timeout};
 
-use crate::{Failure, Replicated, Service};
+use crate::{Failure, Group, Groups, InMemory, Replicas, Replicated, Service};
 
 const DEADLINE: Duration = Duration::from_secs(120);
 const GROUP: GroupId = GroupId::new(7);
@@ -63,16 +62,18 @@ impl Replicated for Tickets {
     }
 }
 
-#[expect(deprecated, reason = "the released calls must keep working")]
-type Queues = crate::TypedReplicas<Tickets>;
+type Queues = State<Groups<Tickets>>;
 
-fn routes(queues: Queues) -> Router {
-    let create = async |State(queues): State<Queues>, Path(id): Path<GroupId>| {
-        queues.create(id, "queue").await.map(drop)
+/// These routes choose the IDs of their groups, and use only local replicas.
+fn routes(queues: Groups<Tickets>) -> Router {
+    let create = async |queues: Queues, Path(id): Path<GroupId>| {
+        queues.replicas().await?.create(id, "queue").await.map(drop)
     };
-    let draw = async |State(queues): State<Queues>, Path(id): Path<GroupId>| {
-        let queue = queues.get(id).await?.with_timeout(DEADLINE);
-        Ok::<_, Problem>(Json(queue.execute(()).await?))
+    let draw = async |queues: Queues, Path(id): Path<GroupId>| {
+        let replicas = queues.replicas().await?;
+        let queue = replicas.get(id).await?.with_timeout(DEADLINE);
+        let number = queue.execute_typed::<InMemory<Tickets>>(&()).await?;
+        Ok::<_, Problem>(Json(number))
     };
     let queue = put(create).post(draw);
     Router::new()
@@ -83,10 +84,11 @@ fn routes(queues: Queues) -> Router {
 /// The files of nodes that a test starts itself, because it needs more than a [`crate::testing::TestCluster`] offers.
 type Cluster = crate::testing::Site;
 
-/// A host of the deprecated [`Service::host`], run by [`Service::serve`]. Unlike in a `TestCluster`, it can have a real
-/// transport and its own access rule, and it reloads its file at SIGHUP.
+/// A host that is run by [`Service::serve`]. Unlike in a `TestCluster`, it can have a real transport and its own access rule,
+/// and it reloads its file at SIGHUP.
 struct Server {
-    queues: Queues,
+    queues: Groups<Tickets>,
+    replicas: Replicas,
     stop: oneshot::Sender<()>,
     served: JoinHandle<Result<(), Failure>>,
 }
@@ -113,22 +115,20 @@ impl Cluster {
     }
 
     async fn start_with(&self, id: usize, change: impl FnOnce(Service) -> Service) -> Server {
-        let (started, mut queues) = watch::channel(None);
-        let routes = move |queues: Queues| {
-            started.send_replace(Some(queues.clone()));
-            routes(queues)
-        };
-        #[expect(deprecated, reason = "the released calls must keep working")]
-        let service = change(Service::host("test-queues", |_| Tickets(0), routes));
+        let queues = Groups::in_memory(|_| Tickets(0)).with_timeout(DEADLINE);
+        let routes = routes(queues.clone());
+        let service = change(Service::many_groups("test-queues", queues.clone(), routes));
         let (file, (stop, told)) = (self.file(id), oneshot::channel());
-        let served =
+        let mut served =
             tokio::spawn(async move { service.serve(&file, async { drop(told.await) }).await });
-        let queues = queues.wait_for(Option::is_some).await.map(|it| it.clone());
-        let Ok(Some(queues)) = queues else {
-            panic!("{:?}", served.await);
+
+        let replicas = tokio::select! {
+            replicas = queues.replicas() => replicas.unwrap(),
+            ended = &mut served => panic!("{ended:?}"),
         };
         Server {
             queues,
+            replicas,
             stop,
             served,
         }
@@ -154,7 +154,7 @@ impl Cluster {
 
 impl Server {
     async fn stop(self) {
-        drop((self.queues, self.stop));
+        drop((self.queues, self.replicas, self.stop));
         self.served.await.unwrap().unwrap();
     }
 }
@@ -176,7 +176,7 @@ async fn hosts_serve_their_groups_over_tcp_and_one_that_stops_transfers_its_lead
     let start = async |id| cluster.start_with(id, |service| service).await;
     let (one, two, three) = tokio::join!(start(1), start(2), start(3));
     assert_eq!(cluster.send(1, "PUT", "/queues/7").await.0, 200);
-    until(async || two.queues.get(GROUP).await.is_ok()).await;
+    until(async || two.replicas.get(GROUP).await.is_ok()).await;
     assert_eq!(
         cluster.send(1, "POST", "/queues/7").await,
         (200, "1".into())
@@ -199,7 +199,7 @@ async fn hosts_serve_their_groups_over_tcp_and_one_that_stops_transfers_its_lead
     }
 
     let leadership = async |server: &Server| {
-        let node = server.queues.host().node(GROUP).unwrap();
+        let node = server.replicas.host().node(GROUP).unwrap();
         node.status().await.unwrap().raft.leadership
     };
     let before = leadership(&one).await;
@@ -218,7 +218,7 @@ async fn hosts_serve_their_groups_over_tcp_and_one_that_stops_transfers_its_lead
         fs::write(path, file).unwrap();
     }
     let (one, _two) = tokio::join!(start(1), start(2));
-    let queue = one.queues.get(GROUP).await.unwrap().with_timeout(DEADLINE);
+    let queue = one.queues.by_id(GROUP);
     assert_eq!(queue.read(|tickets| tickets.0).await.unwrap(), 2);
 }
 
@@ -226,8 +226,8 @@ async fn hosts_serve_their_groups_over_tcp_and_one_that_stops_transfers_its_lead
 async fn routes_follow_a_replica_that_stops_restarts_and_is_destroyed() {
     let cluster = Cluster::new(1, "");
     let server = cluster.start(1).await;
-    let (queues, host) = (&server.queues, server.queues.host());
-    queues.create(GROUP, "").await.unwrap();
+    let host = server.replicas.host();
+    server.replicas.create(GROUP, "").await.unwrap();
     let draw = async || cluster.send(1, "POST", "/queues/7").await;
     assert_eq!(draw().await, (200, "1".into()));
     host.node(GROUP).unwrap().shutdown().await.unwrap();
@@ -235,7 +235,7 @@ async fn routes_follow_a_replica_that_stops_restarts_and_is_destroyed() {
     for next in 2..4 {
         host.restart(GROUP).await.unwrap();
         assert_eq!(draw().await, (200, next.to_string()));
-        let queue = queues.get(GROUP).await.unwrap();
+        let queue = server.queues.by_id(GROUP);
         assert_eq!(queue.read(|tickets| tickets.0).await.unwrap(), next);
     }
     host.destroy(GROUP).await.unwrap();
@@ -253,7 +253,7 @@ async fn the_file_turns_on_backups_and_the_autopilot_which_asks_the_other_hosts(
     let address = |id| cluster.addresses(id)[0].clone();
     let voters = Membership::of_voters([(1, address(1)), (2, address(2)), (3, address(3))]);
     let node = one
-        .queues
+        .replicas
         .host()
         .create(GROUP, voters.unwrap())
         .await
@@ -292,11 +292,15 @@ async fn a_host_reloads_its_access_rule_and_applies_it_to_the_routes() {
 }
 
 #[tokio::test]
-#[expect(deprecated, reason = "the released calls must keep working")]
-async fn keys_and_parts_of_the_other_kind_of_service_are_rejected_with_the_fix() {
-    let host = || Service::host("test-queues", |_| Tickets(0), routes);
-    let lone = || Service::new("test-queues", Tickets::default, |_| Router::new());
-    let stores = |_: &_| Ok(MemoryStores::new().open());
+async fn keys_of_the_other_kind_of_service_are_rejected_with_the_fix() {
+    let host = || {
+        let queues = Groups::in_memory(|_| Tickets(0));
+        Service::many_groups("test-queues", queues, Router::new())
+    };
+    let lone = || {
+        let queue = Group::in_memory(Tickets::default);
+        Service::one_group("test-queues", queue, Router::new())
+    };
     for (service, keys, words) in [
         (
             lone(),
@@ -317,7 +321,6 @@ async fn keys_and_parts_of_the_other_kind_of_service_are_rejected_with_the_fix()
             "raft.host.group_max = 9",
             "did you mean `groups_max`?",
         ),
-        (host().stores(stores), "", "use Service::host_store"),
         (
             lone(),
             "raft.host.groups_max = 9",

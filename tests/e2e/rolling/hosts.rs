@@ -1,7 +1,5 @@
 //! Every disk of three hosts with 500 groups is replaced in turn under load.
 
-#![expect(deprecated, reason = "the released calls must keep working")]
-
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,14 +10,16 @@ use std::time::Duration;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Path as Params, Request, State};
 use axum::routing::put;
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::iter;
 use raft_admin::http::{AsLocalOperator, HttpClient};
 use raft_backends::{StoreKind, TransportKind};
+use raft_core::Membership;
+use raft_service::config::ServerConfig;
 use raft_service::logging::{Log, LogFormat};
-use raft_service::{EntryMeta, GroupId, Problem, Replicated, Service, TypedReplicas};
+use raft_service::{EntryMeta, GroupId, Groups, Problem, Replicated, Service};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, interval, timeout};
 
@@ -199,34 +199,45 @@ fn host_program(cluster: &Cluster) -> PathBuf {
     script
 }
 
-type All = State<TypedReplicas<Numbers>>;
+type All = State<Groups<Numbers>>;
 
-async fn create(all: All, Params(group): Params<GroupId>) -> Result<(), Problem> {
+/// Creates a group with these voters. The cluster does not move such a group by itself.
+async fn create(
+    all: All,
+    Extension(voters): Extension<Membership>,
+    Params(group): Params<GroupId>,
+) -> Result<(), Problem> {
+    let host = all.host().await?;
+
     // The request may be a retry.
-    if all.get(group).await.is_err() {
-        all.create(group, "numbers").await?;
+    if host.node(group).is_none() {
+        host.create(group, voters).label("numbers").await?;
     }
     Ok(())
 }
 
 async fn add(all: All, Params((group, number)): Params<(GroupId, u64)>) -> Result<(), Problem> {
-    all.get(group).await?.execute(number).await
+    all.by_id(group).execute(number).await
 }
 
 async fn read(all: All, Params(group): Params<GroupId>) -> Result<Json<BTreeSet<u64>>, Problem> {
-    all.get(group).await?.read(|it| Json(it.0.clone())).await
+    let group = all.by_id(group);
+    group.read(|numbers| Json(numbers.0.clone())).await
 }
 
 /// Serves until the standard input ends. It forwards no request, so a read shows the host's own replica.
 async fn serve(config: &Path) {
     let _log = Log::start(LogFormat::Text);
-    let routes = |all| {
-        Router::new()
-            .route("/numbers/{group}", put(create).get(read))
-            .route("/numbers/{group}/{number}", put(add))
-            .with_state(all)
-    };
-    let service: Service = Service::host("numbers", |_| Numbers::default(), routes);
+    let peers = ServerConfig::read(config).unwrap().peers;
+    let voters = peers.iter().map(|(id, peer)| (id.0, peer.raft.to_string()));
+    let voters = Membership::of_voters(voters).unwrap();
+    let all = Groups::in_memory(|_| Numbers::default());
+    let routes = Router::new()
+        .route("/numbers/{group}", put(create).get(read))
+        .route("/numbers/{group}/{number}", put(add))
+        .layer(Extension(voters))
+        .with_state(all.clone());
+    let service = Service::many_groups("numbers", all, routes);
     let orphaned =
         async { drop(tokio::io::copy(&mut tokio::io::stdin(), &mut tokio::io::sink()).await) };
     service.serve(config, orphaned).await.unwrap();

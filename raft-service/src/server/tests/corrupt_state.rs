@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use axum::Router;
 use raft_core::id::NodeId;
-use raft_core::{Identity, StateMachineError};
+use raft_core::sessions::Sessions;
+use raft_core::{Identity, StateMachineError, TypedAdapter};
 
 use super::application::{Application, CounterFile, Filed};
 use super::{Cluster, DEADLINE, Tickets, until};
-use crate::{App, Failure, Group, GroupId, Groups, Service};
+use crate::{App, Failure, Group, GroupId, Groups, InMemory, Service};
 
 #[tokio::test]
-#[expect(deprecated, reason = "the released calls must keep working")]
 async fn a_state_that_is_corrupt_at_the_start_or_later_is_moved_aside() {
     for self_repair in [true, false] {
         let cluster = Cluster::new(3, &format!("self_repair = {self_repair}"));
@@ -27,7 +27,8 @@ async fn a_state_that_is_corrupt_at_the_start_or_later_is_moved_aside() {
             if start == 1 {
                 return Err(Failure::of(&corrupt));
             }
-            Ok(App::in_memory(Tickets(0), |replica| {
+            let machine = Sessions::new(TypedAdapter(InMemory::new(Tickets(0))));
+            Ok(App::new(machine, |replica| {
                 replica.node().report_corruption(corrupt);
                 Router::new()
             }))

@@ -118,8 +118,8 @@ async fn over_tls_a_host_without_a_replica_checks_the_permission_and_forwards_th
 async fn a_reload_changes_the_settings_of_running_and_later_replicas_and_the_body_limit() {
     let cluster = Cluster::new(1, "raft.store = 'memory'\n");
     let server = cluster.start(1).await;
-    let (host, later) = (server.queues.host(), GroupId::new(8));
-    server.queues.create(GROUP, "").await.unwrap();
+    let (host, later) = (server.replicas.host(), GroupId::new(8));
+    server.replicas.create(GROUP, "").await.unwrap();
     let file = fs::read_to_string(cluster.file(1)).unwrap();
     let file = file.replace(
         "raft.tuning = {",
@@ -129,7 +129,7 @@ async fn a_reload_changes_the_settings_of_running_and_later_replicas_and_the_bod
     kill_process(getpid(), Signal::HUP).unwrap();
     let is_changed = |group| host.node(group).unwrap().config().entry_bytes_max == 1 << 20;
     until(async || is_changed(GROUP)).await;
-    server.queues.create(later, "").await.unwrap();
+    server.replicas.create(later, "").await.unwrap();
     until(async || is_changed(later)).await;
 
     // The length alone is rejected. A body could meet a closed connection.
@@ -157,10 +157,10 @@ async fn a_replica_that_a_recovery_has_given_up_rejects_writes_and_the_other_gro
         .start_with(1, |service| service.permission(needed))
         .await;
     for group in [GROUP, GroupId::new(8)] {
-        server.queues.create(group, "").await.unwrap();
+        server.replicas.create(group, "").await.unwrap();
     }
-    let id = server.queues.host().identity().cluster.to_string();
-    let news = json!({"from": 2, "cluster": id, "group": 7, "known": {}, "recovery_epoch": 5});
+    let id = server.replicas.host().identity().cluster.to_string();
+    let news = json!({"from": 2, "cluster": id, "group": 7, "known": {}, "recovery_epoch": 5, "library": "0.2.0"});
     let url = format!("http://{}/raft/nodes", cluster.addresses(1)[1]);
     until(async || {
         let announced = send(&HttpClient::new(), ("POST", &url), "", &news.to_string()).await;
@@ -170,7 +170,7 @@ async fn a_replica_that_a_recovery_has_given_up_rejects_writes_and_the_other_gro
     })
     .await;
     assert_eq!(cluster.send(1, "GET", "/raft/groups/7/readyz").await.0, 503);
-    assert!(server.queues.get(GROUP).await.is_ok());
+    assert!(server.replicas.get(GROUP).await.is_ok());
     for path in ["/queues/7?read", "/queues/8"] {
         assert_eq!(cluster.send(1, "POST", path).await.0, 200, "{path}");
     }
