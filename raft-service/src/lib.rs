@@ -106,7 +106,6 @@ mod by_name;
 mod checked_file;
 mod cli;
 pub mod config;
-mod deprecated;
 mod dev;
 mod executable;
 mod group;
@@ -129,8 +128,6 @@ mod untyped;
 pub use app::App;
 pub use by_name::ByName;
 pub use config::ServiceConfig;
-#[expect(deprecated, reason = "released programs import them from here")]
-pub use deprecated::{DurableReplica, TypedReplica, TypedReplicas};
 pub use dev::DevOptions;
 #[doc(hidden)]
 pub use group::Engine;

@@ -11,8 +11,7 @@ use raft_admin::server::{Access, AdminOptions, Right};
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::BuildId;
 use raft_core::sessions::SessionLimits;
-use raft_core::store::HostStore;
-use raft_core::{Network, Stores, Transport};
+use raft_core::{Network, Transport};
 
 use crate::app::App;
 use crate::config::{Members, NoSettings, ServiceConfig};
@@ -57,8 +56,7 @@ pub(crate) struct Parts {
     pub(crate) build: Option<BuildId>,
     /// The name of the state's type, or empty if that is unknown. A program may choose it at run time.
     pub(crate) state_type: &'static str,
-    pub(crate) stores: Option<Make<Result<Stores, Failure>>>,
-    pub(crate) host_store: Option<Make<Result<Box<dyn HostStore>, Failure>>>,
+    /// Set only by `dev` and by test clusters.
     pub(crate) transport: Option<Make<Result<Box<dyn Transport>, Failure>>>,
     pub(crate) access: Option<Make<Access>>,
     pub(crate) permission: Permission,
@@ -207,45 +205,6 @@ impl<A> Service<A> {
         self
     }
 
-    /// Opens stores of your own instead of `raft.store`. Prefer to [register](crate::backends::register_store) them: without a
-    /// name, the node does not repair itself, and the offline commands cannot open its data.
-    ///
-    /// The start fails if these stores are empty while the data directory has the data of a different store.
-    #[cfg_attr(not(api_check), doc(hidden))]
-    #[deprecated(note = "use `backends::register_store`, and select the store with `raft.store`")]
-    pub fn stores(
-        mut self,
-        open: impl Fn(&ServiceConfig) -> Result<Stores, Failure> + Send + Sync + 'static,
-    ) -> Self {
-        self.parts.stores = Some(Box::new(open));
-        self
-    }
-
-    /// As `Service::stores`, for a [host](Service::many_groups).
-    #[cfg_attr(not(api_check), doc(hidden))]
-    #[deprecated(note = "use `backends::register_store`, and select the store with `raft.store`")]
-    pub fn host_store(
-        mut self,
-        open: impl Fn(&ServiceConfig) -> Result<Box<dyn HostStore>, Failure> + Send + Sync + 'static,
-    ) -> Self {
-        self.parts.host_store = Some(Box::new(open));
-        self
-    }
-
-    /// Binds a transport of your own instead of `raft.transport`. Files without `[raft.tls]` still need
-    /// `transport = "tcp"`. Prefer to [register](crate::backends::register_transport) it, so that a file can name it.
-    #[cfg_attr(not(api_check), doc(hidden))]
-    #[deprecated(
-        note = "use `backends::register_transport`, and select the transport with `raft.transport`"
-    )]
-    pub fn transport(
-        mut self,
-        bind: impl Fn(&ServiceConfig) -> Result<Box<dyn Transport>, Failure> + Send + Sync + 'static,
-    ) -> Self {
-        self.parts.transport = Some(Box::new(bind));
-        self
-    }
-
     /// Sends Raft's messages through `network`, whatever the configuration says.
     pub(crate) fn in_network(mut self, network: Network) -> Self {
         self.parts.transport = Some(Box::new(move |config| {
@@ -356,8 +315,6 @@ impl Parts {
             version: None,
             build: None,
             state_type: "",
-            stores: None,
-            host_store: None,
             transport: None,
             access: None,
             permission: Arc::new(permission_by_method),
@@ -378,34 +335,15 @@ impl Parts {
 
     /// Rejects the parts of the other kind of service.
     pub(crate) fn check(&self, members: Members) -> Result<(), Failure> {
-        let is_host = members == Members::Hosts;
-        if is_host && self.stores.is_some() {
-            return Err(Failure::new(
-                "Service::stores is for a service with one group: use Service::host_store",
-            ));
-        }
-        if !is_host && self.host_store.is_some() {
-            return Err(Failure::new(
-                "Service::host_store is for a service with many groups: use Service::stores",
-            ));
-        }
-        if !is_host && let Some(routing) = &self.routing {
+        if members != Members::Hosts
+            && let Some(routing) = &self.routing
+        {
             return Err(Failure::new(format!(
                 "Service::{} is for a service with many groups: remove the call",
                 routing.method()
             )));
         }
         Ok(())
-    }
-
-    /// Whether the store is the one that the configuration selects.
-    pub(crate) fn has_configured_store(&self) -> bool {
-        self.stores.is_none() && self.host_store.is_none()
-    }
-
-    /// Whether the log survives a restart. A store of the application is assumed to.
-    pub(crate) fn is_durable(&self, config: &ServiceConfig) -> bool {
-        !self.has_configured_store() || config.raft.store_config().is_durable()
     }
 }
 

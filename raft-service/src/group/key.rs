@@ -64,7 +64,7 @@ impl IdempotencyKey {
         self
     }
 
-    pub(crate) fn of(headers: &HeaderMap) -> Self {
+    fn of(headers: &HeaderMap) -> Self {
         headers
             .get(IDEMPOTENCY_KEY)
             .map(Self::new)

@@ -51,9 +51,9 @@ pub(super) enum Stage {
 
 /// One start of a replica in this process, with its own state.
 #[derive(Clone)]
-pub(crate) struct Local {
-    pub(crate) replica: Replica,
-    pub(crate) view: View,
+pub(super) struct Local {
+    pub(super) replica: Replica,
+    pub(super) view: View,
 }
 
 #[derive(Clone)]

@@ -20,7 +20,7 @@ mod target;
 
 pub use engine::Engine;
 pub use key::IdempotencyKey;
-pub(crate) use link::{Attachment, Link, Local};
+pub(crate) use link::{Attachment, Link};
 pub use machines::Opening;
 pub(crate) use machines::{Machines, state_bytes};
 pub use many::Groups;

@@ -52,7 +52,7 @@ impl Api {
         limits.send_replace(limits_of(config, None, files_per_client));
 
         let directory = config.raft.directory.as_path();
-        let members = MembersFile::open(parts.is_durable(config).then_some(directory));
+        let members = MembersFile::open(config.is_durable().then_some(directory));
 
         Self {
             credentials,

@@ -13,7 +13,6 @@ use super::repair::{End, corrupt_state_or, corrupt_stores_or};
 use super::tuning::Tuning;
 use crate::config::ServiceConfig;
 use crate::replicas::Replicas;
-use crate::service::Parts;
 use crate::shape::{Everybody, Exchange};
 
 #[derive(Clone)]
@@ -96,12 +95,7 @@ impl Instance {
     }
 
     /// Transfers the leaderships and closes the stores. Without an error, the service stops too.
-    pub(super) async fn stop(
-        self,
-        cause: Cause,
-        parts: &Parts,
-        config: &ServiceConfig,
-    ) -> Result<(), End> {
+    pub(super) async fn stop(self, cause: Cause, config: &ServiceConfig) -> Result<(), End> {
         if let Cause::NodeStopped(reason) = &cause {
             let stopped = Failure::new(format!("node {}: {}", config.id, Failure::of(reason)));
             return Err(match StateRepair::after_stop(reason) {
@@ -109,7 +103,7 @@ impl Instance {
                 None if matches!(reason, StopReason::StateMachine(_)) => {
                     End::MachineFailed(stopped)
                 }
-                None => corrupt_stores_or(parts, config, reason.is_damage(), stopped),
+                None => corrupt_stores_or(config, reason.is_damage(), stopped),
             });
         }
 

@@ -12,7 +12,6 @@ use tokio::time::{Instant, sleep};
 
 use super::members_file::stored_members;
 use crate::config::ServiceConfig;
-use crate::service::Parts;
 
 /// The reason why a node has ended, or has not started, although nobody has told it to stop.
 pub(super) enum End {
@@ -42,7 +41,6 @@ impl End {
     /// Prepares the next start, or fails if there is to be none.
     pub(super) async fn repair(
         self,
-        parts: &Parts,
         config: &ServiceConfig,
         repairs: &mut StateRepairs,
     ) -> Result<(), Failure> {
@@ -53,7 +51,7 @@ impl End {
             Self::CorruptStores(reason) => rebuild(config, &reason).await,
             Self::CorruptState(repair) => {
                 tracing::warn!("node {}: {repair}", config.id);
-                await_closed(parts, config).await;
+                await_closed(config).await;
                 repairs.prepare(repair, config)
             }
             Self::LaterEpoch(later) => {
@@ -61,7 +59,7 @@ impl End {
                     "node {} starts again, to join recovery epoch {later}",
                     config.id
                 );
-                await_closed(parts, config).await;
+                await_closed(config).await;
                 Ok(())
             }
         }
@@ -123,13 +121,8 @@ fn has_peer(config: &ServiceConfig) -> bool {
 }
 
 /// A repair of the stores if they are corrupt and the node repairs itself, and otherwise the failure.
-pub(super) fn corrupt_stores_or(
-    parts: &Parts,
-    config: &ServiceConfig,
-    is_corrupt: bool,
-    failure: Failure,
-) -> End {
-    match is_corrupt && parts.stores.is_none() && repairs_itself(config) {
+pub(super) fn corrupt_stores_or(config: &ServiceConfig, is_corrupt: bool, failure: Failure) -> End {
+    match is_corrupt && repairs_itself(config) {
         true => End::CorruptStores(failure.to_string()),
         false => End::Failed(failure),
     }
@@ -160,11 +153,9 @@ async fn rebuild(config: &ServiceConfig, reason: &str) -> Result<(), Failure> {
     rebuilt.map(drop).or_fail(cannot)
 }
 
-pub(super) async fn await_closed(parts: &Parts, config: &ServiceConfig) {
-    if parts.stores.is_none() {
-        // The next start reports any error.
-        drop(when_closed(|| config.raft.open_stores()).await);
-    }
+pub(super) async fn await_closed(config: &ServiceConfig) {
+    // The next start reports any error.
+    drop(when_closed(|| config.raft.open_stores()).await);
 }
 
 /// Repeats `open` while the stopped node still has its directory.

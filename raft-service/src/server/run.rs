@@ -136,12 +136,10 @@ impl<'a> Runtime<'a> {
             );
         }
         config.backup.check().map_err(|error| Failure::of(&error))?;
-        if self.parts.has_configured_store() {
-            let store = config.raft.store_config();
-            store
-                .reject_other_store()
-                .map_err(|error| Failure::of(&error))?;
-        }
+        let store = config.raft.store_config();
+        store
+            .reject_other_store()
+            .map_err(|error| Failure::of(&error))?;
         history(self.parts, &config)?;
         stored_states::check(self.parts, &config, !is_lone)?;
         credentials(&config, true).map(drop)
@@ -211,15 +209,14 @@ impl<'a> Runtime<'a> {
                 if timeout(pause, told_to_stop.as_mut()).await.is_ok() {
                     return Ok(());
                 }
-                await_closed(self.parts, &file.config).await;
+                await_closed(&file.config).await;
                 continue;
             }
 
             if let End::LaterEpoch(later) = end {
                 lasting.epoch = later;
             }
-            end.repair(self.parts, &file.config, &mut lasting.repairs)
-                .await?;
+            end.repair(&file.config, &mut lasting.repairs).await?;
             // The file may have changed since the start. If it cannot be used now, the former settings stay.
             file = self.read(path).unwrap_or(file);
         }
@@ -321,7 +318,7 @@ impl<'a> Runtime<'a> {
         if let Some(exchange) = exchange {
             exchange.close().await;
         }
-        instance.stop(cause, parts, config).await
+        instance.stop(cause, config).await
     }
 
     fn read(&self, path: &Path) -> Result<ConfigFile, Failure> {

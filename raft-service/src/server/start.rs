@@ -65,7 +65,7 @@ impl Start<'_> {
         let opened = self.port.open_transport(self.parts, config)?;
 
         let unused = UnusedDirectory::at(&config.raft.directory);
-        let is_new = unused.is_some() && self.parts.has_configured_store();
+        let is_new = unused.is_some();
         let started = match open {
             Open::Node(open) => {
                 let stores = self.open_stores()?;
@@ -85,7 +85,7 @@ impl Start<'_> {
         };
 
         if let Err(End::Failed(_)) = started
-            && let Some(unused) = unused.filter(|_| self.parts.has_configured_store())
+            && let Some(unused) = unused
         {
             unused.restore();
         }
@@ -96,10 +96,7 @@ impl Start<'_> {
         if let Some(handles) = self.handles {
             handles.release_states();
         }
-        set_aside_outlived(
-            &self.config.raft.directory,
-            self.parts.is_durable(self.config),
-        )
+        set_aside_outlived(&self.config.raft.directory, self.config.is_durable())
     }
 
     /// Takes the application's handles, if it has any.
@@ -110,7 +107,7 @@ impl Start<'_> {
         Attachment::renew(self.handles, link)?;
 
         if let Some(handles) = self.handles {
-            let is_durable = self.parts.is_durable(self.config);
+            let is_durable = self.config.is_durable();
             let directory = is_durable.then_some(self.config.raft.directory.as_path());
             let link = handles.link();
             let accepted = self
@@ -127,7 +124,7 @@ impl Start<'_> {
         }
 
         if let Some(handles) = self.handles
-            && !self.parts.is_durable(self.config)
+            && !self.config.is_durable()
         {
             handles.mark_states(&self.config.raft.directory)?;
         }
@@ -136,25 +133,19 @@ impl Start<'_> {
 
     fn open_stores(&self) -> Result<Stores, End> {
         let config = self.config;
-        match &self.parts.stores {
-            Some(open) => config
-                .raft
-                .store_config()
-                .open_unnamed(|| Ok(open(config)?)),
-            None => config.raft.open_stores().map_err(|error| {
-                let named = Failure::new(format!("node {}: {}", config.id, Failure::of(&error)));
-                corrupt_stores_or(self.parts, config, error.is_damage(), named)
-            }),
-        }
+        config.raft.open_stores().map_err(|error| {
+            let named = Failure::new(format!("node {}: {}", config.id, Failure::of(&error)));
+            corrupt_stores_or(config, error.is_damage(), named)
+        })
     }
 
     fn open_host_store(&self) -> Result<Box<dyn HostStore>, End> {
         let config = self.config;
         let store = config.raft.store_config();
-        let opened = match &self.parts.host_store {
-            Some(open) => return store.open_unnamed_host(|| Ok(open(config)?)),
-            None if repairs_itself(config) => store.open_or_rebuild_host(),
-            None => store.open_host(),
+        let opened = if repairs_itself(config) {
+            store.open_or_rebuild_host()
+        } else {
+            store.open_host()
         };
         Ok(opened.or_fail(|| format!("node {}", config.id))?)
     }
@@ -206,7 +197,7 @@ impl Start<'_> {
             let failure = Failure::new(format!("node {} cannot start: {failure}", config.id));
             match StateRepair::after_start(&error) {
                 Some(repair) => corrupt_state_or(config, repair, failure),
-                None => corrupt_stores_or(self.parts, config, error.is_damage(), failure),
+                None => corrupt_stores_or(config, error.is_damage(), failure),
             }
         })?;
         install(exchange.as_mut(), hooks_of_node(&node)).await;

@@ -28,7 +28,7 @@ pub(super) fn history<'a>(
     parts: &Parts,
     config: &'a ServiceConfig,
 ) -> Result<History<'a>, Failure> {
-    let mut history = History::load(config, parts.is_durable(config), repairs_itself(config))?;
+    let mut history = History::load(config, config.is_durable(), repairs_itself(config))?;
     history.is_for_dev = parts.dev_config.is_some();
 
     if let Some(shape) = &parts.shape {
@@ -97,7 +97,7 @@ pub(super) fn credentials(
 /// Warns of settings that are risky.
 pub(super) fn warn_of(parts: &Parts, config: &ServiceConfig) {
     let id = config.id;
-    if !parts.is_durable(config) {
+    if !config.is_durable() {
         tracing::warn!("node {id} keeps its log in memory: a restart loses its entries and votes");
     }
     let lacks_certificate = |tls: &TlsConfig| tls.certificate.as_os_str().is_empty();
