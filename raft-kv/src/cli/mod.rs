@@ -5,16 +5,11 @@ mod list;
 mod options;
 mod servers;
 
-pub use options::{KvCommand, KvOptions};
-pub use raft_service::logging::LogFormat;
-pub use servers::ServersOptions;
-
 use std::process::ExitCode;
 
 use clap::Parser as _;
 use raft_admin::WithConfig;
 use raft_admin::failure::{Failure, OrFail};
-use raft_admin::online::{AdminClient, OnlineCommand};
 use raft_admin::terminal::say;
 use raft_service::logging::Log;
 use tokio::runtime::Builder;
@@ -22,25 +17,15 @@ use tokio::runtime::Builder;
 use crate::demo;
 use crate::kv::describe;
 use crate::server::{ServeOptions, runtime, serve};
-use options::AnyCommand;
+use options::KvCommand;
+use servers::ServersOptions;
 
-/// Carries out the command line of this process, and returns its exit code.
+/// Carries out the command line of this process, and returns its exit code: 0 done, 1 not done (or no such key), 3 unknown.
 pub fn main() -> ExitCode {
-    run_any(AnyCommand::parse())
-}
-
-/// Carries out the command, and returns its exit code: 0 done, 1 not done (or no such key), 3 unknown.
-pub fn run(options: KvOptions) -> ExitCode {
-    run_any(AnyCommand::Public(options.command.into()))
-}
-
-fn run_any(command: AnyCommand) -> ExitCode {
+    let command = KvCommand::parse();
     let log = Log::start(command.log_format());
     let mut builder = match command {
-        AnyCommand::Public(WithConfig {
-            command: KvCommand::Serve { .. },
-            ..
-        }) => server_runtime(),
+        KvCommand::Serve { .. } => server_runtime(),
         _ => Builder::new_current_thread(),
     };
     let runtime = builder
@@ -48,7 +33,7 @@ fn run_any(command: AnyCommand) -> ExitCode {
         .build()
         .or_fail(|| "cannot start".into());
     let code = runtime.and_then(|runtime| {
-        let code = runtime.block_on(carry_out_any(command));
+        let code = runtime.block_on(carry_out(command));
         // A thread may still wait for the standard input.
         runtime.shutdown_background();
         code
@@ -74,22 +59,8 @@ fn server_runtime() -> Builder {
     builder
 }
 
-async fn carry_out_any(command: AnyCommand) -> Result<ExitCode, Failure> {
-    match command {
-        AnyCommand::Public(command) => return carry_out(command).await,
-        AnyCommand::Cas(cas) => return cas.run().await,
-        AnyCommand::List(list) => return list.run().await,
-        AnyCommand::Watch(watch) => return watch.run().await,
-        AnyCommand::Check { config } => {
-            runtime().check(&config)?;
-            say(format_args!("{} is valid", config.display()));
-        }
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-async fn carry_out(given: WithConfig<KvCommand>) -> Result<ExitCode, Failure> {
-    let done = match given.command {
+async fn carry_out(command: KvCommand) -> Result<ExitCode, Failure> {
+    let done = match command {
         KvCommand::Serve {
             config,
             stop_with_parent,
@@ -102,25 +73,21 @@ async fn carry_out(given: WithConfig<KvCommand>) -> Result<ExitCode, Failure> {
         } => return change::put(&key, &value, &servers).await,
         KvCommand::Get { key, read, servers } => return change::get(&key, read, &servers).await,
         KvCommand::Del { key, servers } => return change::delete(&key, &servers).await,
-        KvCommand::Status { json, servers } => online(&servers, |client| OnlineCommand::Status {
-            client: client.json(json),
-        }),
-        KvCommand::Found { servers } => online(&servers, |client| OnlineCommand::Found { client }),
-        KvCommand::Transfer { node, servers } => online(&servers, |client| {
-            OnlineCommand::Transfer { to: node, client }
-        }),
+        KvCommand::Status { json, servers } => servers.admin()?.json(json).status(),
+        KvCommand::Found { servers } => servers.admin()?.bootstrap(),
+        KvCommand::Transfer { node, servers } => servers.admin()?.transfer(node),
         KvCommand::Demo(options) => demo::run(options).await,
-        KvCommand::Offline(command) => {
-            command.run_with_config(given.config.as_deref(), "kv", describe)
+        KvCommand::Offline(WithConfig {
+            command, config, ..
+        }) => command.run_with_config(config.as_deref(), "kv", describe),
+        KvCommand::Cas(cas) => return cas.run().await,
+        KvCommand::List(list) => return list.run().await,
+        KvCommand::Watch(watch) => return watch.run().await,
+        KvCommand::Check { config } => {
+            runtime().check(&config)?;
+            say(format_args!("{} is valid", config.display()));
+            Ok(())
         }
     };
     done.map(|()| ExitCode::SUCCESS)
-}
-
-/// Carries out a command of `raftctl` on these servers.
-fn online(
-    servers: &ServersOptions,
-    command: impl FnOnce(AdminClient) -> OnlineCommand,
-) -> Result<(), Failure> {
-    command(servers.admin()?).run()
 }

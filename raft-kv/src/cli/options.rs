@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Parser, Subcommand};
+use clap::Parser;
 use raft_admin::{OfflineCommand, WithConfig};
 use raft_service::logging::LogFormat;
 
@@ -18,39 +18,7 @@ use crate::kv::Freshness;
 /// unknown.
 #[derive(Debug, Parser)]
 #[command(name = "kv", version)]
-pub struct KvOptions {
-    /// The command.
-    #[command(subcommand)]
-    pub command: KvCommand,
-}
-
-/// A replicated key-value store on raft-core.
-///
-/// Exit codes: 0 done; 1 not done, or no such key; 2 invalid command line; 3 the outcome of a change is
-/// unknown.
-#[derive(Debug, Parser)]
-#[command(name = "kv", version)]
-pub(super) enum AnyCommand {
-    // A public enum cannot grow, so further commands are here.
-    #[command(flatten)]
-    Public(WithConfig<KvCommand>),
-    /// Set or remove a key only if it is as expected (compare-and-set). Fails with exit code 1 if it is not.
-    Cas(Cas),
-    /// Print keys with their versions and values, in order.
-    List(List),
-    /// Print the changes of keys while they are made. Continues at a different server if one fails.
-    Watch(Watch),
-    /// Validate a configuration file and its certificates. Writes nothing, and opens no port.
-    Check {
-        /// The configuration file (TOML).
-        #[arg(long)]
-        config: PathBuf,
-    },
-}
-
-/// The commands.
-#[derive(Debug, Subcommand)]
-pub enum KvCommand {
+pub(super) enum KvCommand {
     /// Run three nodes on this machine, stream data in, kill the leader half way, and check
     /// everything.
     Demo(DemoOptions),
@@ -122,17 +90,26 @@ pub enum KvCommand {
     },
     /// A command for a stopped node.
     #[command(flatten)]
-    Offline(OfflineCommand),
+    Offline(WithConfig<OfflineCommand>),
+    /// Set or remove a key only if it is as expected (compare-and-set). Fails with exit code 1 if it is not.
+    Cas(Cas),
+    /// Print keys with their versions and values, in order.
+    List(List),
+    /// Print the changes of keys while they are made. Continues at a different server if one fails.
+    Watch(Watch),
+    /// Validate a configuration file and its certificates. Writes nothing, and opens no port.
+    Check {
+        /// The configuration file (TOML).
+        #[arg(long)]
+        config: PathBuf,
+    },
 }
 
-impl AnyCommand {
+impl KvCommand {
     /// The format of the command's log.
     pub(super) fn log_format(&self) -> LogFormat {
         match self {
-            Self::Public(WithConfig {
-                command: KvCommand::Serve { log_format, .. },
-                ..
-            }) => *log_format,
+            Self::Serve { log_format, .. } => *log_format,
             _ => LogFormat::Text,
         }
     }

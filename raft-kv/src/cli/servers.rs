@@ -15,7 +15,7 @@ use crate::client::Client;
 
 /// The servers, and the time limit.
 #[derive(Debug, Args)]
-pub struct ServersOptions {
+pub(super) struct ServersOptions {
     #[command(flatten)]
     source: Source,
     #[command(flatten)]
