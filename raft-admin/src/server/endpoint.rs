@@ -28,6 +28,7 @@ use tokio::time::timeout;
 use super::local_operators::LocalOperators;
 use super::options::AdminOptions;
 use super::reservations::Reservations;
+use super::unsupported_peers::UnsupportedPeers;
 use super::urls::{Location, Urls};
 use crate::api::{ConditionKind, MigrationFailures, NodeCondition, Problem, now};
 use crate::erased::{boxed, spawn_blocking};
@@ -48,6 +49,7 @@ pub(crate) struct Endpoint {
     pub(super) migration_failures: MigrationFailures,
     /// The URLs of the other nodes' APIs.
     pub(super) urls: Urls,
+    pub(super) unsupported_peers: UnsupportedPeers,
     local_operators: LocalOperators,
     /// The transport of a lone node, if it takes the addresses that others announce.
     transport: Option<Weak<dyn Transport>>,
@@ -128,6 +130,7 @@ impl Endpoint {
             engine: options.engine.clone(),
             migration_failures: options.migration_failures.clone().unwrap_or_default(),
             urls: Urls::new(id, options.url.clone(), options.others.clone()),
+            unsupported_peers: UnsupportedPeers::default(),
             local_operators: LocalOperators::default(),
             transport: options.transport.clone(),
             links_down: watch::Sender::default(),

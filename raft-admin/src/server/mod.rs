@@ -53,6 +53,7 @@ mod routes;
 mod state;
 mod survey;
 mod tasks;
+mod unsupported_peers;
 mod urls;
 mod usage;
 

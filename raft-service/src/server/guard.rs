@@ -401,8 +401,7 @@ mod tests {
         }));
         let admin = router(replica.node().clone(), options.fence(replica.fence()));
         let cluster = replica.node().identity().cluster.to_string();
-        let news =
-            json!({"from": 2, "cluster": cluster, "group": 0, "known": {}, "recovery_epoch": 7});
+        let news = json!({"from": 2, "cluster": cluster, "group": 0, "known": {}, "recovery_epoch": 7, "library": "0.2.0"});
         assert_eq!(
             status(&admin, ("POST", "/nodes"), news.to_string()).await,
             200

@@ -24,6 +24,7 @@ mod rollouts;
 mod round_trips;
 #[cfg(feature = "tls")]
 mod secret;
+mod unsupported_peers;
 
 use std::fs;
 use std::time::Duration;

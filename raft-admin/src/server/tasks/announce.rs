@@ -45,7 +45,7 @@ pub(crate) struct Announcement {
     /// Between hosts: the recovery epochs of the sender's recovered groups.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     recovered: BTreeMap<u64, u64>,
-    /// The sender's version of this library. Absent up to 0.1.6.
+    /// The sender's version of this library. A receiver takes a sender without it for an unsupported release.
     library: Option<String>,
 }
 
@@ -105,6 +105,9 @@ impl Announcer<'_> {
     }
 
     async fn record(self, mut news: Announcement) {
+        self.unsupported_peers
+            .check(news.from, news.library.as_deref());
+
         match self {
             Self::Replica(api) => record_of_group(api, news).await,
             Self::Host(admin) => {
