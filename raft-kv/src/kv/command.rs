@@ -84,7 +84,7 @@ struct Head {
 }
 
 const FORMAT: u8 = 3;
-/// The first bytes of the first release's commands, which may still be in a log.
+/// The first bytes of the commands in the first format, which may still be in a log.
 const FIRST_PUT: u8 = 1;
 const FIRST_DELETE: u8 = 2;
 

@@ -28,7 +28,7 @@ pub struct KvState {
 pub struct Stored {
     /// The value.
     pub value: Bytes,
-    /// The index of the entry that was the last to change the key; 1 if the first release wrote it.
+    /// The index of the entry that was the last to change the key; 1 if a command or a snapshot in the first format has set it.
     pub changed_by: u64,
 }
 
@@ -73,7 +73,7 @@ impl KvState {
 
         let changed_by = match Command::is_known(without_guards(command)) {
             true => id.index.get(),
-            false => CHANGED_BY_FIRST_RELEASE,
+            false => CHANGED_IN_FIRST_FORMAT,
         };
         let mut existed = false;
         for change in changes {
@@ -188,7 +188,7 @@ impl KvState {
         let mut entries = Map::new();
         for _ in 0..read_number(from)? {
             let changed_by = match version {
-                1 => CHANGED_BY_FIRST_RELEASE,
+                1 => CHANGED_IN_FIRST_FORMAT,
                 _ => read_number(from)?,
             };
             let key = String::from_utf8(read_part(from)?)
@@ -266,9 +266,9 @@ const CHUNK_KEYS: usize = 16;
 
 pub(super) const SNAPSHOT_MAGIC: &[u8; 8] = b"RAFTKV\x00\x02";
 
-/// The snapshots of the first release do not say which entry changed a key. So its commands get the same
+/// Snapshots in the first format do not say which entry changed a key. So the commands in that format get the same
 /// number, or replicas with different snapshots would judge conditions differently. Entry 1 is no command.
-const CHANGED_BY_FIRST_RELEASE: u64 = 1;
+const CHANGED_IN_FIRST_FORMAT: u64 = 1;
 
 fn read_number(from: &mut dyn Read) -> io::Result<u64> {
     let mut number = [0; 8];

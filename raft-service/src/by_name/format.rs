@@ -9,7 +9,7 @@
 //! The body is MessagePack, with structs as maps, and with the forms that types choose for people. A reader must understand all of it.
 //! The format is 2 if the body has a [mark](crate::message_pack::Marks), and otherwise 1.
 //!
-//! The appendix after it is optional, and release 0.1.5 ignores it. It has a version of its own, and each patch is three values of
+//! The appendix after it is optional, and a reader may ignore it. It has a version of its own, and each patch is three values of
 //! MessagePack. The patches put back the fields that the proposer has [left out](super::defaults). Without them, a program with a
 //! different default would apply a different command.
 //!

@@ -392,7 +392,7 @@ impl Display for ServerConfig {
             if line.starts_with('[') {
                 is_tuning = line == "[raft.tuning]";
             }
-            // An earlier build refuses a setting that it does not know, even with its default value.
+            // A different build rejects a setting that it does not know, even with its default value.
             if !is_tuning || defaults.lines().all(|default| default != line) {
                 writeln!(f, "{line}")?;
             }

@@ -18,9 +18,9 @@ use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
 use super::order::{Lists, ValueType};
 
-/// Marks the versions of digests that respect the order in wrapped lists, which release 0.1.3 ignores.
+/// Marks the versions of digests that respect the order in wrapped lists.
 const ORDERS_WRAPPED_LISTS: u32 = 1 << 31;
-/// Marks the versions of digests that are computed as since release 0.1.5.
+/// Marks the versions of digests that pack bytes into words.
 const PACKS_NUMBERS: u32 = 1 << 30;
 /// The digest of `None` and `()`.
 const NOTHING: u128 = 0;

@@ -6,7 +6,7 @@
 //!
 //! The format is 2 if the MessagePack has a [mark](Marks), and otherwise 1.
 //!
-//! Earlier releases ignore the bytes after the state, so they read every revision. A state in JSON has none of the other parts.
+//! The bytes after the state do not affect its decoding, so a reader takes every revision. A state in JSON has none of the other parts.
 
 use std::io::{BufRead as _, Read as _, Write};
 
@@ -21,7 +21,7 @@ use crate::message_pack::Marks;
 
 /// The program that has written a state, as far as the state tells.
 pub(super) struct Writer {
-    /// 0 before release 0.1.4, 1 in that release, and 2 in release 0.1.5.
+    /// The revision of the format. 0 if no bytes follow the state.
     pub(super) revision: u8,
     /// `None` before revision 2, and if a later release has written one that this one cannot read.
     pub(super) origin: Option<Origin>,

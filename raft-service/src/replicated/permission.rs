@@ -112,7 +112,7 @@ impl<'a> Permission<'a> {
 }
 
 /// Whether the program has a field in the same struct that is not stored, and whose type may be that of `field`.
-/// Release 0.1.4 rejects a state by this rule, so it must not become stricter.
+/// States of revision 1 are judged by this rule, so it must not become stricter.
 fn has_successor(field: &Occurrence<'_>) -> bool {
     #[derive(PartialEq)]
     enum Kind {

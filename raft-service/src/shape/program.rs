@@ -249,7 +249,7 @@ impl Shape {
             .unwrap_or_else(|| self.clone())
     }
 
-    /// The running program's shape as release 0.1.5 reads it.
+    /// The running program's shape without the names in its `ByName` values.
     pub(super) fn without_names(&self) -> Self {
         let Some(code) = self.0.code else {
             return self.clone();

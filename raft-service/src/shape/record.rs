@@ -38,7 +38,7 @@ pub(super) struct Conflict {
 }
 
 impl Record {
-    /// The record of an empty data directory, or of one from before release 0.1.4.
+    /// The record of a data directory that has none stored.
     pub(super) fn assume(program: Program) -> Self {
         Self {
             own: Profile {

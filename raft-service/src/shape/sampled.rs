@@ -2,7 +2,7 @@
 //!
 //! In a tuple, only a value that a validated type accepts leads to the elements after it. A node takes such a value from the
 //! first command that it applies, stores it with the shape that it opens, and then opens the shape of its record too. The next program
-//! reads its own shape with the same values. It compares that with this file where the record lags, as one of release 0.1.5 does.
+//! reads its own shape with the same values. It compares that with this file where the record lags.
 
 use std::fs;
 use std::io::ErrorKind;

@@ -243,7 +243,7 @@ impl<'a> History<'a> {
     }
 }
 
-/// `None` if the peer is down, rejects the request, or runs a release before 0.1.4.
+/// `None` if the peer is down, rejects the request, or lacks the route.
 async fn ask(client: HttpClient, url: String) -> Option<Answer> {
     let request = Request::get(format!("{url}/raft{PATH}"))
         .extension(AsLocalOperator::default())

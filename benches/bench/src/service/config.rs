@@ -10,7 +10,7 @@ use super::servers::{Member, Plan};
 
 const CLUSTER: &str = "bench";
 
-/// Writes the file of one member, and returns its path. With two ports, every release since 0.1.1 reads it.
+/// Writes the file of one member, and returns its path.
 pub(crate) fn write(
     plan: &Plan,
     own: Member,

@@ -38,7 +38,7 @@ pub struct TenantsOptions {
     /// Measure only the tenants that are new or rarely used.
     #[arg(long)]
     only_quiet: bool,
-    /// The limit of open files of each host. Release 0.1.3 needs 8 for each tenant.
+    /// The limit of open files of each host.
     #[arg(long, default_value_t = 1_024)]
     open_files: u32,
     /// The number of closed-loop clients. They are spread over the hosts.

@@ -1,9 +1,9 @@
-//! Keeps the data of release 0.1.1 readable, and lets its members stay in the cluster during a rolling upgrade.
+//! Keeps the data of command version 0 readable, and lets its members stay in the cluster during a rolling upgrade.
 //!
-//! | command version | releases | fencing tokens | sessions | reads snapshots as |
-//! |---|---|---|---|---|
-//! | 0 | 0.1.1 | from a counter | no | JSON |
-//! | 1 | from 0.1.2 | log indexes | yes | JSON or MessagePack |
+//! | command version | fencing tokens | sessions | reads snapshots as |
+//! |---|---|---|---|
+//! | 0 | from a counter | no | JSON |
+//! | 1 | log indexes | yes | JSON or MessagePack |
 //!
 //! The leader rejects `Acquire` until every member knows version 1. Meanwhile `AcquireCounted` is its fallback.
 

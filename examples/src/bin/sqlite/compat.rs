@@ -1,9 +1,9 @@
-//! Keeps the logs and backups of release 0.1.2 readable, and lets its members stay in the cluster during a rolling upgrade.
+//! Keeps the logs and backups of command version 0 readable, and lets its members stay in the cluster during a rolling upgrade.
 //!
-//! | command version | releases | real parameters | `$blob` and `$text` | a result that is not UTF-8 |
-//! |---|---|---|---|---|
-//! | 0 | 0.1.2 | may change in the last digit | no | rejects the transaction |
-//! | 1 | from 0.1.3 | exact | yes | is `$text` |
+//! | command version | real parameters | `$blob` and `$text` | a result that is not UTF-8 |
+//! |---|---|---|---|
+//! | 0 | may change in the last digit | no | rejects the transaction |
+//! | 1 | exact | yes | is `$text` |
 //!
 //! Version 0 keeps these faults, because other members have applied the same entries with them.
 
@@ -24,7 +24,7 @@ pub(super) const BACKUP_KIND: &str = "sqlite::Database";
 /// Existing databases may violate them.
 pub(super) const FOREIGN_KEYS: bool = false;
 
-/// The sandbox had this rule through release 0.1.3, so it holds for the commands of those releases.
+/// Stored commands were applied under this rule of the sandbox, so their replay needs it too.
 pub(super) fn forbid(context: &AuthContext<'_>) -> Option<&'static str> {
     matches!(
         context.action,

@@ -7,7 +7,7 @@
 //! | `sandbox.rs` | the limits for SQL that clients write |
 //! | `request_size.rs` | the limits for the size of a request |
 //! | `json.rs` | statements and values as JSON |
-//! | `compat.rs` | the commands of earlier releases |
+//! | `compat.rs` | the commands of version 0 |
 
 mod compat;
 mod json;
@@ -36,7 +36,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    // Release 0.1.2 has put the file into the data directory itself. A new service calls `raft_sqlite::group`.
+    // Existing nodes have the file in the data directory itself. A new service calls `raft_sqlite::group`.
     let group = Group::on_disk(|replica| {
         let database = machine::open(replica.data_directory())?;
         let reader = database.reader();

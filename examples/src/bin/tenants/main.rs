@@ -74,7 +74,7 @@ async fn main() -> ExitCode {
     log.finish("tenants", result.map(|()| ExitCode::SUCCESS))
 }
 
-/// This program also opens the data of its release 0.1.3, whose `apply` created the tables. A new application has no such data.
+/// This program also opens databases whose tables were created by `apply`, and not by a migration. A new application has no such data.
 fn compatible_options() -> Options {
     let mut options = ledger::options();
     options.migrations = options.migrations.formerly_in_apply(1);

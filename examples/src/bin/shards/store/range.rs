@@ -66,7 +66,7 @@ pub(crate) struct Split {
     pub(crate) at: Key,
     /// The child's last key.
     pub(crate) last: Key,
-    /// Unused. Logs and snapshots of release 0.1.2 have the child's initial voters here.
+    /// Unused. Stored logs and snapshots may have the child's initial voters here.
     pub(crate) voters: Vec<NodeId>,
     pub(crate) stage: Stage,
 }
