@@ -3,6 +3,7 @@
 mod bookings;
 mod flags;
 mod names;
+mod network;
 mod orders;
 #[cfg(feature = "sqlite")]
 mod shop;
@@ -17,14 +18,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use axum::Router;
-use raft_backends::StoreKind;
-use raft_core::memory::Network;
+use raft_backends::{StoreKind, register_transport};
 use raft_service::{Embedded, Failure, Group, Replicated, Service};
 use raft_test_support::PATIENCE;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+use self::network::InMemory;
 use super::unpack;
 use crate::common::succeeds;
 use crate::processes::Processes;
@@ -35,7 +36,6 @@ const SEVENTH: &str = "ed2f9f3";
 /// Nodes or hosts on the WAL. Unlike those of a `TestCluster`, they start on existing data, and keep their build ids.
 struct Nodes {
     running: BTreeMap<u64, Running>,
-    network: Network,
     /// The ports and the folder.
     site: Processes,
 }
@@ -49,9 +49,10 @@ struct Running {
 
 impl Nodes {
     fn empty(count: usize) -> Self {
+        register_transport("in-memory", InMemory::default()).unwrap();
+
         Self {
             running: BTreeMap::new(),
-            network: Network::new(),
             site: Processes::unstarted(count),
         }
     }
@@ -87,11 +88,13 @@ impl Nodes {
              [raft]
              store = 'wal'
              directory = '{id}'
-             transport = 'tcp'
+             transport = 'in-memory'
+             in-memory = {{ network = '{}', node = {id} }}
              listen = '127.0.0.1:700{id}'
              wal.segment = '256KiB'
              tuning = {{ election_timeout = '1s', disk_stall_timeout = '60s', disk_reserve = '0B' }}",
             ports[&id],
+            self.path("").display(),
         );
         let file = self.path(&format!("{id}.toml"));
         fs::write(&file, config).unwrap();
@@ -102,9 +105,6 @@ impl Nodes {
     async fn start(&mut self, id: u64, service: Service) -> Result<(), Failure> {
         self.stop(id).await;
 
-        let network = self.network.clone();
-        #[expect(deprecated, reason = "the released calls must keep working")]
-        let service = service.transport(move |_| Ok(Box::new(network.transport(id))));
         let service = service.start(self.configure(id)).await?;
 
         let listener = TcpListener::bind(service.config().http.as_str()).await;

@@ -135,10 +135,11 @@ impl raft_sqlite::Command for AddPage {
 }
 
 /// Starts the host, and waits for its cluster directory.
-#[expect(deprecated, reason = "the program of that release has a list")]
 async fn start(nodes: &mut Nodes, migrations: &[&str]) -> Tenants {
     let mut options = Options::new(NAME);
-    options.migrations = Migrations::from_list(migrations);
+    // The archives have recorded these migrations without names.
+    let named = ["1_pages", "2_search"].into_iter().zip(migrations);
+    options.migrations = Migrations::from_named(named).unwrap();
     let tenants = raft_sqlite::groups(options);
     let service = Service::many_groups(NAME, tenants.clone(), Router::new());
     nodes.start(1, service.build_id(NAME)).await.unwrap();
