@@ -178,8 +178,6 @@ impl FromStr for TransportKind {
     type Err = UnknownWord;
 
     fn from_str(word: &str) -> Result<Self, UnknownWord> {
-        // `tcp+tls` is the former name of `tls`.
-        let word = if word == "tcp+tls" { "tls" } else { word };
         Ok(find(&Self::ALL, "transport", word)?.compiled()?)
     }
 }

@@ -67,7 +67,6 @@
 mod address;
 mod built_in;
 mod config;
-mod deprecated;
 mod key_value;
 mod kinds;
 mod names;
