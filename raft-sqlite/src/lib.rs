@@ -68,7 +68,6 @@ mod check;
 mod command;
 mod connection;
 mod database;
-mod deprecated;
 mod digest;
 mod error;
 mod execution;

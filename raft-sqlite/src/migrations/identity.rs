@@ -155,7 +155,7 @@ impl Sides<'_> {
 
     /// The latest record with only the name or only the text of `script`, if the program has no other trace of that migration.
     fn relative_of(&self, script: &Script) -> Option<&Record> {
-        if script.name.is_empty() || script.is_blank() {
+        if script.is_blank() {
             return None;
         }
 
@@ -239,12 +239,6 @@ impl Sides<'_> {
             return Ok(());
         }
 
-        if script.name.is_empty() {
-            return Err(script.failure(&Rejection::new(
-                "the database has applied a different script of the list under this number: move a new script to the end, and \
-                 leave an empty text in its place",
-            )));
-        }
         Err(script.failure(&Rejection::new(format!(
             "the database has applied {}, which has the same number: if the script is new, give it a new number, and otherwise \
              restore its former name and text",
@@ -253,11 +247,9 @@ impl Sides<'_> {
     }
 }
 
-/// A script from a list has no name, which fits any.
+/// A record without a name fits any.
 fn has_name(script: &Script, record: &Record) -> bool {
-    script.name.is_empty()
-        || record.name.is_empty()
-        || title_of(&script.name) == title_of(&record.name)
+    record.name.is_empty() || title_of(&script.name) == title_of(&record.name)
 }
 
 fn has_name_and_text(script: &Script, record: &Record) -> bool {

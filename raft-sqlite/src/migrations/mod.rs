@@ -73,7 +73,7 @@ use crate::schema::tables;
 ///
 /// After such a failure no script runs, and the former program still serves. An empty script never fails.
 ///
-/// A migration from the deprecated list has no name, which fits any. So a different text under its number counts as an edit, unless
+/// A migration that was recorded without a name fits any name. So a different text under its number counts as an edit, unless
 /// the former text has moved to a different number.
 ///
 /// # Sections
@@ -220,15 +220,11 @@ impl Migrations {
                 )));
             }
         }
-        Ok(Self::of(scripts))
-    }
 
-    /// The scripts are in order, and have different numbers.
-    pub(crate) fn of(scripts: Vec<Script>) -> Self {
-        Self {
+        Ok(Self {
             scripts: Arc::new(scripts),
             ..Self::default()
-        }
+        })
     }
 
     /// Declares that existing databases have the effect of the migrations through `number` already, because commands or a

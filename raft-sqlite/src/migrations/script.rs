@@ -14,7 +14,7 @@ use crate::schema::calls;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Script {
     pub(crate) number: i64,
-    /// It begins with the number. Empty for a script from a list.
+    /// It begins with the number. Empty in a stored entry whose program had a list of scripts without names.
     pub(super) name: String,
     pub(super) checksum: Checksum,
     pub(crate) is_baseline: bool,

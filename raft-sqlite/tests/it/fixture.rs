@@ -151,10 +151,10 @@ pub(crate) fn options() -> Options {
     Options::new("test")
 }
 
-/// Scripts without names, numbered from 1.
-#[expect(deprecated, reason = "released programs have lists")]
+/// Scripts whose names are only their numbers, from 1.
 pub(crate) fn list(scripts: impl IntoIterator<Item = impl AsRef<str>>) -> Migrations {
-    Migrations::from_list(scripts)
+    let names = (1..).map(|number: u64| number.to_string());
+    Migrations::from_named(names.zip(scripts)).unwrap()
 }
 
 pub(crate) fn stamping() -> Options {

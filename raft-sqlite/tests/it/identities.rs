@@ -21,6 +21,29 @@ impl Shop {
         shop
     }
 
+    /// The log and the history have these scripts without names.
+    fn with_nameless(scripts: [&str; 2]) -> Self {
+        const NAMES: [&str; 2] = ["1_erased", "2_erased"];
+        // MessagePack begins a short text with this byte plus its length.
+        const EMPTY_TEXT: u8 = 0xa0;
+
+        let named = Migrations::from_named(NAMES.into_iter().zip(scripts)).unwrap();
+        let mut member = start(declaring(options(), |_| named));
+        let mut log = Log::new();
+        let mut entry = log.next_preparation(&member).unwrap();
+
+        for name in NAMES {
+            let mut parts = entry.windows(name.len());
+            let at = parts.position(|part| part == name.as_bytes()).unwrap();
+            entry.splice(at - 1..at + name.len(), [EMPTY_TEXT]);
+        }
+        log.append(&mut member, entry);
+
+        let nameless = "SELECT count(*) FROM _raft_migrations WHERE name = ''";
+        assert_eq!(member.number(nameless), 2);
+        Self { log }
+    }
+
     fn price(&mut self, options: Options) -> Result<i64, String> {
         let mut member = start(options);
         self.log.propose(&mut member, "SELECT 1")?;
@@ -211,12 +234,12 @@ fn named_scripts_need_numbers_of_their_own() {
 }
 
 #[test]
-fn a_list_may_get_names_after_which_a_reused_number_is_noticed() {
+fn nameless_migrations_may_get_names_after_which_a_reused_number_is_noticed() {
     let named = |later: &[(&str, &str)]| {
         let scripts = [&[("1_prices", CREATE), ("2_cents", CENTS)], later].concat();
         declaring(options(), |_| Migrations::from_named(scripts).unwrap())
     };
-    let mut shop = Shop::with(program(&[CREATE, CENTS]));
+    let mut shop = Shop::with_nameless([CREATE, CENTS]);
 
     assert_eq!(shop.price(named(&[("3_fee", FEE)])), Ok(501));
     shop.assert_rejects(named(&[("3_backfill", CENTS)]), "give it a new number");
@@ -242,16 +265,16 @@ fn a_new_script_may_repeat_the_name_or_the_text_of_one_that_the_program_keeps() 
 }
 
 #[test]
-fn a_script_that_is_inserted_into_a_list_fails_until_it_moves_to_the_end() {
-    let mut shop = Shop::with(program(&[CREATE, CENTS]));
+fn a_script_that_is_inserted_among_nameless_ones_fails_until_it_moves_to_the_end() {
+    let mut shop = Shop::with_nameless([CREATE, CENTS]);
 
-    shop.assert_rejects(program(&[CREATE, FEE, CENTS]), "to the end");
+    shop.assert_rejects(program(&[CREATE, FEE, CENTS]), "give it a new number");
     assert_eq!(shop.price(program(&[CREATE, "", CENTS, FEE])), Ok(501));
 }
 
 #[test]
-fn a_list_may_become_a_folder_with_reformatted_scripts() {
-    let mut shop = Shop::with(program(&[CREATE, CENTS]));
+fn nameless_migrations_may_become_a_folder_with_reformatted_scripts() {
+    let mut shop = Shop::with_nameless([CREATE, CENTS]);
     let reformatted = format!("{CENTS};\n");
     assert_eq!(
         shop.price(folder(&[("2_cents.sql", &reformatted)])),
