@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use rusqlite::{Connection, OptionalExtension, ffi};
+use rusqlite::{Connection, ffi};
 
 use crate::error::Error;
-use crate::guard::rules::{MODULES, OTHER_MODULE, is_among};
+use crate::guard::rules::{MODULES, OTHER_MODULE};
 use crate::options::Options;
 use crate::schema::{features, tables};
-use crate::statements::cached;
+use crate::statements::{is_among, reject_table};
 
 pub(crate) const LARGEST_ROWID: &str =
     "the largest rowid, 2^63 - 1, is not allowed, because later ones would be random";
@@ -147,16 +147,6 @@ pub(crate) fn sequences(sql: &Connection) -> Result<(), Error> {
     )
 }
 
-/// A rule of release 0.1.3, for the commands without a stamp.
-pub(crate) fn no_deferred_keys(sql: &Connection) -> Result<(), Error> {
-    const DEFERRED: &str = "SELECT name FROM sqlite_schema WHERE type = 'table' AND sql LIKE '%DEFERRABLE%INITIALLY%DEFERRED%'";
-    reject_table(
-        sql,
-        DEFERRED,
-        "deferred foreign keys are not supported: remove INITIALLY DEFERRED",
-    )
-}
-
 /// Rejects the foreign keys that could fail a whole batch instead of one command.
 pub(crate) fn foreign_keys(sql: &Connection, options: &Options) -> Result<(), Error> {
     const ON_RECORDS: &str =
@@ -166,15 +156,4 @@ pub(crate) fn foreign_keys(sql: &Connection, options: &Options) -> Result<(), Er
         return Ok(());
     }
     reject_table(sql, ON_RECORDS, "a foreign key must not refer to _raft")
-}
-
-/// Fails if `query` returns the name of a table.
-fn reject_table(sql: &Connection, query: &str, reason: &str) -> Result<(), Error> {
-    let table: Option<String> = cached(sql, query)?
-        .query_row([], |row| row.get(0))
-        .optional()?;
-    match table {
-        Some(name) => Err(Error::rejected(format!("table {name:?}: {reason}"))),
-        None => Ok(()),
-    }
 }

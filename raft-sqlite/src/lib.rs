@@ -76,6 +76,7 @@ mod functions;
 mod groups;
 mod guard;
 mod migrations;
+mod old_rules;
 mod open;
 mod options;
 mod proposer;

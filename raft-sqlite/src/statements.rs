@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::LazyLock;
 
-use rusqlite::{CachedStatement, Connection};
+use rusqlite::{CachedStatement, Connection, OptionalExtension as _};
 
 use crate::error::Error;
 
@@ -28,4 +28,20 @@ pub(crate) fn last_error(sql: &mut Connection) -> String {
 /// The value of a pragma that is a number.
 pub(crate) fn pragma(sql: &Connection, name: &str) -> Result<i64, Error> {
     Ok(sql.pragma_query_value(None, name, |row| row.get(0))?)
+}
+
+/// Fails if `query` returns the name of a table.
+pub(crate) fn reject_table(sql: &Connection, query: &str, reason: &str) -> Result<(), Error> {
+    let table: Option<String> = cached(sql, query)?
+        .query_row([], |row| row.get(0))
+        .optional()?;
+    match table {
+        Some(name) => Err(Error::rejected(format!("table {name:?}: {reason}"))),
+        None => Ok(()),
+    }
+}
+
+/// Compares as SQLite compares names: without the case of ASCII letters.
+pub(crate) fn is_among(name: &str, names: &[&str]) -> bool {
+    names.iter().any(|other| other.eq_ignore_ascii_case(name))
 }

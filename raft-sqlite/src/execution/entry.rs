@@ -11,6 +11,7 @@ use crate::connection::Dialect;
 use crate::error::Error;
 use crate::functions::moment::Moment;
 use crate::guard::rules::Origin;
+use crate::old_rules::unstamped;
 use crate::stamp::{CommandStamp, Requirement};
 use crate::statements::last_error;
 
@@ -36,11 +37,7 @@ pub(super) fn apply_command<C: Command>(
             return simulate(runner, command, entry.meta);
         }
         (None, Dialect::Unstamped) => (Origin::UnstampedCommand, &Requirement::Nothing),
-        (None, Dialect::Stamped) => {
-            return Err(Error::rejected(
-                "the schema needs release 0.1.4, and a member may lack it: start or upgrade every member, and try again",
-            ));
-        }
+        (None, Dialect::Stamped) => return Err(Error::rejected(unstamped::SCHEMA_NEEDS_STAMP)),
     };
 
     let mut former_schema = None;

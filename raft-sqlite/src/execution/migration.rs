@@ -1,13 +1,11 @@
 //! Applies migrations, and adds them to the history.
 
-use rusqlite::{Connection, OptionalExtension as _};
-
 use super::runner::Runner;
 use super::script::{self, KeyPragma};
 use super::violations::Violations;
 use crate::error::Error;
 use crate::migrations::{Script, history};
-use crate::schema::tables;
+use crate::old_rules::first_format;
 use crate::stamp::Migration;
 
 /// Runs the scripts as if they were one, at the moment of the first.
@@ -55,31 +53,14 @@ pub(super) fn apply_first_format(runner: &mut Runner, migration: &Migration) -> 
     }
 
     runner.needs_whole_rollback = true;
-    let has_effect_already = script.is_baseline
-        && !tables::is_empty(&runner.sql)?
-        && !history::has_run_any(&runner.sql)?;
+    let has_effect_already = first_format::has_effect_already(&runner.sql, script)?;
     if !has_effect_already {
         script::run(runner, &[&script.sql], *moment, KeyPragma::Ignored)?;
         if runner.options.foreign_keys {
-            check_foreign_keys(&runner.sql)?;
+            first_format::check_foreign_keys(&runner.sql)?;
         }
     }
 
     history::add(&runner.sql, script, !has_effect_already)?;
     runner.refresh()
-}
-
-fn check_foreign_keys(sql: &Connection) -> Result<(), Error> {
-    const FIRST: &str =
-        "SELECT \"table\", parent FROM pragma_foreign_key_check ORDER BY 1, 2 LIMIT 1";
-
-    let violation: Option<(String, String)> =
-        sql.query_row(FIRST, [], |row| row.try_into()).optional()?;
-    match violation {
-        Some((child, parent)) => Err(Error::rejected(format!(
-            "FOREIGN KEY constraint failed: a row of {child:?} refers to a missing row of {parent:?}; ON DELETE and ON UPDATE \
-             actions do not run in a migration until every member is upgraded from release 0.1.4"
-        ))),
-        None => Ok(()),
-    }
 }

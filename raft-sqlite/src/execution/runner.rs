@@ -13,6 +13,7 @@ use crate::guard::rules::Origin;
 use crate::guard::{Guard, Observed};
 use crate::migrations::gap::Gap;
 use crate::migrations::history;
+use crate::old_rules::unstamped;
 use crate::options::Options;
 use crate::schema::features::Features;
 use crate::schema::stored_dates::StoredDates;
@@ -266,7 +267,7 @@ impl Runner {
         }
         if self.observed.has_defined_table {
             if self.dialect == Dialect::Unstamped && self.options.foreign_keys {
-                check::no_deferred_keys(&self.sql)?;
+                unstamped::no_deferred_keys(&self.sql)?;
             }
             check::foreign_keys(&self.sql, &self.options)?;
         }

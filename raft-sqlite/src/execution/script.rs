@@ -8,9 +8,9 @@ use super::diesel::ManageUpdatedAt;
 use super::runner::Runner;
 use crate::error::Error;
 use crate::functions::moment::Moment;
-use crate::guard::rules::{MIGRATION_SETTINGS, Origin, is_among};
+use crate::guard::rules::{MIGRATION_SETTINGS, Origin};
 use crate::schema::{calls, tables};
-use crate::statements::pragma;
+use crate::statements::{is_among, pragma};
 
 /// The effect of `PRAGMA foreign_keys` in a script. Each script begins with foreign keys off.
 #[derive(Clone, Copy, PartialEq, Eq)]

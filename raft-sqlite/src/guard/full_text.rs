@@ -7,8 +7,8 @@ use std::mem;
 
 use rusqlite::hooks::AuthAction;
 
-use super::rules::is_among;
 use crate::schema::features::FullTextTables;
+use crate::statements::is_among;
 
 pub(super) const HIDDEN_COLUMN: &str = "the hidden column of an FTS5 table differs between nodes: use it only before MATCH, \
     which can replace `=`, or as the first argument of bm25, highlight or snippet";

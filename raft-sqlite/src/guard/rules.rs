@@ -2,7 +2,9 @@
 
 use rusqlite::hooks::{AuthAction, AuthContext, TransactionOperation};
 
+use crate::old_rules::unstamped;
 use crate::options::Options;
+use crate::statements::is_among;
 
 /// The source of some SQL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,17 +30,6 @@ pub(super) struct Rules {
     forbid: fn(&AuthContext<'_>) -> Option<&'static str>,
     forbid_unstamped: fn(&AuthContext<'_>) -> Option<&'static str>,
 }
-
-/// The pragmas that depend only on the replicated state.
-const PRAGMAS: [&str; 7] = [
-    "application_id",
-    "foreign_key_list",
-    "index_info",
-    "index_xinfo",
-    "table_info",
-    "table_xinfo",
-    "user_version",
-];
 
 /// The settings that a migration may change until its end.
 pub(crate) const MIGRATION_SETTINGS: [&str; 2] = ["legacy_alter_table", "recursive_triggers"];
@@ -92,7 +83,7 @@ impl Rules {
         }
 
         let denial = match origin {
-            Origin::UnstampedCommand => forbidden_without_stamp(context)
+            Origin::UnstampedCommand => unstamped::forbidden(context)
                 .or_else(|| (self.forbid)(context))
                 .or_else(|| (self.forbid_unstamped)(context)),
             Origin::Read | Origin::Command => forbidden(context).or_else(|| (self.forbid)(context)),
@@ -180,48 +171,6 @@ fn forbidden(context: &AuthContext<'_>) -> Option<&'static str> {
                 "this pragma concerns only one node: rebuild tables in a migration, where foreign keys are off",
             )
         }
-        _ => forbidden_without_stamp(context),
+        _ => unstamped::forbidden(context),
     }
-}
-
-/// The rules of release 0.1.3. Their reasons are part of stored responses, and must not change either.
-fn forbidden_without_stamp(context: &AuthContext<'_>) -> Option<&'static str> {
-    let reason = match context.action {
-        AuthAction::Read { table_name, .. }
-        | AuthAction::Insert { table_name }
-        | AuthAction::Update { table_name, .. }
-        | AuthAction::Delete { table_name }
-        | AuthAction::AlterTable { table_name, .. }
-        | AuthAction::CreateIndex { table_name, .. }
-        | AuthAction::CreateTrigger { table_name, .. }
-            if table_name.eq_ignore_ascii_case("_raft") =>
-        {
-            "the table _raft belongs to the library"
-        }
-        AuthAction::Savepoint { savepoint_name, .. }
-            if savepoint_name.eq_ignore_ascii_case("_raft") =>
-        {
-            "the savepoint _raft belongs to the library"
-        }
-        // However a temporary object is spelled, its creation inserts into that schema.
-        AuthAction::Insert { .. } if context.database_name == Some("temp") => {
-            "temporary objects are lost when a node restarts"
-        }
-        AuthAction::Read { table_name, .. } if table_name.eq_ignore_ascii_case("dbstat") => {
-            "the page layout differs between nodes"
-        }
-        AuthAction::Pragma { pragma_name, .. } if !is_among(pragma_name, &PRAGMAS) => {
-            "this pragma concerns only one node"
-        }
-        AuthAction::Transaction { .. } => "the statement is in a transaction already",
-        AuthAction::Attach { .. } => "other files are not replicated",
-        AuthAction::Analyze { .. } => "statistics could give nodes different query plans",
-        AuthAction::CreateVtable { .. } => "virtual tables keep state in one node's connection",
-        _ => return None,
-    };
-    Some(reason)
-}
-
-pub(crate) fn is_among(name: &str, names: &[&str]) -> bool {
-    names.iter().any(|it| it.eq_ignore_ascii_case(name))
 }

@@ -8,10 +8,11 @@ use crate::execution::runner::Runner;
 use crate::execution::{plan, spill};
 use crate::functions::dates;
 use crate::functions::moment::Moment;
-use crate::guard::rules::{Origin, is_among};
+use crate::guard::rules::Origin;
 use crate::options::Options;
 use crate::schema::calls::{self, Call};
 use crate::schema::tables;
+use crate::statements::is_among;
 
 /// Tries the migrations, and prepares each kind of write to each table. Nothing is committed.
 pub(super) fn check_writable(sql: Connection, options: &Options) -> Result<(), Error> {
