@@ -67,8 +67,8 @@ pub trait Command: Serialize + DeserializeOwned + 'static {
     /// The result of a command that was not rejected.
     type Response: Serialize + DeserializeOwned;
 
-    /// The latest [version](Command::version) that this program knows. Keep it below 5,536: from there on, entries have the
-    /// rules of release 0.1.4. From 30,000 on, commands get no date, and the database no migrations.
+    /// The latest [version](Command::version) that this program knows. Keep it below 5,536: from there on, entries have stamp
+    /// format 1, whose migrations ignore `PRAGMA foreign_keys`. From 30,000 on, commands get no date, and the database no migrations.
     const LATEST_VERSION: u16 = 0;
 
     /// Applies the command. `sql` is in a transaction, and a rejected command leaves no change behind.

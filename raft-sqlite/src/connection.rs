@@ -13,7 +13,7 @@ use crate::statements::pragma;
 /// The functions that a connection for writes has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
-    /// Those of release 0.1.3, for commands without a stamp. They must never change.
+    /// Those of commands without a stamp. They must never change.
     Unstamped,
     Stamped,
 }

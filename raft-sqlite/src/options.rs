@@ -41,12 +41,12 @@ pub struct Options {
     pub on_connect: fn(&Connection) -> rusqlite::Result<()>,
     /// Further rules for the SQL of commands and reads. Returns the reason if an action is forbidden.
     pub forbid: fn(&AuthContext<'_>) -> Option<&'static str>,
-    /// As `forbid`, only for the commands that were proposed while a member ran release 0.1.3. To lift a rule together with
-    /// that upgrade, move it here, so that those commands keep their results.
+    /// As `forbid`, only for the commands in the log that have no stamp. To lift a rule only for stamped commands,
+    /// move it here, so that the others keep their results.
     pub forbid_unstamped: fn(&AuthContext<'_>) -> Option<&'static str>,
     /// Only for tests in which no node proposes the commands, as in the conformance suite and the simulator. A command then gets
     /// a date in 2030 and a predictable seed from its entry, and runs the missing migrations itself. Otherwise it would count as
-    /// one of release 0.1.3, and a database whose schema needs migrations fails. Default `false`.
+    /// one without a stamp, and a database whose schema needs migrations fails. Default `false`.
     pub simulate_stamps: bool,
 }
 

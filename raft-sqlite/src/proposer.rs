@@ -76,7 +76,7 @@ struct Survey {
 /// Gives the database of `node` its missing [`Migrations`](crate::Migrations), and waits until this replica has applied them.
 ///
 /// Commands and `Query` do this by themselves. Call it after the read barrier if you read through a [`Reader`]. It returns at
-/// once if the database is known to be up to date. While a member runs release 0.1.3, it omits a
+/// once if the database is known to be up to date. While commands get no stamp, it omits a
 /// [baseline](crate::Migrations::baseline).
 ///
 /// # Errors

@@ -124,7 +124,7 @@ impl<C: Command> Query for Group<Sqlite<C>> {
         Box::pin(migrate_through_elections(self, &node)).await?;
 
         let read = move |sql: &mut Connection| {
-            // While a member runs release 0.1.3, only the first command creates the tables.
+            // While commands get no stamp, only the first command creates the tables.
             match migrations.map_or(Ok(None), |migrations| migrations.former_schema(sql))? {
                 Some(schema) => read(&mut empty_database(&schema)?),
                 None => read(sql),

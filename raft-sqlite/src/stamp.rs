@@ -22,7 +22,7 @@ pub(crate) enum Requirement {
     Nothing,
     /// The number of its last one.
     Migration(i64),
-    /// One has failed or was edited. Only release 0.1.4 has proposed such commands.
+    /// One has failed or was edited. Only stored commands of the first format have this.
     Unmet(Rejection),
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct Plan {
     pub(crate) migrations: Vec<Migration>,
 }
 
-/// The format of release 0.1.4. Its entries keep the rules of that release.
+/// Entries of this format keep their [own rules](crate::old_rules::first_format).
 pub(crate) const FIRST_FORMAT: u16 = 1;
 /// An entry of this format describes the extensions of its proposer.
 pub(crate) const SECOND_FORMAT: u16 = 2;

@@ -203,7 +203,7 @@ pub fn is_of_host(directory: &Path) -> Result<bool, StoreError> {
 /// As [`DirectoryLock::share`], and [`StoreError::Misuse`] if it is not the directory of a host.
 pub fn share_with_readers(directory: &Path) -> Result<DirectoryLock, StoreError> {
     let lock = share_host_directory(directory)?;
-    // The first release with hosts has set stores aside without their format file.
+    // A store that a host has set aside may lack its format file.
     let is_kept_by_host = Remains::is_set_aside(directory) && is_of_host(&directory.join(".."))?;
     match is_kept_by_host || is_of_host(directory)? {
         true => Ok(lock),

@@ -35,7 +35,7 @@ pub(crate) fn record_import(sql: &Connection, options: &Options) -> Result<(), E
 }
 
 /// The numbers of the scripts whose effect a database has although its history may lack them. That happens if commands have created
-/// its tables, or if it was imported by a program without migrations or by a release through 0.1.5.
+/// its tables, or if it was imported without a history, as by a program without migrations.
 pub(super) fn to_adopt(
     sql: &Connection,
     options: &Options,

@@ -15,7 +15,7 @@ use crate::statements::{is_among, pragma};
 /// The effect of `PRAGMA foreign_keys` in a script. Each script begins with foreign keys off.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyPragma {
-    /// None, as in release 0.1.4.
+    /// None, as in stamp format 1.
     Ignored,
     /// It turns the actions of foreign keys on or off for the statements that change rows. So `DROP TABLE` never cascades.
     Followed,

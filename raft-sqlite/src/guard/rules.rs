@@ -11,7 +11,7 @@ use crate::statements::is_among;
 pub(crate) enum Origin {
     #[default]
     Read,
-    /// A command without a stamp. It must have the result that it has in release 0.1.3.
+    /// A command without a stamp. Its rules never change.
     UnstampedCommand,
     Command,
     Migration,

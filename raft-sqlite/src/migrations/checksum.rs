@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// Follows the digits if releases through 0.1.8 would run different statements of the same text. They take that for an edit.
+/// Follows the digits if a run without this sign has [misread](super::misreading) the same text.
 const CORRECTED: char = '+';
 
 /// A checksum as the log and the history store it. Two are equal if their texts are, whichever release has read those.
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_stored_form_has_a_sign_only_if_release_0_1_8_misreads_the_script() {
+    fn the_stored_form_has_a_sign_only_if_the_script_was_misread() {
         for (text, sign) in [
             ("A;\n-- migrate:down\nB;", ""),
             ("A;\n-- Migrate: downloads\nB;", "+"),

@@ -64,7 +64,7 @@ impl Contents {
         self.scripts.push(script);
     }
 
-    /// Programs of release 0.1.4 may have any file `*.SQL`, so none of those is an error.
+    /// A file `*.SQL` with a fault may not be meant as a migration, so none of those is an error.
     fn add_upper_case(&mut self, candidates: &[(Script, &File<'_>)]) {
         for (script, file) in candidates {
             let rivals = candidates
@@ -124,7 +124,7 @@ fn script_in(file: &File<'_>, name: &str) -> Result<Script, Error> {
 
     let script = Script::named(name, text)?;
 
-    // Programs of release 0.1.4 may have such a script, unless it has a down section.
+    // A database may have run such a script without substitution, unless it has a down section.
     let has_down_section = script.sql != text;
     if has_down_section && sections::uses_environment(&script.sql) {
         return Err(Error::rejected(ENVIRONMENT));

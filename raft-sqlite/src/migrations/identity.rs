@@ -16,7 +16,7 @@ pub(crate) struct Comparison<'a> {
     pub(crate) unrecorded: Vec<Unrecorded<'a>>,
     /// The first one that was applied with a different text.
     edited: Option<&'a Script>,
-    /// Those of which a release through 0.1.8 has run the wrong lines, with what it did.
+    /// Those of which the database has run the wrong lines, with what it did.
     misread: Vec<(&'a Script, &'a str)>,
 }
 

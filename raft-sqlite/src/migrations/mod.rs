@@ -98,7 +98,7 @@ use crate::schema::tables;
 /// A script that only creates, adds and inserts has nothing to undo. There the first of these comments always fails, and the last two never do.
 /// Its `-- Down` is a marker only if `-- Up` is its first line.
 ///
-/// If a release through 0.1.8 has run different lines of a script, that database keeps its result, and the status names the lines.
+/// If a database has run different lines of a script than these rules select, it keeps its result, and the status names the lines.
 /// The command `check` of a service warns of each such script, and of each that would fail for these reasons.
 ///
 /// # The rules of a script
@@ -242,7 +242,7 @@ impl Migrations {
     /// Any other database with tables gets its history at its first request, so keep the number until then. If its schema is exactly
     /// that of one different number, it takes that. If several different numbers fit, it is unavailable until the baseline is one of them.
     ///
-    /// While a member runs release 0.1.3, commands continue only if every migration belongs to the baseline.
+    /// While commands get no stamp, they continue only if every migration belongs to the baseline.
     #[must_use]
     pub fn baseline(mut self, number: i64) -> Self {
         for script in Arc::make_mut(&mut self.scripts) {
@@ -317,7 +317,7 @@ impl Migrations {
         }
     }
 
-    /// Names each script that a new database would not run as releases through 0.1.8 did.
+    /// Names each script that a new database would not run as an existing one may have.
     #[cfg(feature = "service")]
     pub(crate) fn doubts(&self) -> Vec<String> {
         let doubt = |script: &Script| match (&script.flaw, &script.misreading) {

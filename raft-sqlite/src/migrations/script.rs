@@ -23,7 +23,7 @@ pub(crate) struct Script {
     /// The reason why it must not be proposed.
     #[serde(skip)]
     pub(super) flaw: Option<String>,
-    /// What releases through 0.1.8 did with it, if that was wrong.
+    /// What a run that has [misread](misreading) it did. `None` if both readings agree.
     #[serde(skip)]
     pub(super) misreading: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! Converts a file that keeps its free pages, such as one of release 0.1.3, to `auto_vacuum`. The copy has no remains of
+//! Converts a file that keeps its free pages, such as an import, to `auto_vacuum`. The copy has no remains of
 //! deleted rows.
 //!
 //! Each member does this by itself, so no command may see a difference. Unlike `VACUUM`, `VACUUM INTO` keeps all rowids.

@@ -57,7 +57,7 @@ pub(crate) fn try_out(
 
     // A backup must always be restorable, also if a command could not write to one of its tables.
     if is_import {
-        // The file lacks its history if the leader has no migrations, or runs a release through 0.1.5.
+        // The file lacks its history if the leader has no migrations, or a stored import predates such records.
         baseline::record_import(&sql, options)?;
         import::check_writable(sql, options)?;
     }

@@ -44,7 +44,7 @@ fn of_prisma(applied: &[&str]) -> String {
     sql
 }
 
-/// A log with an import that has no history, as those of the releases through 0.1.5.
+/// A log with an import that has no history.
 fn log_without_history(file: Vec<u8>) -> Log {
     let mut log = Log::new();
     log.restore(&start(program(&[])), file).unwrap();

@@ -19,7 +19,7 @@ use crate::fixture::{Member, encoded, list, meta, options, written};
 
 pub(crate) struct Log {
     entries: Vec<Entry>,
-    /// The format of the next entries. 1 is that of release 0.1.4.
+    /// The format of the next entries.
     pub(crate) format: u16,
     pub(crate) entry_bytes_max: usize,
     runtime: Runtime,
@@ -128,7 +128,7 @@ impl Log {
         self.restore(member, file)
     }
 
-    /// Adds the file to the log as it is, if `member` accepts it. Releases through 0.1.5 did that with an import too.
+    /// Adds the file to the log as it is, if `member` accepts it. A stored log may have an import in this form too.
     pub(crate) fn restore(&mut self, member: &dyn Replica, file: Vec<u8>) -> Result<(), String> {
         let check = member.machine().restore_check().unwrap();
         let checked = check.check(&meta(&file), &mut file.as_slice());

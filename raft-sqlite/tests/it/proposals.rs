@@ -261,7 +261,7 @@ async fn an_import_as_the_initial_state_gets_its_history_too() {
 async fn commands_have_no_stamps_and_migrations_wait_while_a_member_may_not_know_them() {
     let count = "SELECT count(*) FROM sqlite_schema WHERE name != '_raft'";
     let mut members = Members::start(2, &[]).await;
-    // A machine without stamps reports the version that release 0.1.3 does.
+    // A machine without stamps reports only the version of its commands.
     members
         .cluster
         .start_by(3, |cluster, book| cluster.builder(3, Sessions::new(book)))
@@ -294,7 +294,7 @@ async fn commands_have_no_stamps_and_migrations_wait_while_a_member_may_not_know
     members.run(2, INSERT).await.unwrap();
 }
 
-/// With this many versions, a program reports to its leader what one of release 0.1.4 does: it knows only the first format.
+/// With this many versions, a program reports to its leader that it knows only the first format.
 #[derive(Serialize, Deserialize)]
 struct OfFirstFormat(Script);
 

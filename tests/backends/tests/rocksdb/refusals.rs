@@ -63,7 +63,7 @@ fn a_file_of_the_database_that_is_cut_short_or_missing_is_damage() {
     filled.verify().expect("it is intact");
 }
 
-/// A different format ends the rollback to earlier releases.
+/// A different format would prevent a rollback.
 #[test]
 fn table_files_have_the_format_that_every_release_reads() {
     const FOOTER_BYTES: usize = 53;
