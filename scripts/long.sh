@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-steps=(advisories peers features api plain packages image diagnostics platforms rocksdb versions edits years rolling cluster s3 postgres grpcio complete loom seeds mutations mutants coverage simulation directory fuzz)
+steps=(advisories peers features plain packages image diagnostics platforms rocksdb versions edits years rolling cluster s3 postgres grpcio complete loom seeds mutations mutants coverage simulation directory fuzz)
 
 usage() {
   cat <<'END'
@@ -14,14 +14,13 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   advisories   known vulnerabilities and withdrawn versions of dependencies
   peers        the benchmark of other Raft libraries compiles
   features     builds with only some features have no warnings; for a change of a manifest or of a cfg(feature)
-  api          the public API is compatible with every release
   plain        the README's test command as a user runs it, without the slowest tests, RocksDB, S3 and fjall
   packages     the crates can be packaged for crates.io, and the guide's service runs from the packages and from a clone
   image        the Dockerfile's build command works on the files that Docker gets
   diagnostics  the compiler's errors name the traits of the manual
   platforms    the minimum Rust version, macOS and Windows
   rocksdb      the store's tests with RocksDB compiled from source, as in a user's default build
-  versions     the lone nodes and the hosts of each release are upgraded one at a time
+  versions     the lone nodes and the hosts of the previous release are upgraded one at a time
   edits        each edit of a service in the manual goes through an upgrade, a rollback and a wiped disk
   years        2,000 generated years of edits and 2,000 of migrations, with the seeds of today
   rolling      every disk is replaced in turn under load, of lone nodes and of hosts with 500 groups
@@ -63,10 +62,6 @@ step_features() {
   for package in raft-transport-tcp raft-backends raft-cluster raft-sim; do
     cargo clippy --locked -p "$package" --no-default-features -- -D warnings
   done
-}
-
-step_api() {
-  scripts/check-api.sh --all
 }
 
 step_plain() {

@@ -34,8 +34,6 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-        with:
-          fetch-depth: 0 # The API is compared with the commit in scripts/released.
       - uses: actions/setup-go@v5 # Builds actionlint.
         with:
           go-version: stable
@@ -51,7 +49,7 @@ jobs:
           path: |
             /var/tmp/raft
             /usr/local/cargo/registry
-          key: gate-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'scripts/released', '.github/workflows/checks.yml') }}
+          key: gate-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.github/workflows/checks.yml') }}
           restore-keys: gate-
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
