@@ -42,6 +42,23 @@ fn a_confirmed_command_in_a_message_is_found() {
 }
 
 #[test]
+fn a_deprecated_item_is_found() {
+    let path = "raft-admin/src/a.rs";
+    for text in [
+        "#[deprecated]",
+        "#![deprecated]",
+        r#"#[deprecated(note = "use b")]"#,
+        "#[cfg_attr(unix, deprecated)]",
+        "#[cfg_attr(\n    unix,\n    deprecated(note = \"use b\")\n)]",
+    ] {
+        assert_found(path, text, &["only for old programs"]);
+    }
+
+    let of_a_dependency = r#"#[expect(deprecated, reason = "the crate has no other way")]"#;
+    assert_found(path, of_a_dependency, &[]);
+}
+
+#[test]
 fn an_import_from_an_outer_ring_is_found() {
     let text = "use crate::id::Term;\nuse crate::node::Node;\n";
     let expected = "a.rs:2: `consensus` may not import `node`";

@@ -32,6 +32,10 @@ fn forbidden<'a>(path: &str, line: &Line, is_paused: bool) -> impl Iterator<Item
             "use #[expect(.., reason = \"..\")]",
         ),
         (
+            is_deprecation(code),
+            "keep nothing only for old programs: keep a documented name, and delete any other",
+        ),
+        (
             code.contains("bincode::") && path != "raft-core/src/codec.rs",
             "only raft-core/src/codec.rs names bincode",
         ),
@@ -79,6 +83,17 @@ fn confirms_command(line: &Line) -> bool {
             .any(|word| before.ends_with(word))
     };
     !line.is_test && befores.any(|before| !is_in_sentence(before))
+}
+
+/// Whether this is the attribute `deprecated`, also within `cfg_attr`, where it may have a line of its own.
+fn is_deprecation(code: &str) -> bool {
+    let code = code.trim();
+    let is_conditional = code.contains("cfg_attr(") && code.contains(", deprecated");
+    let is_continued = code.strip_prefix("deprecated").is_some_and(|rest| {
+        ["", ","].contains(&rest) || rest.starts_with('(') || rest.starts_with(" =")
+    });
+
+    code.contains("[deprecated") || is_conditional || is_continued
 }
 
 fn unfinished(text: &str) -> bool {
