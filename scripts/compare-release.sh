@@ -12,7 +12,7 @@ cd "$(dirname "$0")/.."
 
 [ $# -gt 0 ] || fail "name a benchmark, as in: $0 writes --only wal"
 need_toolchain
-release="${RELEASE:-$(tail -n 1 scripts/released)}"
+release="${RELEASE:-$(cat scripts/released)}"
 commit="$(git rev-parse --verify --quiet "$release^{commit}")" || fail "the commit $release is not in this clone: fetch it"
 target="${CARGO_TARGET_DIR:-$PWD/target}"
 arguments=" $* "

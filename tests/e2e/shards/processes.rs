@@ -21,9 +21,13 @@ impl Deref for HostProcesses {
 }
 
 impl HostProcesses {
+    pub(crate) fn unstarted(count: usize) -> Self {
+        Self(Processes::unstarted(count))
+    }
+
     /// Starts the hosts 1 to `count`.
     pub(crate) async fn running(count: usize, program: &Path) -> Self {
-        let hosts = Self(Processes::unstarted(count));
+        let hosts = Self::unstarted(count);
         for id in hosts.http_ports.keys() {
             hosts.start(*id, program).await;
         }

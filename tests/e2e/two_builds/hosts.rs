@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::releases::Release;
+use super::previous;
 use crate::shards::processes::{HostProcesses, SHARDS};
 
 const HOSTS: [u64; 4] = [1, 2, 3, 4];
@@ -33,25 +33,23 @@ struct Group {
 #[tokio::test]
 #[ignore = "starts cargo; scripts/long.sh runs it"]
 async fn hosts_are_upgraded_one_by_one_while_groups_are_created_moved_and_destroyed() {
-    for release in Release::with_hosts() {
-        let upgrade = Upgrade {
-            hosts: HostProcesses::running(HOSTS.len(), &release.program("shards")).await,
-            groups: RefCell::default(),
-            destroyed: RefCell::default(),
-        };
-        tokio::select! {
-            () = upgrade.write() => {}
-            () = Box::pin(upgrade.replace_hosts()) => {}
-        }
-        for id in HOSTS {
-            upgrade.hosts.kill(id);
-        }
-        for id in HOSTS {
-            upgrade.hosts.start(id, Path::new(SHARDS)).await;
-        }
-        upgrade.await_health().await;
-        upgrade.verify_keys().await;
+    let upgrade = Upgrade {
+        hosts: HostProcesses::running(HOSTS.len(), &previous::program("shards")).await,
+        groups: RefCell::default(),
+        destroyed: RefCell::default(),
+    };
+    tokio::select! {
+        () = upgrade.write() => {}
+        () = Box::pin(upgrade.replace_hosts()) => {}
     }
+    for id in HOSTS {
+        upgrade.hosts.kill(id);
+    }
+    for id in HOSTS {
+        upgrade.hosts.start(id, Path::new(SHARDS)).await;
+    }
+    upgrade.await_health().await;
+    upgrade.verify_keys().await;
 }
 
 impl Upgrade {

@@ -1,19 +1,18 @@
-//! A group with two builds of the library: this one, and that of a release (`scripts/released` has
-//! the commits). An upgrade has such a group for a while.
+//! A group with two builds of the library: this one, and that of the previous release.
+//! An upgrade has such a group for a while.
 
 #[cfg(feature = "wal")]
 mod hosts;
-#[cfg(all(feature = "wal", feature = "tls"))]
-mod locks;
-mod releases;
+mod previous;
 #[cfg(all(feature = "sqlite", feature = "wal", feature = "tcp"))]
 mod tenants;
 #[cfg(all(feature = "wal", unix))]
 mod to_hosts;
+#[cfg(all(feature = "wal", feature = "tcp"))]
+mod verdicts;
 
 use std::path::Path;
 
-use self::releases::Release;
 use crate::cluster::Cluster;
 use crate::common::{KV, unhurried};
 
@@ -23,12 +22,7 @@ const SNAPSHOT_ENTRIES: u64 = 50;
 #[tokio::test]
 #[ignore = "starts cargo; scripts/long.sh runs it"]
 async fn a_group_is_upgraded_node_by_node_and_serves_meanwhile() {
-    for release in Release::all() {
-        upgrade_from(&release.program("kv")).await;
-    }
-}
-
-async fn upgrade_from(released: &Path) {
+    let released = &*previous::program("kv");
     let mut cluster = Cluster::create(3, |config| {
         unhurried(config);
         // Otherwise a node that cannot read its old data would get them from the others.

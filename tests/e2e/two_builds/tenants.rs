@@ -5,35 +5,33 @@ use std::path::Path;
 use axum::http::Method;
 use serde_json::json;
 
-use super::releases::Release;
+use super::previous;
 use crate::processes::{Processes, stoppable};
 use crate::tenants::TENANTS;
 use crate::tenants::clients::Clients;
 
 #[tokio::test]
-#[ignore = "builds the releases; scripts/long.sh runs it"]
+#[ignore = "starts cargo; scripts/long.sh runs it"]
 async fn tenants_are_created_and_paid_at_each_step_of_an_upgrade() {
-    for release in Release::with_tenants() {
-        let old = release.program("tenants");
-        let processes = Processes::unstarted(3);
-        let clients = Clients::default();
-        for id in 1..=3 {
-            start(&processes, &clients, id, &old);
-        }
-        use_tenants(&clients, 1).await;
-
-        for id in 1..=3 {
-            clients.urls.borrow_mut().remove(&id);
-            processes.kill(id);
-            use_tenants(&clients, 2 * id).await;
-
-            start(&processes, &clients, id, Path::new(TENANTS));
-            processes.raftctl("wait").await;
-            use_tenants(&clients, 2 * id + 1).await;
-        }
-
-        processes.raftctl("verify").await;
+    let old = previous::program("tenants");
+    let processes = Processes::unstarted(3);
+    let clients = Clients::default();
+    for id in 1..=3 {
+        start(&processes, &clients, id, &old);
     }
+    use_tenants(&clients, 1).await;
+
+    for id in 1..=3 {
+        clients.urls.borrow_mut().remove(&id);
+        processes.kill(id);
+        use_tenants(&clients, 2 * id).await;
+
+        start(&processes, &clients, id, Path::new(TENANTS));
+        processes.raftctl("wait").await;
+        use_tenants(&clients, 2 * id + 1).await;
+    }
+
+    processes.raftctl("verify").await;
 }
 
 /// Creates the tenant `newest`, and uses all tenants through every host.
@@ -51,14 +49,11 @@ async fn use_tenants(clients: &Clients, newest: u64) {
         for _ in 0..3 {
             clients.pay(tenant).await.unwrap();
         }
-        // A host of 0.1.3 keeps answering `{}` once it has read an empty ledger.
-        if newest == 7 {
-            clients.verify(tenant).await.unwrap();
-        }
+        clients.verify(tenant).await.unwrap();
     }
 }
 
-/// The releases read this file too, so its text is independent of the fixture.
+/// The previous release reads this file too, so its text is independent of the fixture.
 fn start(processes: &Processes, clients: &Clients, id: u64, program: &Path) {
     let http = |id| processes.http_address(id);
     let peers = [1, 2, 3].map(|peer| {

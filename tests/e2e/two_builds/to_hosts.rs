@@ -24,7 +24,7 @@ use serde_json::Value;
 use tokio::time::{Instant, interval, timeout};
 
 use super::SNAPSHOT_ENTRIES;
-use super::releases::Release;
+use super::previous;
 use crate::cluster::Cluster;
 use crate::common::{PATIENCE, unhurried};
 
@@ -62,12 +62,7 @@ async fn lone_nodes_are_replaced_by_hosts_one_by_one_under_writes_and_keep_every
     if let Some(config) = std::env::var_os(HOST_CONFIG) {
         return serve_as_host(Path::new(&config)).await;
     }
-    for release in Release::all() {
-        upgrade_from(&release.program("kv")).await;
-    }
-}
-
-async fn upgrade_from(released: &Path) {
+    let released = &*previous::program("kv");
     for (_, store, transport) in BACKENDS.into_iter().filter(|(is_built, ..)| *is_built) {
         let upgrade = Upgrade::new(released, store, transport);
         tokio::select! {
