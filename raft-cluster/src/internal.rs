@@ -41,25 +41,18 @@ pub mod erased {
 }
 
 pub mod group_name {
-    pub use crate::group_name::{ids_of, is_last_id_of_a_name, is_name_of, may_be_named};
+    pub use crate::group_name::{ids_of, is_name_of, may_be_named};
 }
 
 #[cfg(feature = "server")]
 pub mod health {
-    pub use crate::health::advice::{
-        MAJORITY_MAY_BE_WRONG, SNAPSHOT_UNLOADABLE, TLS_REJECTED, UNKNOWN_ENTRY,
-        days_of_old_certificate, two_clusters,
-    };
-    pub use crate::health::backups::{Backups, add_backup_troubles};
+    pub use crate::health::advice::{MAJORITY_MAY_BE_WRONG, days_of_old_certificate, two_clusters};
     pub use crate::health::conflicts::second_cluster;
-    pub use crate::health::engines::compare_engines;
-    pub use crate::health::foreign::{cluster_of, mark_clusters};
     pub use crate::health::host_probe::{ASK_EVERY, HostProbe};
     pub use crate::health::host_readiness::Answers;
     pub use crate::health::hosts::HostsReport;
     pub use crate::health::listed::Listed;
-    pub use crate::health::migrations::{add_edited_migrations, add_migration_failures};
-    pub use crate::health::tasks::{TASK_PANICKED, add_task_panics};
+    pub use crate::health::tasks::TASK_PANICKED;
     pub use crate::health::unmigrated::Unmigrated;
     pub use crate::health::verdict::{
         Fault, SILENT_MILLIS, Verdict, can_lose, has_vote, readiness,
@@ -70,6 +63,12 @@ pub mod health {
 #[cfg(feature = "server")]
 pub mod join {
     pub use crate::join::{Step, next_step, request, unmark_promoted};
+}
+
+#[cfg(feature = "server")]
+pub mod previous_release {
+    pub use crate::previous_release::commands::{cannot_serve, is_unknown_command};
+    pub use crate::previous_release::reports::{add_condition_events, mark_clusters};
 }
 
 pub mod printable {

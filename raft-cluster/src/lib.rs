@@ -54,6 +54,8 @@ pub mod health;
 pub mod internal;
 #[cfg(feature = "server")]
 mod join;
+#[cfg(feature = "server")]
+mod previous_release;
 mod printable;
 #[cfg(test)]
 #[cfg(feature = "server")]

@@ -2,11 +2,9 @@
 //!
 //! Those that users can name, or that the cluster's decisions read, are defined in `raft-cluster`.
 
-mod about;
 mod copies;
 mod leaders;
 
-pub(crate) use about::{About, Clock, Extended, Views};
 pub(crate) use copies::{CopyList, CopyReport, Deleted};
 pub(crate) use leaders::{Drained, Rebalanced};
 pub(crate) use raft_cluster::api::*;

@@ -62,9 +62,9 @@ pub(crate) struct Round {
     pub(crate) newest: Option<u64>,
     pub(crate) failed: usize,
     /// The first failure, with its group.
-    pub(crate) failure: Option<String>,
+    pub(crate) failure: Option<(GroupId, String)>,
     /// The first failure to delete old backups. Its group has a current one, and does not count as failed.
-    pub(crate) retention_failure: Option<String>,
+    pub(crate) retention_failure: Option<(GroupId, String)>,
 }
 
 /// The result for a group that needs no further backup from this process in this interval.
@@ -241,7 +241,7 @@ impl Schedule {
 
 impl Round {
     fn count(&mut self, group: GroupId, result: io::Result<Done>) {
-        let describe = |error: io::Error| format!("group {group}: {error}");
+        let describe = |error: io::Error| (group, format!("group {group}: {error}"));
         match result {
             Ok(done) => {
                 self.written += usize::from(done.written.is_some());
@@ -272,6 +272,6 @@ mod tests {
         };
         round.count(GroupId::new(7), Ok(done));
         assert_eq!([round.written, round.failed], [1, 0]);
-        assert_eq!(round.retention_failure.unwrap(), "group 7: locked");
+        assert_eq!(round.retention_failure.unwrap().1, "group 7: locked");
     }
 }

@@ -1,12 +1,10 @@
 //! The verdict for each node, and the effect of removing it: the JSON of `GET /cluster` and of `raftctl status`.
 
-use std::collections::BTreeMap;
-
 use raft_cluster::health::{ClusterReport, Health};
-use raft_cluster::internal::health::{Fault, Verdict, can_lose, cluster_of};
+use raft_cluster::internal::health::{Fault, Verdict, can_lose};
 use serde::Serialize;
 
-use crate::api::{About, Extended, NodeView};
+use crate::api::NodeView;
 
 /// A [`ClusterReport`] with everything that the web UI would otherwise have to judge by itself.
 #[derive(Debug, Serialize)]
@@ -15,13 +13,13 @@ pub(crate) struct Overview {
     /// The leader of the newest recovery epoch, if it has answered.
     leader: Option<u64>,
     health: Health,
-    nodes: Vec<Extended<NodeView, Details>>,
+    nodes: Vec<JudgedNode>,
 }
 
 #[derive(Debug, Serialize)]
-struct Details {
+struct JudgedNode {
     #[serde(flatten)]
-    about: About,
+    view: NodeView,
     condition: Condition,
     /// The rest of a sentence that begins with the node. `None` if the node is up.
     fault: Option<String>,
@@ -56,39 +54,36 @@ pub(crate) struct Effect {
 }
 
 impl Overview {
-    /// `abouts` has what each node has last said about itself.
-    pub(crate) fn new(report: ClusterReport, abouts: &BTreeMap<u64, About>) -> Self {
-        let about = |id| abouts.get(&id).cloned().unwrap_or_default();
+    pub(crate) fn new(report: &ClusterReport) -> Self {
         let verdict = Verdict::of(&report.nodes);
         let verdict = verdict.as_ref();
 
-        let details = report.nodes.iter().map(|node| {
+        let nodes = report.nodes.iter().map(|node| {
             let (condition, fault) = condition(node, verdict);
-            let mut about = about(node.id);
-            // Unlike its version, the last known restore of a silent node is soon outdated.
-            about.restore.take_if(|_| node.report.is_none());
-            // The nodes of two clusters may have one id, and so one description.
-            about.bootstrap_id = cluster_of(node).map(str::to_owned).or(about.bootstrap_id);
-            Details {
-                about,
+            JudgedNode {
+                view: node.clone(),
                 condition,
                 fault,
                 if_removed: verdict.map(|it| Effect::of_removal(it, node.id)),
                 if_replaced: verdict.map(|it| Effect::of_replacement(it, &report.nodes, node.id)),
             }
         });
-        let details: Vec<Details> = details.collect();
 
         // Another node may be one whose configuration has the wrong name.
-        let of_newest = report.newest().and_then(|it| about(it.id).cluster_name);
-        let of_any = || details.iter().find_map(|it| it.about.cluster_name.clone());
+        let of_newest = report
+            .newest()
+            .and_then(|newest| newest.cluster_name.clone());
+        let of_any = || {
+            report
+                .nodes
+                .iter()
+                .find_map(|node| node.cluster_name.clone())
+        };
         Self {
             cluster_name: of_newest.or_else(of_any),
             leader: verdict.map(|verdict| verdict.leader.id),
-            health: report.health,
-            nodes: (report.nodes.into_iter().zip(details))
-                .map(|(base, more)| Extended { base, more })
-                .collect(),
+            health: report.health.clone(),
+            nodes: nodes.collect(),
         }
     }
 }
@@ -152,7 +147,7 @@ mod tests {
         let mut first = leader([0, heard]);
         first.role = role.into();
         let nodes = views_without_third(&[first, follower(2)]);
-        Overview::new(ClusterReport::new(nodes), &BTreeMap::new())
+        Overview::new(&ClusterReport::new(nodes))
     }
 
     #[test]
@@ -164,7 +159,7 @@ mod tests {
             ("follower", 0, Down),
         ] {
             let nodes = overview(role, heard).nodes;
-            let conditions: Vec<_> = nodes.iter().map(|it| it.more.condition).collect();
+            let conditions: Vec<_> = nodes.iter().map(|it| it.condition).collect();
             assert_eq!(conditions, [Up, Up, third], "{role}, {heard}");
         }
     }
@@ -173,7 +168,7 @@ mod tests {
     fn with_a_dead_voter_only_its_own_removal_or_replacement_helps() {
         let nodes = overview("leader", 9_000).nodes;
         let effects = |at: usize| {
-            let details = &nodes[at].more;
+            let details = &nodes[at];
             [&details.if_removed, &details.if_replaced].map(|effect| {
                 let effect = effect.as_ref().unwrap();
                 (effect.allowed, effect.tolerance)
@@ -181,6 +176,6 @@ mod tests {
         };
         assert_eq!(effects(1), [(false, 0), (true, 0)]);
         assert_eq!(effects(2), [(true, 0), (true, 1)]);
-        assert_eq!(overview("follower", 0).nodes[0].more.if_removed, None);
+        assert_eq!(overview("follower", 0).nodes[0].if_removed, None);
     }
 }

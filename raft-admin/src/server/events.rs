@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use raft_core::config::SettingChange;
 use raft_core::consensus::Leadership;
 use raft_core::host::{GroupInfo, Host, HostEvent};
-use raft_core::id::{LogIndex, NodeId};
+use raft_core::id::{GroupId, LogIndex, NodeId};
 use raft_core::node::{EventStream, Node, NodeEvent, StopReason};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -37,11 +37,46 @@ struct Kept {
     report: EventReport,
 }
 
+/// The text of an event, and the group that it is about.
+pub(crate) struct News {
+    /// `None` for an event of the whole process.
+    pub(crate) group: Option<GroupId>,
+    pub(crate) text: String,
+}
+
+impl From<String> for News {
+    fn from(text: String) -> Self {
+        Self { group: None, text }
+    }
+}
+
+impl News {
+    pub(crate) fn about(group: GroupId, text: String) -> Self {
+        Self {
+            group: Some(group),
+            text,
+        }
+    }
+
+    /// The event, without its time and its node.
+    fn into_event(self, kind: &str) -> EventReport {
+        EventReport {
+            kind: kind.to_owned(),
+            text: self.text,
+            groups: self.group.into_iter().map(GroupId::get).collect(),
+            ..EventReport::default()
+        }
+    }
+}
+
 impl RecentEvents {
     /// Collects the events of `node` until it stops or nobody needs them any more.
     pub(super) fn of(node: &Node) -> Arc<Self> {
         let mut lost = LostPeers::default();
-        let tell = move |event: &NodeEvent| (!lost.is_repeated(event)).then(|| told(event));
+        let tell = move |event: &NodeEvent| {
+            let (kind, text) = (!lost.is_repeated(event)).then(|| told(event))?;
+            Some(News::from(text).into_event(kind))
+        };
         Self::collect(node.id(), node.events(), tell)
     }
 
@@ -54,7 +89,7 @@ impl RecentEvents {
     fn collect<E: Clone + Send + 'static>(
         id: NodeId,
         events: EventStream<E>,
-        tell: impl FnMut(&E) -> Option<(&'static str, String)> + Send + 'static,
+        tell: impl FnMut(&E) -> Option<EventReport> + Send + 'static,
     ) -> Arc<Self> {
         let recent = Arc::new(Self::default());
         let keeper = Arc::downgrade(&recent);
@@ -68,8 +103,8 @@ impl RecentEvents {
             async move {
                 let (events, tell) = &mut *source.lock().await;
                 while let Some(event) = events.next().await {
-                    if let (Some((kind, text)), Some(recent)) = (tell(&event), keeper.upgrade()) {
-                        recent.add(id.get(), kind, text);
+                    if let (Some(report), Some(recent)) = (tell(&event), keeper.upgrade()) {
+                        recent.keep(id.get(), report);
                     }
                 }
             }
@@ -101,6 +136,15 @@ impl RecentEvents {
 
     /// Adds an event that happens now.
     pub(super) fn add(&self, node: u64, kind: &str, text: String) {
+        self.add_news(node, kind, text.into());
+    }
+
+    /// As [`Self::add`], for an event that may be about a group.
+    pub(super) fn add_news(&self, node: u64, kind: &str, news: News) {
+        self.keep(node, news.into_event(kind));
+    }
+
+    fn keep(&self, node: u64, report: EventReport) {
         let mut events = self.events.lock();
         if events.len() == RECENT_EVENTS {
             make_room(&mut events);
@@ -113,8 +157,7 @@ impl RecentEvents {
             report: EventReport {
                 at: now(),
                 node,
-                kind: kind.to_owned(),
-                text,
+                ..report
             },
         });
         self.added.send_modify(|added| *added += 1);
@@ -279,7 +322,7 @@ fn told(event: &NodeEvent) -> (&'static str, String) {
 }
 
 /// `None` for routine events, of which a host has too many.
-fn told_of_host(event: &HostEvent) -> Option<(&'static str, String)> {
+fn told_of_host(event: &HostEvent) -> Option<EventReport> {
     match event {
         HostEvent::Stopped {
             reason: StopReason::Shutdown,
@@ -295,22 +338,29 @@ fn told_of_host(event: &HostEvent) -> Option<(&'static str, String)> {
             } else {
                 "has lost its replica on this host, which was removed or discarded"
             };
-            Some(("group_deleted", format!("{} {fate}", title(group))))
+            let text = format!("{} {fate}", title(group));
+            Some(News::about(group.id, text).into_event("group_deleted"))
         }
         // Also for a deletion, because programs may wait for this kind.
         HostEvent::Stopped { group, reason } => {
-            Some(("group_stopped", format!("group {group}: {reason}")))
+            let text = format!("group {group}: {reason}");
+            Some(News::about(*group, text).into_event("group_stopped"))
         }
-        HostEvent::Failed { error, .. } => Some(("group_failed", error.to_string())),
+        HostEvent::Failed { group, error } => {
+            Some(News::about(*group, error.to_string()).into_event("group_failed"))
+        }
         HostEvent::LinkChanged { peer, link } => {
             let text = format!("the link with host {peer} is {}", link_name(*link));
-            Some(("link_changed", text))
+            Some(EventReport {
+                link: Some(link_name(*link)),
+                ..News::from(text).into_event("link_changed")
+            })
         }
         _ => None,
     }
 }
 
-/// A group in the text of an event. `raftctl events --group` looks for the id after the word.
+/// A group in the text of an event.
 pub(super) fn title(group: &GroupInfo) -> String {
     match &*group.label {
         "" => format!("group {}", group.id),
@@ -373,6 +423,22 @@ mod tests {
 
         let (unseen, _) = recent.after(2);
         assert_eq!(unseen, all[1..]);
+    }
+
+    #[test]
+    fn the_events_of_a_host_have_their_group_or_their_link_as_fields() {
+        let group = GroupId::new(7);
+        let error = raft_core::host::GroupError::Unknown(group);
+        let failed = told_of_host(&HostEvent::Failed { group, error }).unwrap();
+        assert_eq!((failed.groups, failed.link), (vec![7], None));
+
+        let peer = NodeId::new(2);
+        let link = raft_core::host::LinkState::Down;
+        let changed = told_of_host(&HostEvent::LinkChanged { peer, link }).unwrap();
+        assert_eq!(
+            (changed.groups, changed.link),
+            (vec![], Some("down".into()))
+        );
     }
 
     #[tokio::test(start_paused = true)]

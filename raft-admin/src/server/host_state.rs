@@ -180,7 +180,7 @@ impl HostShared {
             .as_ref()
             .map(|file| file.display().to_string());
         verdict.task_panic = self.recent.task_panic();
-        verdict.tls_rejection = self.tls_rejection().map(|event| event.text);
+        verdict.tls_rejection = self.tls_rejection().map(|condition| condition.text);
         if let Some(directory) = &self.directory {
             directory.complete_verdict(status, &mut verdict);
         }

@@ -22,7 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::events::title;
+use super::events::{News, title};
 use super::kept_states;
 use super::state::Admin;
 use crate::api::LAST_BACKUP_FAILED;
@@ -124,7 +124,9 @@ impl Hook {
             Ok(location) => {
                 let text = format!("{title} is backed up before its {occasion}: {location}");
                 tracing::info!(node = %admin.id, "{text}");
-                admin.recent.add(admin.id.get(), "last_backup", text);
+                admin
+                    .recent
+                    .add_news(admin.id.get(), "last_backup", News::about(group, text));
                 return Ok(());
             }
             Err(reason) => reason,
@@ -151,7 +153,9 @@ impl Hook {
             Err(detail) => format!("{title} is not backed up before its {occasion}: {detail}"),
         };
         tracing::warn!(node = %admin.id, "{text}");
-        admin.recent.add(admin.id.get(), LAST_BACKUP_FAILED, text);
+        admin
+            .recent
+            .add_news(admin.id.get(), LAST_BACKUP_FAILED, News::about(group, text));
         admin.backups.send_modify(|meter| meter.failures += 1);
         outcome.map(drop)
     }

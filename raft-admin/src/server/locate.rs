@@ -11,7 +11,7 @@ use raft_core::id::GroupId;
 use super::host_state::{HostShared, other_urls};
 use super::survey::ANSWER_WITHIN;
 use super::urls::Location;
-use crate::api::{Extended, NodeReport, Problem};
+use crate::api::{NodeReport, Problem};
 use crate::cluster::{Directory, GroupRecord, RecordState};
 
 /// The result of a search.
@@ -45,11 +45,11 @@ pub(super) async fn search(
     let mut answers = FuturesUnordered::from_iter(asked);
     while let Some(answer) = answers.next().await {
         match answer {
-            Ok(report) if report.more.unfit && matches!(result, Whereabouts::Found(_)) => {} // It is the last resort.
-            Ok(report) if report.more.unfit || report.base.leader.is_none() => {
-                result = Whereabouts::Found(report.base.id);
+            Ok(report) if report.unfit && matches!(result, Whereabouts::Found(_)) => {} // It is the last resort.
+            Ok(report) if report.unfit || report.leader.is_none() => {
+                result = Whereabouts::Found(report.id);
             }
-            Ok(report) => return Whereabouts::Found(report.base.id),
+            Ok(report) => return Whereabouts::Found(report.id),
             Err(said) if result == Whereabouts::Nowhere => result = said,
             Err(_) => {}
         }
@@ -57,22 +57,18 @@ pub(super) async fn search(
     result
 }
 
-async fn status_at(
-    api: &HostShared,
-    host: u64,
-    group: GroupId,
-) -> Result<Extended<NodeReport>, Whereabouts> {
+async fn status_at(api: &HostShared, host: u64, group: GroupId) -> Result<NodeReport, Whereabouts> {
     let url = Location::from(api.url_of_host(host).ok_or(Whereabouts::Unknown)?);
     let path = format!("/groups/{group}/status");
     match api
-        .request::<Extended<NodeReport>>(&url, (Method::GET, &path), &(), ANSWER_WITHIN)
+        .request::<NodeReport>(&url, (Method::GET, &path), &(), ANSWER_WITHIN)
         .await
     {
-        Ok(report) if api.is_rival(group, &report.more) => Err(Whereabouts::Unknown),
-        // A different program may have taken over the URL.
-        Ok(report) if report.base.id == host && report.base.cluster == api.cluster.to_string() => {
-            Ok(report)
+        Ok(report) if api.is_rival(group, report.bootstrap_id.as_deref()) => {
+            Err(Whereabouts::Unknown)
         }
+        // A different program may have taken over the URL.
+        Ok(report) if report.id == host && report.cluster == api.cluster.to_string() => Ok(report),
         Err(problem) if problem.code == NO_REPLICA => Err(Whereabouts::Nowhere),
         Ok(_) | Err(_) => Err(Whereabouts::Unknown),
     }

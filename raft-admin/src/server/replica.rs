@@ -1,19 +1,16 @@
 //! The admin API of one replica.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use axum::extract::FromRequestParts;
+use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode};
 use raft_core::id::GroupId;
 use raft_core::node::{Node, Status, StopReason};
 
-use super::state::{Admin, BackupMeter, Surveys};
-use super::urls::Location;
-use crate::api::{About, Clock, Extended, NodeReport, NodeView, Problem, now};
+use super::state::{Admin, Surveys};
+use crate::api::{NodeReport, Problem};
 use crate::health::Unmigrated;
 
 /// The admin API as it applies to one replica, for a request or a job.
@@ -89,74 +86,6 @@ impl Api {
         Ok(self.report_of(&status))
     }
 
-    /// The description of this node, with the state of its replica if that runs.
-    pub(super) async fn about_replica(&self) -> About {
-        let meter = self.lone().map(|it| it.backups.borrow().clone());
-        let about = About {
-            backups: meter.as_ref().map(BackupMeter::of_one_group),
-            backup_interval: meter.and_then(|it| it.every).map(|it| it.as_secs()),
-            task_panic: self.lone().and_then(|it| it.recent.task_panic()),
-            ..self.about(self.node.identity().group)
-        };
-        match self.node.status().await {
-            Ok(status) => about.with_status(&status),
-            Err(_) => about,
-        }
-    }
-
-    /// The last known description of each node, including this one.
-    pub(super) async fn abouts(&self) -> BTreeMap<u64, About> {
-        let mut abouts = self.surveys.abouts.borrow().clone();
-        abouts.insert(self.node.id().get(), self.about_replica().await);
-        abouts
-    }
-
-    /// Asks node `id` for its view, and remembers its version and its clock.
-    ///
-    /// The error is a text for people.
-    pub(super) async fn ask_for_view(
-        &self,
-        id: u64,
-        node: &Location,
-        within: Duration,
-    ) -> Result<NodeView, String> {
-        let sent = now();
-        let view = self.ask(node, (Method::GET, "/node"), &(), within);
-        let Extended::<NodeView, Extended<About, Clock>> { base, more } = view.await?;
-        if self.is_rival(self.node.identity().group, &more.base) {
-            return Err(
-                "its replica is not of the group that the cluster directory has recorded".into(),
-            );
-        }
-
-        // The machine of a former member may run a different cluster by now. That is no second one of this name.
-        if let Some(report) = base
-            .report
-            .as_ref()
-            .filter(|_| more.base.bootstrap_id.is_some())
-        {
-            let own = self.node.identity();
-            if report.cluster != own.cluster.to_string() || report.group != own.group.get() {
-                return Err(format!(
-                    "a node of group {} of cluster {} answers at its URL",
-                    report.group, report.cluster
-                ));
-            }
-        }
-
-        if base.id == id {
-            let clock_ahead = more.more.ahead(sent, now());
-            let about = About {
-                clock_ahead,
-                ..more.base
-            };
-            self.surveys
-                .abouts
-                .send_modify(|all| drop(all.insert(id, about)));
-        }
-        Ok(base)
-    }
-
     /// As [`Admin::while_running`], but also ends if only this replica stops.
     pub(super) async fn while_running<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
@@ -172,8 +101,14 @@ impl Api {
     }
 
     pub(super) fn report_of(&self, status: &Status) -> NodeReport {
+        let group = self.node.identity().group;
         NodeReport {
             certificate: self.certificate(),
+            cluster_name: self.cluster_name.clone(),
+            version: Some(self.version.clone()),
+            engine: self.engine.clone(),
+            migration_failure: self.migration_failures.of(group),
+            edited_migration: self.migration_failures.edit_of(group),
             ..NodeReport::of(status)
         }
     }

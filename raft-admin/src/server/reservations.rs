@@ -4,12 +4,11 @@
 //! commands, at least one sees the other. A node reads its reservation before its report. So if a command has ended, the
 //! report shows its effect.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 use raft_core::id::GroupId;
 
-use crate::api::About;
 use crate::health::ClusterReport;
 
 /// The groups from which a command on this node is about to take a member.
@@ -44,20 +43,19 @@ impl Reservation<'_> {
     /// Reserves the group, and then awaits `ask`. The error tells people of a different command that has a reservation.
     pub(super) async fn survey(
         &mut self,
-        ask: impl Future<Output = (ClusterReport, BTreeMap<u64, About>)>,
+        ask: impl Future<Output = ClusterReport>,
     ) -> Result<ClusterReport, String> {
         self.is_held = self.is_held || self.all.0.lock().insert(self.group);
         if !self.is_held {
             return Err(conflict_with(self.node));
         }
 
-        let (cluster, abouts) = ask.await;
+        let cluster = ask.await;
         let rival = cluster
             .nodes
             .iter()
-            .filter(|view| view.id != self.node && view.report.is_some())
+            .filter(|view| view.id != self.node && view.report.is_some() && view.reserved)
             .map(|view| view.id)
-            .filter(|id| abouts.get(id).is_some_and(|about| about.reserved))
             .min();
         let Some(rival) = rival else {
             return Ok(cluster);
@@ -96,14 +94,12 @@ mod tests {
 
     const GROUP: GroupId = GroupId::new(7);
 
-    async fn survey(reserved_by: &[u64]) -> (ClusterReport, BTreeMap<u64, About>) {
-        let views = views_without_third(&[leader([0, 0]), follower(2)]);
-        let about = About {
-            reserved: true,
-            ..About::default()
-        };
-        let abouts = reserved_by.iter().map(|id| (*id, about.clone()));
-        (ClusterReport::new(views), abouts.collect())
+    async fn survey(reserved_by: &[u64]) -> ClusterReport {
+        let mut views = views_without_third(&[leader([0, 0]), follower(2)]);
+        for view in &mut views {
+            view.reserved = reserved_by.contains(&view.id);
+        }
+        ClusterReport::new(views)
     }
 
     #[tokio::test]

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use raft_cluster::internal::health::Backups;
 use raft_core::id::GroupId;
 use raft_core::internal::stamps::stamper_of;
 use tokio::sync::{Notify, watch};
@@ -18,7 +17,7 @@ use super::history::History;
 use super::known_members::KnownMembers;
 use super::options::AdminOptions;
 use super::recoveries::Recoveries;
-use crate::api::{About, NodeView};
+use crate::api::{Backups, NodeView};
 use crate::cluster::Directory;
 use crate::replicas::Replicas;
 
@@ -46,8 +45,8 @@ pub(crate) struct Admin {
 /// The last answers of the other nodes of one group.
 #[derive(Default)]
 pub(super) struct Surveys {
-    /// The last known description of each node.
-    pub(super) abouts: watch::Sender<BTreeMap<u64, About>>,
+    /// The part of each node's last view that stays of interest while the node is silent.
+    pub(super) known: watch::Sender<BTreeMap<u64, NodeView>>,
     /// The time of the last survey, and its views.
     pub(super) last: watch::Sender<Option<(Instant, Vec<NodeView>)>>,
 }
@@ -133,10 +132,10 @@ impl Admin {
         })
     }
 
-    /// Whether the replica with this description is of a different group than the cluster directory has recorded. Its host may
+    /// Whether the replica with this bootstrap id is of a different group than the cluster directory has recorded. Its host may
     /// not know that yet.
-    pub(super) fn is_rival(&self, group: GroupId, replica: &About) -> bool {
-        let both = self.directory.as_ref().zip(replica.bootstrap_id.as_deref());
+    pub(super) fn is_rival(&self, group: GroupId, bootstrap_id: Option<&str>) -> bool {
+        let both = self.directory.as_ref().zip(bootstrap_id);
         both.is_some_and(|(directory, bootstrap_id)| directory.is_rival(group, bootstrap_id))
     }
 

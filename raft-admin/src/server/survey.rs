@@ -3,14 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use axum::http::Method;
 use futures_util::future::BoxFuture;
+use raft_cluster::internal::previous_release::add_condition_events;
+use raft_core::node::Status;
 use tokio::time::Instant;
 
 use super::replica::Api;
+use super::state::BackupMeter;
 use super::urls::Location;
-use crate::api::{About, EventReport, NodeView, now};
+use crate::api::{ConditionKind, NodeCondition, NodeView, now};
 use crate::erased::join_all;
-use crate::health::{ClusterReport, SNAPSHOT_UNLOADABLE, UNKNOWN_ENTRY};
+use crate::health::ClusterReport;
 
 /// The time that each node has to answer.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
@@ -24,56 +28,57 @@ pub(super) async fn own_view(api: &Api) -> NodeView {
         Ok(status) => (Some(api.report_of(status)), None),
         Err(reason) => (None, Some(format!("the node has stopped: {reason}"))),
     };
-    let mut events = api.lone().map(|it| it.recent.all()).unwrap_or_default();
-    let status = status.ok();
-    let unloadable = status
-        .as_ref()
-        .and_then(|status| status.unloadable_snapshot.clone())
-        .map(|reason| unloadable_snapshot(id, reason, &events));
-    let unknown = status
-        .and_then(|status| status.unknown_entry)
-        .map(|reason| lasting_fact(id, UNKNOWN_ENTRY, reason, &events));
-    let unmigrated = api
-        .unmigrated()
-        .map(|it| lasting_fact(id, it.event_kind(), format!("this node {it}"), &events));
-    for lasting in [api.tls_rejection(), unloadable, unknown, unmigrated]
-        .into_iter()
-        .flatten()
-    {
-        let earlier = events.partition_point(|event| event.at <= lasting.at);
-        events.insert(earlier, lasting);
-    }
-    NodeView {
+    let group = api.node.identity().group;
+    let meter = api.lone().map(|admin| admin.backups.borrow().clone());
+
+    let mut view = NodeView {
         id,
         address: api.node.local_address().unwrap_or_default().to_owned(),
         url: api.url(id),
-        report,
         error,
-        events,
-    }
+        events: api
+            .lone()
+            .map(|admin| admin.recent.all())
+            .unwrap_or_default(),
+        group: api.lone().is_none().then_some(group.get()),
+        conditions: conditions(api, status.as_ref().ok()),
+        cluster_name: api.cluster_name.clone(),
+        version: Some(api.version.clone()),
+        engine: api.engine.clone(),
+        migration_failure: api.migration_failures.of(group),
+        edited_migration: api.migration_failures.edit_of(group),
+        bootstrap_id: report
+            .as_ref()
+            .and_then(|report| report.bootstrap_id.clone()),
+        restore: report.as_ref().and_then(|report| report.restore.clone()),
+        backups: meter.as_ref().map(BackupMeter::of_one_group),
+        backup_interval: meter
+            .and_then(|meter| meter.every)
+            .map(|every| every.as_secs()),
+        task_panic: api.lone().and_then(|admin| admin.recent.task_panic()),
+        report,
+        ..NodeView::default()
+    };
+    add_condition_events(&mut view);
+    view
 }
 
-/// Takes the time of the last failed snapshot, so that those who follow the events do not see a new one with each view.
-fn unloadable_snapshot(node: u64, reason: String, recent: &[EventReport]) -> EventReport {
-    let failure = recent.iter().rfind(|event| event.kind == "snapshot_failed");
-    EventReport {
-        at: failure
-            .or(recent.first())
-            .map_or_else(now, |event| event.at),
-        node,
-        kind: SNAPSHOT_UNLOADABLE.into(),
-        text: reason,
-    }
-}
+/// `status` is `None` if the node has stopped.
+fn conditions(api: &Api, status: Option<&Status>) -> Vec<NodeCondition> {
+    let unloadable = status
+        .and_then(|status| status.unloadable_snapshot.clone())
+        .map(|reason| NodeCondition::new(ConditionKind::SnapshotUnloadable, reason));
+    let unknown = status
+        .and_then(|status| status.unknown_entry.clone())
+        .map(|reason| NodeCondition::new(ConditionKind::UnknownEntry, reason));
+    let unmigrated = api
+        .unmigrated()
+        .map(|reason| NodeCondition::new(reason.kind(), format!("this node {reason}")));
 
-/// Takes the time of the oldest event, for the same reason.
-fn lasting_fact(node: u64, kind: &str, text: String, recent: &[EventReport]) -> EventReport {
-    EventReport {
-        at: recent.first().map_or_else(now, |event| event.at),
-        node,
-        kind: kind.into(),
-        text,
-    }
+    [api.tls_rejection(), unloadable, unknown, unmigrated]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// Asks all nodes at the same time.
@@ -96,13 +101,12 @@ async fn ask_all(api: &Api) -> ClusterReport {
     let last = Some((Instant::now(), others.clone()));
     api.surveys.last.send_replace(last);
 
-    judge(api, others, own).await
+    judge(others, own)
 }
 
-async fn judge(api: &Api, others: Vec<NodeView>, own: NodeView) -> ClusterReport {
-    let views = others.into_iter().chain([own]).collect();
-    let abouts = api.abouts().await;
-    About::add_troubles(About::report_of(views, &abouts), &abouts)
+fn judge(mut others: Vec<NodeView>, own: NodeView) -> ClusterReport {
+    others.push(own);
+    ClusterReport::new(others)
 }
 
 /// As [`survey`], but takes the views of the other nodes from a recent survey, if there is one. The view of this node is
@@ -110,7 +114,7 @@ async fn judge(api: &Api, others: Vec<NodeView>, own: NodeView) -> ClusterReport
 pub(super) async fn recent_survey(api: &Api) -> ClusterReport {
     let last = api.surveys.last.borrow().clone();
     match last.filter(|(at, _)| at.elapsed() < RECENT) {
-        Some((_, others)) => judge(api, others, own_view(api).await).await,
+        Some((_, others)) => judge(others, own_view(api).await),
         None => survey(api).await,
     }
 }
@@ -118,23 +122,74 @@ pub(super) async fn recent_survey(api: &Api) -> ClusterReport {
 async fn view_of(api: &Api, id: u64) -> NodeView {
     let url = api.url(id);
     let asked = match &url {
-        Some(url) => {
-            let node = Location::from(url.clone());
-            api.ask_for_view(id, &node, ANSWER_WITHIN).await
-        }
+        Some(url) => ask_for_view(api, id, &Location::from(url.clone())).await,
         None => Err("this node has not announced the URL of its admin API".into()),
     };
-    let error = match asked {
-        Ok(view) if view.id == id => return view,
-        Ok(view) => format!("node {} answers at its URL", view.id),
-        Err(error) => error,
-    };
-    NodeView {
-        error: Some(error),
-        id,
-        url,
-        ..NodeView::default()
+
+    asked.unwrap_or_else(|error| {
+        let group = api.node.identity().group.get();
+        let known = api.surveys.known.borrow().get(&id).cloned();
+        NodeView {
+            error: Some(error),
+            id,
+            url,
+            group: api.urls.is_host(id, group).then_some(group),
+            ..known.unwrap_or_default()
+        }
+    })
+}
+
+/// Asks node `id` for its view, and remembers its version and its clock. The error is a text for people.
+async fn ask_for_view(api: &Api, id: u64, node: &Location) -> Result<NodeView, String> {
+    let sent = now();
+    let mut view: NodeView = api
+        .ask(node, (Method::GET, "/node"), &(), ANSWER_WITHIN)
+        .await?;
+    view.clock_ahead = view
+        .now
+        .take()
+        .and_then(|clock| clock_ahead(clock, sent, now()));
+
+    let own = api.node.identity();
+    if api.is_rival(own.group, view.bootstrap_id.as_deref()) {
+        return Err(
+            "its replica is not of the group that the cluster directory has recorded".into(),
+        );
     }
+    // The machine of a former member may run a different cluster by now. That is no second one of this name.
+    if let Some(report) = &view.report
+        && report.bootstrap_id.is_some()
+        && (report.cluster != own.cluster.to_string() || report.group != own.group.get())
+    {
+        return Err(format!(
+            "a node of group {} of cluster {} answers at its URL",
+            report.group, report.cluster
+        ));
+    }
+    if view.id != id {
+        return Err(format!("node {} answers at its URL", view.id));
+    }
+
+    let known = NodeView {
+        address: String::new(),
+        report: None,
+        events: Vec::new(),
+        conditions: Vec::new(),
+        restore: None,
+        reserved: false,
+        ..view.clone()
+    };
+    api.surveys
+        .known
+        .send_modify(|all| drop(all.insert(id, known)));
+    Ok(view)
+}
+
+/// How far a `clock` is ahead of the one by which the request was `sent` and the response `received`. Only what the round trip
+/// cannot explain counts, so clocks that agree give `None`.
+fn clock_ahead(clock: u64, sent: u64, received: u64) -> Option<i64> {
+    let ahead = i128::from(clock) - i128::from(clock.max(sent).min(received));
+    i64::try_from(ahead).ok().filter(|ahead| *ahead != 0)
 }
 
 #[cfg(test)]
@@ -147,6 +202,12 @@ mod tests {
     use crate::server::state::Admin;
     use crate::server::tasks::membership::tests::Nothing;
     use raft_http::access::Access;
+
+    #[test]
+    fn a_clock_differs_by_what_the_round_trip_does_not_explain() {
+        let ahead = [40, 105, 170, u64::MAX].map(|clock| clock_ahead(clock, 100, 110));
+        assert_eq!(ahead, [Some(-60), None, Some(60), None]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_survey_is_reused_while_it_is_recent() {

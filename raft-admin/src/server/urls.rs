@@ -111,6 +111,12 @@ impl Urls {
         Some(self.known().get(&node)?.for_group(group).url)
     }
 
+    /// Whether a node is known to be a host. A lone node of `group` knows a host only by the URL of that group there.
+    pub(super) fn is_host(&self, node: u64, group: u64) -> bool {
+        let entry = self.known().get(&node).cloned();
+        entry.is_some_and(|entry| entry.for_host(group).is_host)
+    }
+
     /// The hosts whose URLs are known.
     pub(super) fn hosts(&self) -> Vec<u64> {
         let known = self.known();

@@ -1,5 +1,6 @@
 //! The requests and responses of the admin API. `raft-admin` serves them as JSON.
 
+mod conditions;
 pub(crate) mod directory;
 #[cfg(feature = "grpc")]
 mod grpc;
@@ -9,16 +10,19 @@ mod members;
 pub(crate) mod migrations;
 pub(crate) mod node;
 mod problem;
+mod progress;
 pub(crate) mod restore;
 pub(crate) mod samples;
 pub(crate) mod settings;
 
+pub use conditions::{Backups, ConditionKind, NodeCondition};
 pub use host::{GroupList, GroupReport, HostReport, HostView, NewGroup, PeerReport};
 pub(crate) use host_health::name;
 pub use host_health::{FaultCount, GroupVerdict, HostVerdict};
 pub use members::{ChangeRequest, Changed, NewMember, TransferRequest, Transferred};
 pub use migrations::MigrationFailure;
 pub(crate) use node::now;
-pub use node::{EventReport, MemberReport, NodeReport, NodeView, ProgressReport};
+pub use node::{EventReport, MemberReport, NodeReport, NodeView, ProgressReport, RestoreProgress};
 pub use problem::Problem;
+pub use progress::{MemberFault, ProgressState, ReplicationMode};
 pub use settings::{SettingReport, SettingValues, SettingsChanged, SettingsReport};

@@ -10,12 +10,13 @@ use raft_core::membership::Membership;
 use raft_core::node::{Latencies, Status};
 use serde::{Deserialize, Serialize};
 
+use super::conditions::{Backups, ConditionKind, NodeCondition};
+use super::progress::{MemberFault, ProgressState, ReplicationMode};
 use crate::printable;
 
-/// The state of a node. Times are in milliseconds. In the report of an older program, newer fields have their
-/// default values.
+/// The state of a node. Times are in milliseconds. A field that the JSON lacks has its default value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, remote = "Self")] // `previous_release` implements the traits.
 pub struct NodeReport {
     /// The id of the node.
     pub id: u64,
@@ -72,8 +73,12 @@ pub struct NodeReport {
     pub superseded_by: Option<u64>,
     /// Why the group has no leader, and the remedy, as far as this node can tell. In a leader's report: why the group cannot begin or commit.
     pub obstacle: Option<String>,
-    /// The goal of the membership change in progress. `None` if there is none.
+    /// Whether the node leads and commits nothing, because too many voters are behind. `obstacle` has the details.
+    pub is_stalled: bool,
+    /// The goal of the membership change in progress, for people. `None` if there is none.
     pub changing_to: Option<String>,
+    /// The voters at the end of that change. `None` if there is none.
+    pub goal_voters: Option<Vec<u64>>,
     /// How long the parts of the node's work have taken since it started.
     pub latencies: Latencies,
     /// The sets of voters, each of which needs a majority. There are two while a change of the membership is
@@ -83,6 +88,43 @@ pub struct NodeReport {
     pub membership_at: LogId,
     /// All members of the group, including this node.
     pub members: Vec<MemberReport>,
+    /// Tells the node's group from others with the same names. `None` until the group has had a leader.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bootstrap_id: Option<String>,
+    /// The restore in which the node takes part. `None` if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreProgress>,
+    /// Whether requests should avoid this replica. Only `GET /status` sets it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unfit: bool,
+    /// The name of the cluster, if the service has given it.
+    pub cluster_name: Option<String>,
+    /// The version of the node's program.
+    pub version: Option<String>,
+    /// The library that applies its commands, with its version, if the service names one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub engine: Option<String>,
+    /// The reason why the replica's database cannot be migrated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub migration_failure: Option<String>,
+    /// A migration that the database has applied with a different text than the node's program has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub edited_migration: Option<String>,
+}
+
+/// A node's part in a restore.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RestoreProgress {
+    /// `preparing`, `staging`, `trying` or `switching`.
+    pub phase: String,
+    /// The number of bytes of the backup that the node has.
+    pub staged_bytes: u64,
+    /// The size of the backup in bytes.
+    pub total_bytes: u64,
+    /// On the leader: the members whose trial it waits for.
+    pub awaited: Vec<u64>,
 }
 
 /// A member of the group.
@@ -105,12 +147,8 @@ pub struct MemberReport {
 pub struct ProgressReport {
     /// The last entry through which the member's durable log equals the leader's.
     pub matched: u64,
-    /// How the leader sends entries to it: `probe`, `replicate` or `snapshot`. In place of `replicate`, it is `outdated` while
-    /// the member waits for an upgrade, and `diverged` or `disputed` while a verification has a finding against its state.
-    /// It is `corrupt` while its state fails a check or is being replaced, and `stateless` if the leader itself has none.
-    /// Without any of those, it is `applying` until the member's state machine has caught up. It is `behind` while a member that
-    /// gets entries has lacked one for 3 s, unless its state is corrupt.
-    pub state: String,
+    /// How the leader sends entries to it, or its fault.
+    pub state: ProgressState,
     /// The time since the leader last heard it.
     pub last_contact: u64,
     /// The incarnation that the leader last heard. `None` if it has heard none.
@@ -119,8 +157,9 @@ pub struct ProgressReport {
     pub vote_counts: bool,
 }
 
-/// One node of the group.
+/// One node of the group. For a node that does not answer, the fields from `cluster_name` on have their last known values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")] // `previous_release` implements the traits.
 pub struct NodeView {
     /// The node.
     pub id: u64,
@@ -134,16 +173,56 @@ pub struct NodeView {
     pub error: Option<String>,
     /// The node's last events, the latest last.
     pub events: Vec<EventReport>,
+    /// The group of a replica on a host. `None` for a lone node, and if nothing is known about the node.
+    pub group: Option<u64>,
+    /// The node's lasting problems.
+    pub conditions: Vec<NodeCondition>,
+    /// As [`NodeReport::restore`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreProgress>,
+    /// Whether a command on the node is about to discard its replica, or to remove a member.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reserved: bool,
+    /// The node's clock, in milliseconds since 1970. Only `GET /node` sets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub now: Option<u64>,
+    /// As [`NodeReport::cluster_name`].
+    pub cluster_name: Option<String>,
+    /// As [`NodeReport::version`].
+    pub version: Option<String>,
+    /// As [`NodeReport::engine`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub engine: Option<String>,
+    /// As [`NodeReport::migration_failure`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub migration_failure: Option<String>,
+    /// As [`NodeReport::edited_migration`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub edited_migration: Option<String>,
+    /// As [`NodeReport::bootstrap_id`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bootstrap_id: Option<String>,
+    /// The state of the node's backup schedule. `None` on a host, whose verdict has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backups: Option<Backups>,
+    /// The interval of that schedule, in seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_interval: Option<u64>,
+    /// The latest panic of a background task, if there was one in the last minute. `None` on a host, whose verdict has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub task_panic: Option<String>,
+    /// How far the node's clock is ahead of that of the node that has asked it, in milliseconds. `None` if no difference
+    /// was found.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clock_ahead: Option<i64>,
 }
-
-/// The beginning of the obstacle of a leader whose voters are behind.
-const STALLS: &str = "no write commits";
 
 /// The kind of the event which says that the last backup before a destruction or a restore has failed.
 pub const LAST_BACKUP_FAILED: &str = "last_backup_failed";
 
 /// An event in a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")] // `previous_release` implements the traits.
 pub struct EventReport {
     /// The time of the event, in milliseconds since 1970 by the clock of the node's machine.
     pub at: u64,
@@ -153,6 +232,11 @@ pub struct EventReport {
     pub kind: String,
     /// The event in words.
     pub text: String,
+    /// Among the events of a host: the groups that this one is about.
+    pub groups: Vec<u64>,
+    /// For the kind `link_changed`: the new state, as in [`PeerReport::link`](super::PeerReport::link).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub link: Option<String>,
 }
 
 #[expect(
@@ -175,31 +259,37 @@ impl NodeReport {
         (self.recovery_epoch, leads, self.term, self.committed)
     }
 
-    /// The voters at the end of the membership change in progress. `None` if there is none. The released types have only the text.
-    pub(crate) fn voters_of_goal(&self) -> Option<Vec<u64>> {
-        let goal = self.changing_to.as_ref()?.strip_prefix("voters ")?;
-        let voters = goal.split(" learners ").next()?;
-        voters.split(',').map(|id| id.trim().parse().ok()).collect()
-    }
-
     /// Makes the report of a node with this status.
     pub fn of(status: &Status) -> Self {
+        let restore = status.restore.as_ref().map(|restore| RestoreProgress {
+            phase: restore.phase.as_str().to_owned(),
+            staged_bytes: restore.staged_bytes,
+            total_bytes: restore.total_bytes,
+            awaited: restore.awaited.iter().map(|id| id.get()).collect(),
+        });
         let mut report = Self {
+            bootstrap_id: status.raft.membership.founding().map(|id| id.to_string()),
+            restore,
             disk_free: status.disk_free,
             latencies: status.latencies.clone(),
             ..Self::of_core(status.identity, &status.raft)
         };
-        // The released types have no room for a field.
+
         for member in &mut report.members {
             if let Some(progress) = &mut member.progress
-                && let Some(state) = state_in_doubt(status, NodeId::new(member.id), progress)
+                && let Some(fault) = state_in_doubt(status, NodeId::new(member.id), progress)
             {
-                progress.state = state.into();
+                progress.state = ProgressState::Fault(fault);
             }
         }
         report.note_backlogs(&status.catching_up);
         report.note_lags(&status.lagging);
-        report.obstacle = status.start_obstacle.clone().or(report.obstacle);
+
+        // The remedies for a stall would not help a group that cannot begin.
+        if let Some(obstacle) = &status.start_obstacle {
+            report.obstacle = Some(obstacle.clone());
+            report.is_stalled = false;
+        }
         report
     }
 
@@ -208,10 +298,11 @@ impl NodeReport {
         let lag_of = |id: u64| lagging.iter().find(|lag| lag.node.get() == id);
         for member in &mut self.members {
             if let Some(progress) = &mut member.progress
-                && !matches!(progress.state.as_str(), "probe" | "snapshot" | "corrupt")
+                && !progress.state.awaits_entries()
+                && progress.state != ProgressState::Fault(MemberFault::Corrupt)
                 && lag_of(member.id).is_some()
             {
-                progress.state = "behind".into();
+                progress.state = ProgressState::Fault(MemberFault::Behind);
             }
         }
 
@@ -223,28 +314,35 @@ impl NodeReport {
         let voters = self.members.iter().filter(|member| member.voter);
         let each = voters.filter_map(|voter| lag_of(voter.id));
         let each = each.map(|lag| format!("node {} for {} s", lag.node, lag.lasts.as_secs()));
+        self.note_stall(&Vec::from_iter(each).join(", "));
+    }
+
+    /// `lags` names the voters that are behind, for people.
+    pub(crate) fn note_stall(&mut self, lags: &str) {
+        self.is_stalled = true;
         self.obstacle = Some(format!(
-            "{STALLS}, because too many voters lack entries ({}). If they run and their disks work, check the links from node {}: \
+            "no write commits, because too many voters lack entries ({lags}). If they run and their disks work, check the links from node {}: \
              they are too slow for the load or for a large entry, or they lose large packets, as with a wrong MTU",
-            Vec::from_iter(each).join(", "),
             self.id
         ));
     }
 
     /// On a leader: the reason why it commits nothing, if too many voters are behind.
     pub(crate) fn stall(&self) -> Option<&str> {
-        let obstacle = self.obstacle.as_deref();
-        obstacle.filter(|obstacle| obstacle.starts_with(STALLS))
+        self.obstacle.as_deref().filter(|_| self.is_stalled)
     }
 
     /// Marks the members that are catching up, unless they have a different problem.
     pub(crate) fn note_backlogs(&mut self, catching_up: &[NodeId]) {
         for member in &mut self.members {
             if let Some(progress) = &mut member.progress
-                && matches!(progress.state.as_str(), "leader" | "replicate")
+                && matches!(
+                    progress.state,
+                    ProgressState::Mode(ReplicationMode::Leader | ReplicationMode::Replicate)
+                )
                 && catching_up.contains(&NodeId::new(member.id))
             {
-                progress.state = "applying".into();
+                progress.state = ProgressState::Fault(MemberFault::Applying);
             }
         }
     }
@@ -260,6 +358,7 @@ impl NodeReport {
             priority: member.priority.get(),
             progress: progress(raft, *id),
         });
+        let goal = raft.membership.goal();
 
         Self {
             id: identity.node.get(),
@@ -285,7 +384,8 @@ impl NodeReport {
             rebuilding: raft.rebuilding.as_ref().map(|former| former.reason.clone()),
             superseded_by: raft.superseded_by.map(Incarnation::get),
             obstacle: raft.obstacle.as_ref().map(ToString::to_string),
-            changing_to: raft.membership.goal().map(ToString::to_string),
+            changing_to: goal.map(ToString::to_string),
+            goal_voters: goal.map(|goal| goal.voters.iter().map(|id| id.get()).collect()),
             voter_sets: voter_sets(&raft.membership),
             membership_at: raft.membership_at,
             members: members.collect(),
@@ -294,15 +394,24 @@ impl NodeReport {
     }
 }
 
-/// The name of a problem with a member's state. One that spares the quorum must not hide a problem with the log.
-fn state_in_doubt(status: &Status, id: NodeId, progress: &ProgressReport) -> Option<&'static str> {
+impl NodeView {
+    /// The node's condition of this kind, if it has one.
+    pub fn condition(&self, kind: ConditionKind) -> Option<&NodeCondition> {
+        self.conditions
+            .iter()
+            .find(|condition| condition.kind == kind)
+    }
+}
+
+/// The problem with a member's state. One that spares the quorum must not hide a problem with the log.
+fn state_in_doubt(status: &Status, id: NodeId, progress: &ProgressReport) -> Option<MemberFault> {
     Some(match () {
-        () if id == status.raft.id && status.lacks_state => "stateless",
-        () if status.corrupt.contains(&id) => "corrupt",
-        () if matches!(progress.state.as_str(), "probe" | "snapshot") => return None,
-        () if status.outdated.contains(&id) => "outdated",
-        () if status.diverged.contains(&id) => "diverged",
-        () if status.disputed.contains(&id) => "disputed",
+        () if id == status.raft.id && status.lacks_state => MemberFault::Stateless,
+        () if status.corrupt.contains(&id) => MemberFault::Corrupt,
+        () if progress.state.awaits_entries() => return None,
+        () if status.outdated.contains(&id) => MemberFault::Outdated,
+        () if status.diverged.contains(&id) => MemberFault::Diverged,
+        () if status.disputed.contains(&id) => MemberFault::Disputed,
         () => return None,
     })
 }
@@ -317,7 +426,7 @@ fn voter_sets(membership: &Membership) -> Vec<Vec<u64>> {
 fn progress(raft: &RaftStatus, id: NodeId) -> Option<ProgressReport> {
     let of_peer = |peer: &PeerStatus| ProgressReport {
         matched: peer.matched.get(),
-        state: peer.state.to_owned(),
+        state: peer.state.into(),
         last_contact: millis(peer.last_contact),
         incarnation: peer.incarnation.map(Incarnation::get),
         vote_counts: peer.counts,
@@ -325,7 +434,7 @@ fn progress(raft: &RaftStatus, id: NodeId) -> Option<ProgressReport> {
     if raft.leadership.leader == Some(raft.id) && id == raft.id {
         return Some(ProgressReport {
             matched: raft.durable.get(),
-            state: "leader".to_owned(),
+            state: ProgressState::Mode(ReplicationMode::Leader),
             last_contact: 0,
             incarnation: Some(raft.incarnation.get()),
             vote_counts: raft.membership.is_voter(id),

@@ -78,7 +78,9 @@ impl Pilot {
         let is_in_the_way = waits_for_dead || (has_dead_voter && verdict.is_moving());
         let supersedes = is_in_the_way && self.settings.mode == Mode::On;
         if supersedes {
-            report.changing_to = None; // The removal of a dead member aborts that change.
+            // The removal of a dead member aborts that change.
+            report.changing_to = None;
+            report.goal_voters = None;
         }
 
         if self.settings.decide(&report).is_none() {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::foreign::clusters;
 use super::verdict::{Fault, Verdict, can_lose};
-use crate::api::{MemberReport, NodeReport, NodeView, now};
+use crate::api::{ConditionKind, MemberReport, NodeReport, NodeView, now};
 use crate::printable;
 
 /// The health of a group.
@@ -31,7 +31,8 @@ pub enum HealthState {
     Healthy,
     /// The group works, and an operator has to fix something.
     Degraded,
-    /// The group cannot commit anything, or no voter can answer clients.
+    /// The group cannot commit anything, or no voter can answer clients. This includes any state that this program does not know.
+    #[serde(other)]
     Unavailable,
 }
 
@@ -41,16 +42,6 @@ pub(super) const SLOW_DISK_MILLIS: u64 = 500;
 /// A certificate is reported in its last 30 days, or in the last third of its time if that is shorter.
 const CERTIFICATE_DAYS_MIN: u64 = 30;
 const DAY_SECONDS: u64 = 24 * 60 * 60;
-
-/// The kind of an event that a node's view has exactly as long as the node rejects its TLS files. The released report types
-/// have no room for a field.
-pub const TLS_REJECTED: &str = "tls_reload_failed";
-
-/// As [`TLS_REJECTED`], for as long as the node's state does not load from its own snapshot.
-pub const SNAPSHOT_UNLOADABLE: &str = "snapshot_unloadable";
-
-/// As [`TLS_REJECTED`], for as long as the node waits for an upgrade. Its text names the entry.
-pub const UNKNOWN_ENTRY: &str = "unknown_entry";
 
 /// Comes before any advice that would replace the state of a diverged member.
 pub const MAJORITY_MAY_BE_WRONG: &str = "the majority can be wrong after a release that drops or changes values, so first copy the data \
@@ -69,15 +60,9 @@ pub fn tolerance(leader: &NodeReport) -> u64 {
     Verdict::new(leader, &[]).tolerance(&[]).unwrap_or(0)
 }
 
-/// The group of a replica on a host, which its URL names. The released report types have no room for a field.
-fn hosted_group(node: &NodeView) -> Option<u64> {
-    let (_, group) = node.url.as_ref()?.rsplit_once("/groups/")?;
-    group.parse().ok()
-}
-
 /// The end of a command for this group. Without it, `raftctl replace` would move all groups of a host.
 fn group_flag(nodes: &[NodeView]) -> String {
-    let group = nodes.iter().find_map(hosted_group);
+    let group = nodes.iter().find_map(|node| node.group);
     group
         .map(|group| format!(" --group {group}"))
         .unwrap_or_default()
@@ -86,7 +71,7 @@ fn group_flag(nodes: &[NodeView]) -> String {
 /// The remedy for a replica whose data is of no use. The one for a lone node would cost a host its other groups.
 fn start_afresh(node: &NodeView, if_lone: &str) -> String {
     let id = node.id;
-    match hosted_group(node) {
+    match node.group {
         Some(group) => {
             format!("discard this replica (raftctl discard-group {group} --host {id})")
         }
@@ -112,7 +97,7 @@ pub fn two_clusters(nodes: &[NodeView]) -> Option<String> {
         })
         .collect();
 
-    let remedy = match nodes.iter().find_map(hosted_group) {
+    let remedy = match nodes.iter().find_map(|node| node.group) {
         Some(group) => format!(
             "discard each replica of the other (raftctl discard-group {group} --host ID, with --accept-loss if the other has \
              a leader). The hosts keep copies"
@@ -169,8 +154,10 @@ fn trouble_of(
              names, and run `raftctl verify{group_flag}`"
         ),
         Fault::Outdated => {
-            let event = view.and_then(|it| it.events.iter().find(|it| it.kind == UNKNOWN_ENTRY));
-            let reason = event.map_or("a committed entry".into(), |it| printable::line(&it.text));
+            let entry = view.and_then(|view| view.condition(ConditionKind::UnknownEntry));
+            let reason = entry.map_or("a committed entry".into(), |entry| {
+                printable::line(&entry.text)
+            });
             &format!("keep its data, and start a program there that understands this: {reason}")
         }
         // The group needs a learner only as a spare.
@@ -378,6 +365,15 @@ impl Health {
         }
     }
 
+    /// Adds a problem that degrades the group, but does not change the number of failures that it tolerates.
+    pub(super) fn degrade(&mut self, trouble: String) {
+        self.troubles.push(trouble);
+        if self.state == HealthState::Healthy {
+            let troubles = std::mem::take(&mut self.troubles);
+            *self = Self::new(HealthState::Degraded, self.tolerance, troubles);
+        }
+    }
+
     /// Whether the group can commit anything.
     pub fn is_available(&self) -> bool {
         self.state != HealthState::Unavailable
@@ -393,23 +389,20 @@ pub fn days_of_old_certificate(validity: Option<(u64, u64)>) -> Option<u64> {
 }
 
 fn snapshot_trouble(node: &NodeView) -> Option<String> {
-    let event = node
-        .events
-        .iter()
-        .find(|it| it.kind == SNAPSHOT_UNLOADABLE)?;
+    let condition = node.condition(ConditionKind::SnapshotUnloadable)?;
     Some(format!(
         "node {}: {}",
         node.id,
-        printable::line(&event.text)
+        printable::line(&condition.text)
     ))
 }
 
 fn tls_trouble(node: &NodeView) -> Option<String> {
-    let event = node.events.iter().find(|it| it.kind == TLS_REJECTED)?;
+    let condition = node.condition(ConditionKind::TlsRejected)?;
     Some(format!(
         "node {} {}",
         node.id,
-        rejected_tls_files(&event.text)
+        rejected_tls_files(&condition.text)
     ))
 }
 
@@ -596,6 +589,7 @@ mod tests {
     fn no_node_is_safe_to_stop_while_the_voters_may_change() {
         let (mut waiting, mut uncommitted) = (leader([0, 0]), leader([0, 0]));
         waiting.changing_to = Some("voters 1, 2, 3, 4".into());
+        waiting.goal_voters = Some(vec![1, 2, 3, 4]);
         uncommitted.membership_at.index = raft_core::id::LogIndex::new(5);
         for leads in [waiting, uncommitted] {
             let verdict = ClusterReport::new(views(&[leads])).can_stop(2);
@@ -607,31 +601,28 @@ mod tests {
     fn a_member_that_serves_nobody_may_stop_if_both_ends_of_a_change_keep_their_quorum() {
         for (goal, states, may_stop) in [
             (
-                "voters 2,3,4",
+                vec![2, 3, 4],
                 ["replicate", "replicate", "applying"],
                 [false, false, false, true],
             ),
             (
-                "voters 2,3,4",
+                vec![2, 3, 4],
                 ["replicate", "probe", "applying"],
                 [false; 4],
             ),
-            (
-                "voters 4 learners 1,2,3",
-                ["replicate", "replicate", "applying"],
-                [false; 4],
-            ),
-            ("voters 2,3,4", ["outdated"; 3], [false, true, true, true]),
+            (vec![4], ["replicate", "replicate", "applying"], [false; 4]),
+            (vec![2, 3, 4], ["outdated"; 3], [false, true, true, true]),
         ] {
             let mut leads = leader_with(&[(2, true, 0, 0), (3, true, 0, 0), (4, false, 0, 0)]);
-            leads.changing_to = Some(goal.into());
+            leads.changing_to = Some("its goal".into());
+            leads.goal_voters = Some(goal.clone());
             for (member, state) in leads.members[1..].iter_mut().zip(states) {
                 member.progress.as_mut().unwrap().state = state.into();
             }
 
             let group = ClusterReport::new(views(&[leads]));
             let is_safe = [1, 2, 3, 4].map(|id| group.can_stop(id).safe);
-            assert_eq!(is_safe, may_stop, "{goal}, {states:?}");
+            assert_eq!(is_safe, may_stop, "{goal:?}, {states:?}");
         }
     }
 
@@ -677,7 +668,8 @@ mod tests {
     #[test]
     fn a_leader_that_commits_nothing_is_unavailable_and_unready_and_keeps_the_other_advice() {
         let mut leads = leader([0, 9_000]);
-        leads.obstacle = Some("no write commits, because of this".into());
+        leads.obstacle = Some("too many voters are behind".into());
+        leads.is_stalled = true;
         let unready = readiness(&leads, true, 0);
         let health = Health::of(&views_without_third(&[leads, follower(2)]));
 
@@ -731,10 +723,9 @@ mod tests {
         new.superseded_by = Some(9);
         let mut announced = views(&[leads.clone(), new.clone()]);
         announced[1].events.push(EventReport {
-            at: 0,
             node: 3,
             kind: "rebuilding".into(),
-            text: String::new(),
+            ..EventReport::default()
         });
         leads.membership_at.index = raft_core::id::LogIndex::new(5);
         for health in [Health::of(&announced), health(&[leads, new])] {
@@ -750,6 +741,7 @@ mod tests {
         let running = health(&[leads.clone(), follower(3)]).to_string();
         assert!(running.contains("it is running, so check"), "{running}");
         leads.changing_to = Some("voters 1, 2, 3, 4".into());
+        leads.goal_voters = Some(vec![1, 2, 3, 4]);
         let changing = health(&[leads.clone()]).to_string();
         assert!(
             changing.contains("in progress, to voters 1, 2, 3, 4"),
@@ -948,7 +940,7 @@ mod tests {
         ] {
             let mut nodes = views(&reports);
             for node in &mut nodes {
-                node.url = Some(format!("http://host-{}/raft/groups/7", node.id));
+                node.group = Some(7);
             }
             let text = Health::of(&nodes).to_string();
             assert!(text.contains(remedy), "{text}");

@@ -1,47 +1,29 @@
 //! Reports the leaders whose groups get no scheduled backups, on lone nodes as on hosts.
 
-use serde::{Deserialize, Serialize};
+use super::advice::Health;
+use super::verdict::newest_report;
+use crate::api::{Backups, NodeView};
 
-use super::cluster::ClusterReport;
-use super::engines::with_trouble;
-
-/// The state of a lone node's backup schedule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum Backups {
-    /// The node has no schedule.
-    Unscheduled,
-    /// Its last backup has failed, or the next one is overdue.
-    Lacking,
-    /// It has a schedule, and no problem is known. This includes the states that later releases add.
-    #[serde(other)]
-    Current,
-}
-
-/// Adds the problem with the leader's backups to the health of its group. `state_of` is `None` for a node that does not tell.
-pub fn add_backup_troubles(
-    mut report: ClusterReport,
-    state_of: impl Fn(u64) -> Option<Backups>,
-) -> ClusterReport {
-    let Some(id) = report.leader().map(|leader| leader.id) else {
-        return report;
+/// Adds the problem with the leader's backups to the health of its group.
+pub(super) fn add_backup_troubles(health: &mut Health, nodes: &[NodeView]) {
+    let Some(leader) = newest_report(nodes).filter(|report| report.role == "leader") else {
+        return;
     };
-    let is_expected = report
-        .nodes
+    let id = leader.id;
+    let is_expected = nodes
         .iter()
-        .filter_map(|node| state_of(node.id))
+        .filter_map(|node| node.backups)
         .any(|state| state != Backups::Unscheduled);
 
-    match state_of(id) {
-        Some(Backups::Lacking) => with_trouble(report, lacking("node", id, "the group")),
+    let view = nodes.iter().find(|node| node.id == id);
+    match view.and_then(|view| view.backups) {
+        Some(Backups::Lacking) => health.degrade(lacking("node", id, "the group")),
         Some(Backups::Unscheduled) if is_expected => {
             // The rollout of the section waits for a healthy group after each restart, and comes to the leader last.
             let warning = format!("warning: {}", unscheduled("node", id, "the group"));
-            report.health.troubles.push(warning);
-            report
+            health.troubles.push(warning);
         }
-        Some(Backups::Unscheduled | Backups::Current) | None => report,
+        Some(Backups::Unscheduled | Backups::Current) | None => {}
     }
 }
 
@@ -60,9 +42,9 @@ pub(super) fn unscheduled(noun: &str, id: u64, groups: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::Backups::{Current, Lacking, Unscheduled};
-    use super::*;
+    use crate::api::Backups::{Current, Lacking, Unscheduled};
     use crate::api::samples::{follower, leader, views};
+    use crate::health::ClusterReport;
     use crate::health::HealthState::{Degraded, Healthy};
 
     #[test]
@@ -74,10 +56,12 @@ mod tests {
             (Some(Unscheduled), Some(Unscheduled), Healthy, 0),
             (None, Some(Current), Healthy, 0),
         ] {
-            let report = ClusterReport::new(views(&[leader([0, 0]), follower(2), follower(3)]));
-            let state_of = |id| if id == 1 { of_leader } else { of_others };
+            let mut nodes = views(&[leader([0, 0]), follower(2), follower(3)]);
+            for node in &mut nodes {
+                node.backups = if node.id == 1 { of_leader } else { of_others };
+            }
 
-            let health = add_backup_troubles(report, state_of).health;
+            let health = ClusterReport::new(nodes).health;
             assert_eq!(
                 (health.state, health.troubles.len()),
                 (state, lines),

@@ -3,7 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::advice::Health;
+use super::backups::add_backup_troubles;
+use super::engines::compare_engines;
 use super::foreign::{cluster_of, clusters};
+use super::migrations::{add_edited_migrations, add_migration_failures};
+use super::tasks::add_task_panics;
 use super::verdict::{StopVerdict, newest_report};
 use crate::api::{NodeReport, NodeView};
 use crate::erased::sort_by_key;
@@ -48,9 +52,15 @@ impl ClusterReport {
             error: Some("this node has not announced the URL of its admin API".into()),
             ..NodeView::default()
         });
+        let is_split = clusters(&views).is_some();
         let rank = |view: &NodeView| {
             let epoch = view.report.as_ref().map(|report| report.recovery_epoch);
-            (cluster_of(view).is_some(), epoch)
+            // Not every node remembers the version of a silent one.
+            (
+                is_split && cluster_of(view).is_some(),
+                epoch,
+                view.version.is_some(),
+            )
         };
         for view in views.into_iter().chain(missing) {
             match nodes.iter_mut().find(|node| is_same_node(node, &view)) {
@@ -73,7 +83,12 @@ impl ClusterReport {
         }
         sort_by_key(&mut nodes, |node| node.id);
 
-        let health = Health::of(&nodes);
+        let mut health = Health::of(&nodes);
+        compare_engines(&mut health, &nodes);
+        add_migration_failures(&mut health, &nodes);
+        add_backup_troubles(&mut health, &nodes);
+        add_task_panics(&mut health, &nodes);
+        add_edited_migrations(&mut health, &nodes);
         Self { health, nodes }
     }
 }

@@ -2,7 +2,24 @@
 
 use super::host_advice::named_hosts;
 use super::placement::Placement;
+use crate::api::directory::ZoneReport;
 use crate::api::{HostReport, HostView, PeerReport};
+
+/// The zones in which no host answers.
+pub(super) fn down_zones<'a>(hosts: &[HostView], placement: &Placement<'a>) -> Vec<&'a ZoneReport> {
+    let is_silent = |id| {
+        hosts
+            .iter()
+            .any(|host| host.id == id && host.report.is_none())
+    };
+    // With a link that is up, only the host's admin API fails.
+    let is_down = |id: &u64| is_silent(*id) && !has_link(*id, "up", placement.reports);
+
+    let zones = placement.directory.zones.iter();
+    zones
+        .filter(|zone| !zone.name.is_empty() && zone.hosts.iter().all(is_down))
+        .collect()
+}
 
 /// The problems of the hosts that do not answer.
 pub(super) fn silences(
@@ -10,18 +27,10 @@ pub(super) fn silences(
     placement: &Placement<'_>,
     has_outage: bool,
 ) -> Vec<String> {
-    let reports = placement.reports;
     let mut silent = Vec::from_iter(hosts.iter().filter(|host| host.report.is_none()));
     let mut troubles = Vec::new();
 
-    for zone in &placement.directory.zones {
-        // With a link that is up, only the host's admin API fails.
-        let is_down =
-            |id: &u64| silent.iter().any(|host| host.id == *id) && !has_link(*id, "up", reports);
-        if zone.name.is_empty() || !zone.hosts.iter().all(is_down) {
-            continue;
-        }
-
+    for zone in down_zones(hosts, placement) {
         let in_zone = Vec::from_iter(silent.extract_if(.., |host| zone.hosts.contains(&host.id)));
         let details = match in_zone.as_slice() {
             [only] => silence(only, placement, has_outage),

@@ -4,39 +4,18 @@
 
 use std::collections::BTreeMap;
 
-use super::advice::{Health, HealthState};
-use super::cluster::ClusterReport;
-use crate::api::HostReport;
+use super::advice::Health;
+use crate::api::{HostReport, NodeView};
 use crate::printable;
 
 /// Adds a difference between the nodes that answer to the health of their group.
-pub fn compare_engines<'a>(
-    report: ClusterReport,
-    engine_of: impl Fn(u64) -> Option<&'a str>,
-) -> ClusterReport {
-    let engines = report
-        .nodes
+pub(super) fn compare_engines(health: &mut Health, nodes: &[NodeView]) {
+    let engines = nodes
         .iter()
-        .filter(|node| node.report.is_some())
-        .filter_map(|node| Some((node.id, engine_of(node.id)?)));
-    let Some(trouble) = difference("node", engines) else {
-        return report;
-    };
-
-    with_trouble(report, trouble)
-}
-
-/// Adds a problem that degrades the group, but does not change the number of failures that it tolerates.
-pub(super) fn with_trouble(mut report: ClusterReport, trouble: String) -> ClusterReport {
-    report.health.troubles.push(trouble);
-    if report.health.state == HealthState::Healthy {
-        report.health = Health::new(
-            HealthState::Degraded,
-            report.health.tolerance,
-            report.health.troubles,
-        );
+        .filter_map(|node| Some((node.id, node.report.as_ref()?.engine.as_deref()?)));
+    if let Some(trouble) = difference("node", engines) {
+        health.degrade(trouble);
     }
-    report
 }
 
 /// The difference between `all` hosts. It is listed once, with the first of them.
@@ -82,16 +61,17 @@ fn difference<'a>(noun: &str, engines: impl Iterator<Item = (u64, &'a str)>) -> 
 mod tests {
     use super::*;
     use crate::api::samples::{follower, leader, views};
+    use crate::health::{ClusterReport, HealthState};
 
     #[test]
     fn a_different_engine_degrades_a_group_and_an_unknown_one_does_not() {
         let health_with = |third: Option<&str>| {
-            let report = ClusterReport::new(views(&[leader([0, 0]), follower(2), follower(3)]));
-            compare_engines(
-                report,
-                |id| if id == 3 { third } else { Some("SQLite 3.1") },
-            )
-            .health
+            let mut reports = [leader([0, 0]), follower(2), follower(3)];
+            let engines = [Some("SQLite 3.1"), Some("SQLite 3.1"), third];
+            for (report, engine) in reports.iter_mut().zip(engines) {
+                report.engine = engine.map(str::to_owned);
+            }
+            ClusterReport::new(views(&reports)).health
         };
         assert_eq!(health_with(None).state, HealthState::Healthy);
         assert_eq!(health_with(Some("SQLite 3.1")).state, HealthState::Healthy);

@@ -6,37 +6,14 @@
 use std::collections::BTreeMap;
 
 use crate::api::NodeView;
-use crate::printable;
 
-/// A marked node's obstacle, before its bootstrap id. The released report types have no room for a field.
-const MARK: &str =
-    "its disk is of a different cluster than those of some other nodes: its bootstrap id is ";
-
-/// Takes each view with its node's bootstrap id. If the nodes that answer have several, marks each of them with its own.
-pub fn mark_clusters(mut views: Vec<(NodeView, Option<String>)>) -> Vec<NodeView> {
-    // The last known id of a silent node may be that of a disk which has been replaced since.
-    let mut answering: Vec<_> = views
-        .iter_mut()
-        .filter_map(|(view, bootstrap_id)| view.report.as_mut().zip(bootstrap_id.as_deref()))
-        .collect();
-
-    let first = answering.first().map(|(_, bootstrap_id)| *bootstrap_id);
-    if answering.iter().any(|(_, other)| Some(*other) != first) {
-        for (report, bootstrap_id) in &mut answering {
-            report.obstacle = Some(format!("{MARK}{}", printable::line(bootstrap_id)));
-        }
-    }
-
-    views.into_iter().map(|(view, _)| view).collect()
+/// The bootstrap id of a node that answers. The last known id of a silent node may be that of a disk which has been replaced since.
+pub(crate) fn cluster_of(node: &NodeView) -> Option<&str> {
+    node.report.as_ref()?.bootstrap_id.as_deref()
 }
 
-/// The bootstrap id of a node that is marked.
-pub fn cluster_of(node: &NodeView) -> Option<&str> {
-    node.report.as_ref()?.obstacle.as_ref()?.strip_prefix(MARK)
-}
-
-/// The marked nodes by their bootstrap ids. `None` unless there are several.
-pub(super) fn clusters(nodes: &[NodeView]) -> Option<BTreeMap<&str, Vec<&NodeView>>> {
+/// The nodes that answer, by their bootstrap ids. `None` unless there are several.
+pub(crate) fn clusters(nodes: &[NodeView]) -> Option<BTreeMap<&str, Vec<&NodeView>>> {
     let mut clusters = BTreeMap::<_, Vec<_>>::new();
     for node in nodes {
         if let Some(bootstrap_id) = cluster_of(node) {
@@ -77,11 +54,11 @@ mod tests {
 
     /// Each report comes with the bootstrap id of its node.
     fn survey(reports: &[(NodeReport, &str)]) -> ClusterReport {
-        let identified = reports.iter().map(|(report, bootstrap_id)| {
-            let view = views(std::slice::from_ref(report)).remove(0);
-            (view, Some((*bootstrap_id).to_owned()))
+        let identified = reports.iter().map(|(report, bootstrap_id)| NodeReport {
+            bootstrap_id: Some((*bootstrap_id).to_owned()),
+            ..report.clone()
         });
-        ClusterReport::new(mark_clusters(identified.collect()))
+        ClusterReport::new(views(&Vec::from_iter(identified)))
     }
 
     /// Node 3, which leads a cluster of its own.
@@ -131,10 +108,10 @@ mod tests {
     fn a_silent_node_and_one_without_a_bootstrap_id_are_of_no_second_cluster() {
         let mut nodes = views(&[leader([0, 0]), follower(2), follower(3)]);
         nodes[2].report = None;
-        let bootstrap_ids = [Some("a".to_owned()), None, Some("b".to_owned())];
+        nodes[2].bootstrap_id = Some("b".into());
+        nodes[0].report.as_mut().unwrap().bootstrap_id = Some("a".into());
 
-        let marked = mark_clusters(nodes.iter().cloned().zip(bootstrap_ids).collect());
-        assert_eq!(marked, nodes);
+        assert_eq!(clusters(&nodes), None);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::advice::HealthState;
 use super::conflicts::second_cluster;
-use super::connectivity::{broken_links, has_link, silences};
+use super::connectivity::{broken_links, down_zones, has_link, silences};
 use super::destinations;
 use super::host_advice::{
     as_member, counted, faults_of, last_copies, of_machine, troubles_of, warning, without_leader,
@@ -44,6 +44,9 @@ pub struct HostHealth {
     /// The zones without which some group is not known to keep its quorum.
     #[serde(default)]
     needed_zones: Vec<String>,
+    /// The zones in which no host answers.
+    #[serde(default)]
+    down_zones: Vec<String>,
     /// The number of groups that cannot commit or have a replica without a leader, at least.
     #[serde(default)]
     unavailable_groups: usize,
@@ -99,6 +102,7 @@ impl HostsReport {
         if let Some(trouble) = split {
             // Every other remedy would judge the hosts of one cluster by the records of the other.
             health.troubles = vec![trouble];
+            health.down_zones.clear();
             health.state = HealthState::Unavailable;
             health.tolerance = Some(0);
             health.summary = "PARTLY UNAVAILABLE: the hosts do not form one cluster".to_owned();
@@ -245,6 +249,10 @@ impl HostHealth {
             tolerance,
             can_lose_zone,
             needed_zones,
+            down_zones: down_zones(hosts, &placement)
+                .iter()
+                .map(|zone| zone.name.clone())
+                .collect(),
             unavailable_groups: placement
                 .unreachable()
                 .max(reserved)
@@ -464,7 +472,12 @@ mod tests {
             groups: 1,
         });
 
-        let troubles = HostHealth::of(&hosts, &directory).troubles;
+        let HostHealth {
+            troubles,
+            down_zones,
+            ..
+        } = HostHealth::of(&hosts, &directory);
+        assert_eq!(down_zones, ["a"]);
         assert_eq!(troubles.len(), 1, "{troubles:?}");
         assert!(troubles[0].starts_with("zone a is down: hosts 1, 2 do not answer"));
     }

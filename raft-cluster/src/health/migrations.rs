@@ -2,33 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cluster::ClusterReport;
-use super::engines::with_trouble;
+use super::advice::Health;
 use crate::api::migrations::LISTED_MAX;
-use crate::api::{HostReport, MigrationFailure};
+use crate::api::{HostReport, MigrationFailure, NodeReport, NodeView};
 use crate::printable;
 
 /// Adds the failures of the nodes that answer to the health of their group.
-pub fn add_migration_failures<'a>(
-    report: ClusterReport,
-    reason_of: impl Fn(u64) -> Option<&'a str>,
-) -> ClusterReport {
-    distinct(&report, reason_of)
-        .into_iter()
-        .map(|reason| trouble("the database", reason))
-        .fold(report, with_trouble)
+pub(super) fn add_migration_failures(health: &mut Health, nodes: &[NodeView]) {
+    for reason in distinct(nodes, |report| report.migration_failure.as_deref()) {
+        health.degrade(trouble("the database", reason));
+    }
 }
 
 /// Adds a warning for each edited migration of the nodes that answer.
-pub fn add_edited_migrations<'a>(
-    mut report: ClusterReport,
-    migration_of: impl Fn(u64) -> Option<&'a str>,
-) -> ClusterReport {
-    for migration in distinct(&report, migration_of) {
-        let line = warning("the database", migration);
-        report.health.troubles.push(line);
+pub(super) fn add_edited_migrations(health: &mut Health, nodes: &[NodeView]) {
+    for migration in distinct(nodes, |report| report.edited_migration.as_deref()) {
+        health.troubles.push(warning("the database", migration));
     }
-    report
 }
 
 /// The failures on all hosts.
@@ -60,16 +50,9 @@ pub(super) fn warnings(hosts: &[&HostReport]) -> Vec<String> {
     )
 }
 
-fn distinct<'a>(
-    report: &ClusterReport,
-    reason_of: impl Fn(u64) -> Option<&'a str>,
-) -> BTreeSet<&'a str> {
-    report
-        .nodes
-        .iter()
-        .filter(|node| node.report.is_some())
-        .filter_map(|node| reason_of(node.id))
-        .collect()
+fn distinct(nodes: &[NodeView], reason_of: fn(&NodeReport) -> Option<&str>) -> BTreeSet<&str> {
+    let reports = nodes.iter().flat_map(|node| &node.report);
+    reports.filter_map(reason_of).collect()
 }
 
 fn lines<'a>(

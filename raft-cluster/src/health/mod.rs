@@ -1,19 +1,19 @@
 //! The health of a group: whether it works, what to fix, and which nodes are safe to stop.
 
 pub(crate) mod advice;
-pub(crate) mod backups;
+mod backups;
 mod cluster;
 pub(crate) mod conflicts;
 mod connectivity;
 mod destinations;
-pub(crate) mod engines;
+mod engines;
 pub(crate) mod foreign;
 mod host_advice;
 pub(crate) mod host_probe;
 pub(crate) mod host_readiness;
 pub(crate) mod hosts;
 pub(crate) mod listed;
-pub(crate) mod migrations;
+mod migrations;
 mod placement;
 mod restores;
 pub(crate) mod tasks;

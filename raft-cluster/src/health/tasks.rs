@@ -1,24 +1,19 @@
 //! Reports the nodes and hosts on which a background task has lately panicked.
 
-use super::cluster::ClusterReport;
-use super::engines::with_trouble;
+use super::advice::Health;
+use crate::api::NodeView;
 use crate::printable;
 
 /// The kind of the event that tells of such a panic.
 pub const TASK_PANICKED: &str = "task_panicked";
 
 /// Adds the panics on the nodes that answer to the health of their group.
-pub fn add_task_panics<'a>(
-    report: ClusterReport,
-    panic_of: impl Fn(u64) -> Option<&'a str>,
-) -> ClusterReport {
-    let troubles: Vec<String> = report
-        .nodes
-        .iter()
-        .filter(|node| node.report.is_some())
-        .filter_map(|node| Some(trouble("node", node.id, panic_of(node.id)?)))
-        .collect();
-    troubles.into_iter().fold(report, with_trouble)
+pub(super) fn add_task_panics(health: &mut Health, nodes: &[NodeView]) {
+    for node in nodes.iter().filter(|node| node.report.is_some()) {
+        if let Some(panic) = &node.task_panic {
+            health.degrade(trouble("node", node.id, panic));
+        }
+    }
 }
 
 /// `noun` is "node" or "host".

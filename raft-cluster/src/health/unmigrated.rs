@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::api::NodeView;
+use crate::api::{ConditionKind, NodeView};
 
 /// The reason why the database of a lone node serves no client. The node's log and its vote are intact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,21 +15,18 @@ pub enum Unmigrated {
 }
 
 impl Unmigrated {
-    /// The kind of an event that the node's view has for as long as this holds. The released report types have no room for a field.
-    pub fn event_kind(self) -> &'static str {
+    /// The condition that the node's view has for as long as this holds.
+    pub fn kind(self) -> ConditionKind {
         match self {
-            Self::Pending => "migration_pending",
-            Self::Failed => "migration_failed",
+            Self::Pending => ConditionKind::MigrationPending,
+            Self::Failed => ConditionKind::MigrationFailed,
         }
     }
 
     pub(super) fn of(node: &NodeView) -> Option<Self> {
-        let is_told = |it: &Self| {
-            node.events
-                .iter()
-                .any(|event| event.kind == it.event_kind())
-        };
-        [Self::Failed, Self::Pending].into_iter().find(is_told)
+        [Self::Failed, Self::Pending]
+            .into_iter()
+            .find(|reason| node.condition(reason.kind()).is_some())
     }
 
     pub(super) fn remedy(self) -> &'static str {

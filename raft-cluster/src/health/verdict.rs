@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::foreign::{cluster_of, clusters, seen_by};
 use super::unmigrated::Unmigrated;
-use crate::api::{MemberReport, NodeReport, NodeView};
+use crate::api::{MemberFault, MemberReport, NodeReport, NodeView, ProgressState, ReplicationMode};
 use crate::erased::IntoTree as _;
 
 /// The state of a group that has a leader.
@@ -133,7 +133,7 @@ impl<'a> Verdict<'a> {
     /// overlooks the faults that delay a commit only for a moment.
     pub fn commits(&self, removed: &[u64]) -> bool {
         // The state of a member that is probed or gets a snapshot does not tell its lag.
-        let stalls = removed.is_empty() && self.leader.stall().is_some();
+        let stalls = removed.is_empty() && self.leader.is_stalled;
         !stalls && commits(self.voter_sets(removed), |id| self.evidence(id))
     }
 
@@ -170,11 +170,11 @@ impl<'a> Verdict<'a> {
         // A change may wait for the restart of a member that serves nobody. It can end in either membership.
         let is_committed = leader.membership_at.index.get() <= leader.committed;
         let may_be_awaited = is_learner || is_applying(node) || self.only_votes(node);
-        if let Some(goal) = leader.voters_of_goal()
+        if let Some(goal) = &leader.goal_voters
             && is_committed
             && may_be_awaited
         {
-            let sets = leader.voter_sets.iter().chain([&goal]);
+            let sets = leader.voter_sets.iter().chain([goal]);
             let sets = sets.map(|voters| voters.iter().copied());
             let spare = spare_voters(sets, |id| id != node && is_reliable(id));
             return spare.map_or(StopEffect::Uncertain, StopEffect::Tolerance);
@@ -187,7 +187,7 @@ impl<'a> Verdict<'a> {
     /// Whether the change in progress takes the vote of a member that answers, and can still be superseded by a repair. Such a
     /// change may wait without a deadline.
     pub fn is_moving(&self) -> bool {
-        let goal = self.leader.voters_of_goal();
+        let goal = self.leader.goal_voters.as_ref();
         let (Some(goal), [voters]) = (goal, self.leader.voter_sets.as_slice()) else {
             return false;
         };
@@ -227,23 +227,26 @@ fn evidence_of(
     let progress = member.progress.as_ref()?;
     let report = view.and_then(|view| view.report.as_ref());
     let own = report.map(|report| own_evidence(report, leader.recovery_epoch));
+    let is_in = |mode| progress.state == ProgressState::Mode(mode);
+    let has = |fault| progress.state == ProgressState::Fault(fault);
+
     let mut evidence = own.unwrap_or_default();
     evidence.silent_millis = progress.last_contact;
     evidence.has_old_disk = view.is_some_and(|view| has_old_disk(view, leader));
-    evidence.is_probing = progress.state == "probe";
+    evidence.is_probing = is_in(ReplicationMode::Probe);
     evidence.lacks_vote = member.voter && !progress.vote_counts;
     evidence.is_identified = progress.incarnation.is_some();
     evidence.lag = leader.last.saturating_sub(progress.matched);
-    evidence.is_behind = progress.state == "behind";
-    evidence.must_catch_up = progress.state == "snapshot";
-    evidence.has_diverged = progress.state == "diverged";
-    evidence.is_disputed = progress.state == "disputed";
-    evidence.lacks_state = progress.state == "stateless";
-    evidence.is_corrupt = progress.state == "corrupt" || evidence.lacks_state;
-    evidence.is_outdated = progress.state == "outdated";
+    evidence.is_behind = has(MemberFault::Behind);
+    evidence.must_catch_up = is_in(ReplicationMode::Snapshot);
+    evidence.has_diverged = has(MemberFault::Diverged);
+    evidence.is_disputed = has(MemberFault::Disputed);
+    evidence.lacks_state = has(MemberFault::Stateless);
+    evidence.is_corrupt = has(MemberFault::Corrupt) || evidence.lacks_state;
+    evidence.is_outdated = has(MemberFault::Outdated);
     // The leader learns of the end of a backlog only with its next heartbeat.
     let has_applied = report.is_some_and(|it| it.applied >= leader.committed);
-    evidence.has_backlog = progress.state == "applying" && !has_applied;
+    evidence.has_backlog = has(MemberFault::Applying) && !has_applied;
     evidence.is_unmigrated = view.and_then(Unmigrated::of).is_some();
     evidence.api_is_silent = view.is_some_and(|view| view.url.is_some()) && report.is_none();
     let heard = progress.incarnation.zip(report);

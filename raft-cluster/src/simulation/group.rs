@@ -322,6 +322,7 @@ impl Group {
             Some(Mutation::FullDiskIgnored) => report.disk_is_full = false,
             Some(Mutation::ChangeIgnored) => {
                 report.changing_to = None;
+                report.goal_voters = None;
                 report.committed = report.last;
             }
             Some(Mutation::SilenceIgnored) => {
@@ -384,10 +385,9 @@ impl Group {
     fn survey(&self, is_reached: impl Fn(u64) -> bool) -> ClusterReport {
         let views = self.machines.keys().map(|&id| {
             let repair = self.sim.has_announced_repair(id).then(|| EventReport {
-                at: 0,
                 node: id,
                 kind: "rebuilding".into(),
-                text: String::new(),
+                ..EventReport::default()
             });
             NodeView {
                 id,

@@ -156,11 +156,7 @@ fn check_calm(group: &mut Group) -> Outcome {
     addition.add_learners.push(NewMember { id, address });
     group.change(Requester::Operator, leader, addition);
     group.run_for(5 * SECOND)?;
-    if !group.serves()?
-        || group
-            .report(leader)
-            .is_none_or(|report| report.stall().is_some())
-    {
+    if !group.serves()? || group.report(leader).is_none_or(|report| report.is_stalled) {
         return Err(format!("{CALM}: a slow learner stalls the group"));
     }
 

@@ -125,7 +125,7 @@ fn begin_a_move(group: &mut Group) -> Outcome<Move> {
         let members = leader.iter().flat_map(|it| &it.members);
         let loading = members.filter(|it| {
             let progress = it.progress.as_ref();
-            new.contains(&it.id) && progress.is_some_and(|it| it.state == "applying")
+            new.contains(&it.id) && progress.is_some_and(|it| it.state == "applying".into())
         });
         Ok(loading.count() == count)
     })?;

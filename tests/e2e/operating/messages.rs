@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use raft_admin::health::Health;
-use raft_admin::server::{MemberReport, NodeReport, NodeView, ProgressReport};
+use raft_admin::server::{
+    ConditionKind, MemberReport, NodeCondition, NodeReport, NodeView, ProgressReport,
+};
 
 use super::text::{code, page, quoted, rows, section};
 
@@ -108,37 +110,16 @@ fn troubles() -> Vec<String> {
         url: Some("http://127.0.0.1:8003/raft".into()),
         ..NodeView::default()
     };
-    let mut rejects_files = leader();
-    rejects_files.events.push(raft_admin::server::EventReport {
-        at: 0,
-        node: 1,
-        kind: "tls_reload_failed".into(),
-        text: "revoked.pem is invalid".into(),
-    });
-    let mut unloadable = leader();
-    unloadable.events.push(raft_admin::server::EventReport {
-        at: 0,
-        node: 1,
-        kind: "snapshot_unloadable".into(),
-        text: raft_core::StateMachineError::unloadable("missing field `paused`").to_string(),
-    });
-    let unmigrated = |kind: &str| {
-        let mut view = leader();
-        view.events.push(raft_admin::server::EventReport {
-            at: 0,
-            node: 1,
-            kind: kind.into(),
-            text: String::new(),
-        });
-        view
+    let with_condition = |kind, text: &str| NodeView {
+        conditions: vec![NodeCondition::new(kind, text.into())],
+        ..leader()
     };
+    let rejects_files = with_condition(ConditionKind::TlsRejected, "revoked.pem is invalid");
+    let error = raft_core::StateMachineError::unloadable("missing field `paused`");
+    let unloadable = with_condition(ConditionKind::SnapshotUnloadable, &error.to_string());
     let unheard = node(1, |it| progress(it, 2).last_contact = 9_000);
-    let of_cluster = |id, bootstrap_id: &str| {
-        let obstacle = format!(
-            "its disk is of a different cluster than those of some other nodes: its bootstrap id is {bootstrap_id}"
-        );
-        node(id, |report| report.obstacle = Some(obstacle))
-    };
+    let of_cluster =
+        |id, bootstrap_id: &str| node(id, |report| report.bootstrap_id = Some(bootstrap_id.into()));
 
     let obstructed = |obstacle: &str| node(1, |report| report.obstacle = Some(obstacle.into()));
 
@@ -150,8 +131,8 @@ fn troubles() -> Vec<String> {
         vec![of_cluster(1, "a"), of_cluster(2, "b")],
         vec![rejects_files],
         vec![unloadable],
-        vec![unmigrated("migration_pending")],
-        vec![unmigrated("migration_failed")],
+        vec![with_condition(ConditionKind::MigrationPending, "")],
+        vec![with_condition(ConditionKind::MigrationFailed, "")],
         vec![sick],
         vec![ahead],
         vec![differing],

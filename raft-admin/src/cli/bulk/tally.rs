@@ -148,6 +148,15 @@ impl Tally {
 }
 
 impl Summary {
+    /// The JSON of this summary, with a further field.
+    pub(in crate::cli) fn with(&self, name: &str, value: serde_json::Value) -> serde_json::Value {
+        let mut json = serde_json::json!(self);
+        if let Some(fields) = json.as_object_mut() {
+            fields.insert(name.to_owned(), value);
+        }
+        json
+    }
+
     /// Prints the summary, and then [checks](Self::check) it.
     pub(in crate::cli) fn conclude(&self, as_json: bool) -> Result<(), Failure> {
         if as_json {

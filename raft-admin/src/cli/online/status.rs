@@ -83,8 +83,9 @@ fn text(survey: &Survey<'_>) -> String {
 /// A line for each node that takes part in a restore.
 fn restores(survey: &Survey<'_>) -> String {
     let mut text = String::new();
-    for (id, about) in &survey.abouts {
-        let Some(restore) = &about.restore else {
+    for node in &survey.report.nodes {
+        let id = node.id;
+        let Some(restore) = &node.restore else {
             continue;
         };
         let phase = printable::line(&restore.phase);
@@ -113,8 +114,7 @@ fn nodes(survey: &Survey<'_>) -> Table {
 
     for node in &survey.report.nodes {
         let id = node.id.to_string();
-        let about = survey.abouts.get(&node.id);
-        let version = about.and_then(|it| it.version.as_deref()).unwrap_or("?");
+        let version = node.version.as_deref().unwrap_or("?");
         match &node.report {
             Some(report) => table.row([
                 id,
@@ -171,7 +171,7 @@ fn members(report: &NodeReport) -> Table {
             member.priority.to_string(),
             or_unknown(lacks.map(|lacks| lacks.to_string())),
             or_unknown(progress.map(|progress| format!("{} ms ago", progress.last_contact))),
-            or_unknown(progress.map(|progress| progress.state.clone())),
+            or_unknown(progress.map(|progress| progress.state.to_string())),
         ]);
     }
     table

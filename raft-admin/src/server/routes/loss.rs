@@ -1,14 +1,13 @@
 //! Checks whether a request would cost a group its quorum, or the last copy of its data. The parameter `accept_loss` skips
 //! each check.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::http::{Method, StatusCode};
 use raft_core::host::{GroupError, ReplicaCopy};
 use raft_core::id::{GroupId, LogIndex};
 
-use crate::api::{About, ChangeRequest, Extended, NodeReport, NodeView, Problem};
+use crate::api::{ChangeRequest, NodeReport, NodeView, Problem};
 use crate::erased::join_all;
 use crate::health::{ClusterReport, Verdict};
 use crate::http::Retry;
@@ -88,7 +87,7 @@ fn is_failed_creation(cluster: &ClusterReport, own: u64) -> bool {
 
 /// Fails unless a quorum of the group runs, and has come as far as the copy.
 pub(super) async fn check_drop(api: &HostShared, copy: &ReplicaCopy) -> Result<(), Problem> {
-    let (cluster, _) = survey_of_group(api, copy.group).await;
+    let cluster = survey_of_group(api, copy.group).await;
     let reason = match Verdict::of(&cluster.nodes) {
         None => "no leader of the group answers",
         Some(verdict) if verdict.tolerance(&[]).is_none() => {
@@ -120,8 +119,7 @@ pub(super) async fn check_removal(
 
     let retry = Retry::within(SETTLES_WITHIN);
     let cluster = loop {
-        let ask = async { (survey(api).await, api.abouts().await) };
-        match reservation.survey(ask).await {
+        match reservation.survey(survey(api)).await {
             Ok(cluster) => break cluster,
             Err(_) if retry.pause().await => {}
             Err(conflict) => return Err(rejected(&conflict)),
@@ -174,45 +172,33 @@ fn harm_of_removal(verdict: &Verdict<'_>, leaving: &[u64]) -> Option<String> {
 }
 
 /// Asks every known node, because a stopped or outdated replica cannot tell the members.
-async fn survey_of_group(
-    api: &HostShared,
-    group: GroupId,
-) -> (ClusterReport, BTreeMap<u64, About>) {
+async fn survey_of_group(api: &HostShared, group: GroupId) -> ClusterReport {
     let mut others = api.urls.nodes();
     others.retain(|id| *id != api.id.get());
     let answers = join_all(others.iter().map(|id| view_of(api, group, *id))).await;
 
-    let mut views = Vec::new();
-    let mut abouts = BTreeMap::new();
-    for (id, answer) in others.into_iter().zip(answers) {
-        match answer {
-            Some(Extended { base, more }) => {
-                views.push(base);
-                abouts.insert(id, more);
-            }
-            None => views.push(silent_view(api, group, id)),
-        }
-    }
+    let mut views: Vec<NodeView> = others
+        .into_iter()
+        .zip(answers)
+        .map(|(id, answer)| answer.unwrap_or_else(|| silent_view(api, group, id)))
+        .collect();
     let own = match api.replica(group).await {
-        Ok(replica) => {
-            abouts.insert(api.id.get(), replica.about_replica().await);
-            own_view(&replica).await
-        }
+        Ok(replica) => own_view(&replica).await,
         Err(_) => silent_view(api, group, api.id.get()),
     };
     views.push(own.clone());
 
-    let mut cluster = About::report_of(views, &abouts);
+    let mut cluster = ClusterReport::new(views);
     // The report leaves out a stopped node that is not a member.
     if cluster.nodes.iter().all(|it| it.id != own.id) {
         cluster.nodes.push(own);
     }
-    (cluster, abouts)
+    cluster
 }
 
-async fn view_of(api: &HostShared, group: GroupId, id: u64) -> Option<Extended<NodeView>> {
+async fn view_of(api: &HostShared, group: GroupId, id: u64) -> Option<NodeView> {
     let node = Location::from(api.urls.url_of_group(id, group.get())?);
-    let asked = api.ask::<Extended<NodeView>>(&node, (Method::GET, "/node"), &(), ANSWER_WITHIN);
+    let asked = api.ask::<NodeView>(&node, (Method::GET, "/node"), &(), ANSWER_WITHIN);
     // A lone node answers for its own group, and a different program may have taken over the URL.
     let is_expected = |it: &NodeReport| {
         it.id == id && it.group == group.get() && it.cluster == api.cluster.to_string()
@@ -220,14 +206,15 @@ async fn view_of(api: &HostShared, group: GroupId, id: u64) -> Option<Extended<N
     asked
         .await
         .ok()
-        .filter(|view| view.base.report.as_ref().is_some_and(is_expected))
-        .filter(|view| !api.is_rival(group, &view.more))
+        .filter(|view| view.report.as_ref().is_some_and(is_expected))
+        .filter(|view| !api.is_rival(group, view.bootstrap_id.as_deref()))
 }
 
 fn silent_view(api: &HostShared, group: GroupId, id: u64) -> NodeView {
     NodeView {
         id,
         url: api.urls.url_of_group(id, group.get()),
+        group: api.urls.is_host(id, group.get()).then_some(group.get()),
         ..NodeView::default()
     }
 }

@@ -8,11 +8,10 @@ use axum::http::Uri;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use futures_util::stream::poll_fn;
+use raft_cluster::internal::previous_release::mark_clusters;
 
 use super::forward::named_node;
-use crate::api::{
-    About, Clock, Extended, NodeReport, NodeView, Problem, SettingReport, SettingsReport, now,
-};
+use crate::api::{NodeReport, NodeView, Problem, SettingReport, SettingsReport, now};
 use crate::health::StopVerdict;
 use crate::health::overview::Overview;
 use crate::http::Streams;
@@ -21,14 +20,12 @@ use crate::server::history::{History, HistoryReport};
 use crate::server::replica::Api;
 use crate::server::survey::{own_view, survey};
 
-pub(super) async fn status(api: Api) -> Result<Json<Extended<NodeReport>>, Problem> {
-    let status = api.node.status().await?;
-    let base = api.report_of(&status);
-    let more = About {
+pub(super) async fn status(api: Api) -> Result<Json<NodeReport>, Problem> {
+    let report = api.report().await?;
+    Ok(Json(NodeReport {
         unfit: !api.node.is_fit_to_serve(),
-        ..api.about(api.node.identity().group).with_status(&status)
-    };
-    Ok(Json(Extended { base, more }))
+        ..report
+    }))
 }
 
 pub(super) async fn history(api: Api) -> Json<HistoryReport> {
@@ -65,23 +62,21 @@ pub(super) async fn events(api: Api, streams: Streams) -> Result<impl IntoRespon
 }
 
 /// Reports this node alone.
-pub(super) async fn own(api: Api) -> Json<Extended<NodeView, Extended<About, Clock>>> {
+pub(super) async fn own(api: Api) -> Json<NodeView> {
     // Before the report, which then shows the effect of a command that has ended.
     let reserved = api.reservations.contains(api.node.identity().group);
-    let base = own_view(&api).await;
-    let more = Extended {
-        base: About {
-            reserved,
-            ..api.about_replica().await
-        },
-        more: Clock { now: Some(now()) },
-    };
-    Json(Extended { base, more })
+    let view = own_view(&api).await;
+    Json(NodeView {
+        reserved,
+        now: Some(now()),
+        ..view
+    })
 }
 
 pub(super) async fn cluster(api: Api) -> Json<Overview> {
-    let report = survey(&api).await;
-    Json(Overview::new(report, &api.abouts().await))
+    let mut report = survey(&api).await;
+    mark_clusters(&mut report.nodes);
+    Json(Overview::new(&report))
 }
 
 /// Tells whether the node that the query names is safe to stop, or else this one.

@@ -16,6 +16,7 @@ use crate::api::{HostReport, NodeReport};
 use crate::autopilot::{Autopilot, CHANGE_WITHIN, HostObservation, LOOK_EVERY, Pilot};
 use crate::erased::join_all;
 use crate::replicas::Replicas;
+use crate::server::events::News;
 use crate::server::replica::Api;
 use crate::server::state::Admin;
 use crate::server::survey::{ANSWER_WITHIN, survey};
@@ -81,9 +82,9 @@ async fn look_at_hosts(api: &Admin, host: &Host, sweep: &mut Sweep) -> Result<()
     Ok(())
 }
 
-fn tell(admin: &Admin, news: impl IntoIterator<Item = String>) {
-    for text in news {
-        tracing::warn!(node = %admin.id, "autopilot: {text}");
-        admin.recent.add(admin.id.get(), "autopilot", text);
+fn tell(admin: &Admin, all: impl IntoIterator<Item = impl Into<News>>) {
+    for news in all.into_iter().map(Into::<News>::into) {
+        tracing::warn!(node = %admin.id, "autopilot: {}", news.text);
+        admin.recent.add_news(admin.id.get(), "autopilot", news);
     }
 }

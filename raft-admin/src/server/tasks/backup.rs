@@ -14,6 +14,7 @@ use crate::backup::marks::{Mark, MarkName, MarkWriter};
 use crate::backup::schedule::{Round, Schedule};
 use crate::cluster::HostState;
 use crate::replicas::Replicas;
+use crate::server::events::News;
 use crate::server::state::Admin;
 
 /// The longest pause between two looks at the wall clock, which may be stepped.
@@ -44,11 +45,13 @@ pub(super) async fn run(weak: Weak<Admin>, config: BackupConfig) {
         let Some(manifest) = admin.while_running(manifest).await else {
             return;
         };
-        failures = match backups.and(manifest.map_err(|error| error.to_string())) {
+        failures = match backups.and(manifest.map_err(|error| error.to_string().into())) {
             Ok(()) => 0,
-            Err(error) => {
-                tracing::warn!(node = %admin.id, %error, "a scheduled backup failed, and will be retried");
-                admin.recent.add(admin.id.get(), "backup_failed", error);
+            Err(failure) => {
+                tracing::warn!(node = %admin.id, error = %failure.text, "a scheduled backup failed, and will be retried");
+                admin
+                    .recent
+                    .add_news(admin.id.get(), "backup_failed", failure);
                 admin.backups.send_modify(|meter| meter.failures += 1);
                 failures.saturating_add(1)
             }
@@ -187,7 +190,7 @@ async fn write_mark(
 }
 
 /// Records a round that `began` at this time, in seconds since 1970. The error describes its failures.
-fn report(admin: &Admin, round: io::Result<Round>, began: u64) -> Result<(), String> {
+fn report(admin: &Admin, round: io::Result<Round>, began: u64) -> Result<(), News> {
     admin.backups.send_modify(|meter| {
         meter.round_ended = Some(Instant::now());
         // Without a destination, no group has a backup.
@@ -213,11 +216,14 @@ fn report(admin: &Admin, round: io::Result<Round>, began: u64) -> Result<(), Str
         .backups
         .send_modify(|meter| meter.newest = newest.or(meter.newest));
 
-    let failure = round.failure.map(|first| match round.failed {
-        1 => first,
+    let Some((group, first)) = round.failure.or(round.retention_failure) else {
+        return Ok(());
+    };
+    let text = match round.failed {
+        0 | 1 => first,
         count => format!("backups that failed, and will be retried: {count}, such as {first}"),
-    });
-    failure.or(round.retention_failure).map_or(Ok(()), Err)
+    };
+    Err(News::about(group, text))
 }
 
 /// The time until the next round, after one from `began` to `now` in milliseconds since 1970.

@@ -14,7 +14,7 @@ use raft_core::node::ReadMode;
 use tokio::time::{sleep, timeout};
 
 use super::announce::{Announcer, announce_once};
-use crate::api::{Changed, NodeReport, Views};
+use crate::api::{Changed, NodeReport};
 use crate::erased::join_all;
 use crate::health::{ClusterReport, two_clusters};
 use crate::server::replica::Api;
@@ -86,14 +86,14 @@ async fn ask(api: &Api, own: &NodeReport, address: &str) -> Result<(), String> {
 
 /// Fails if this node would choose between two clusters by asking one of `nodes` (rule 412). Those need not know of each other.
 async fn check_one_cluster(api: &Api, nodes: &[Location]) -> Result<(), String> {
-    let look = |node| api.ask::<Views>(node, (Method::GET, "/cluster"), &(), LOOK_WITHIN);
+    let look = |node| api.ask::<ClusterReport>(node, (Method::GET, "/cluster"), &(), LOOK_WITHIN);
     let answers = join_all(nodes.iter().map(look)).await;
 
-    let mut views = Views::default();
-    for answer in answers.into_iter().flatten() {
-        views.nodes.extend(answer.nodes);
-    }
-    two_clusters(&views.into_report().nodes).map_or(Ok(()), Err)
+    let views = answers
+        .into_iter()
+        .flatten()
+        .flat_map(|answer| answer.nodes);
+    two_clusters(&ClusterReport::new(views.collect()).nodes).map_or(Ok(()), Err)
 }
 
 async fn ask_at(api: &Api, node: &Location, own: &NodeReport, address: &str) -> Result<(), String> {

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use crate::api::NodeReport;
 use crate::autopilot::{Autopilot, CHANGE_WITHIN, DeadHosts, HostObservation, hosted};
 use crate::cluster::Directory;
+use crate::server::events::News;
 use crate::server::tasks::membership::carry_out;
 
 /// The number of groups of one look.
@@ -39,7 +40,7 @@ pub(crate) struct Sweep {
 }
 
 /// For each outcome, the number of groups and a text about the first of them.
-type Tally = BTreeMap<Outcome, (usize, String)>;
+type Tally = BTreeMap<Outcome, (usize, News)>;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
@@ -67,10 +68,13 @@ impl Sweep {
         directory: Option<&Directory>,
         own: &HostObservation,
         others: &[HostObservation],
-    ) -> Result<Vec<String>, StopReason> {
+    ) -> Result<Vec<News>, StopReason> {
         let findings = self.hosts.look(own, others);
-        let mut news = findings.doubts.clone();
-        news.retain(|doubt| !self.reported_doubts.contains(doubt));
+        let doubts = findings
+            .doubts
+            .iter()
+            .filter(|doubt| !self.reported_doubts.contains(doubt));
+        let mut news: Vec<News> = doubts.cloned().map(News::from).collect();
         self.reported_doubts = findings.doubts;
         self.after = match findings.dead.is_empty() {
             true => None,
@@ -114,14 +118,14 @@ impl Sweep {
             done if done == groups.len() => page.next,
             done => groups.into_iter().take(done).next_back().or(self.after),
         };
-        for (outcome, text) in outcomes.into_iter().flatten() {
-            self.tally.entry(outcome).or_insert((0, text)).0 += 1;
+        for (outcome, news) in outcomes.into_iter().flatten() {
+            self.tally.entry(outcome).or_insert((0, news)).0 += 1;
         }
         Ok(next)
     }
 
     /// Ends a sweep with at most one line for each outcome.
-    fn summary(&mut self) -> Vec<String> {
+    fn summary(&mut self) -> Vec<News> {
         let tally = std::mem::take(&mut self.tally);
         let counts = tally.iter().map(|(outcome, (count, _))| (*outcome, *count));
         let reported = std::mem::replace(&mut self.reported_counts, counts.collect());
@@ -132,7 +136,8 @@ impl Sweep {
                 Outcome::Failed => "groups whose change failed, and will be retried",
                 Outcome::Advised => "groups that need an operator",
             };
-            Some(format!("{subject}: {count}, such as {example}"))
+            let text = format!("{subject}: {count}, such as {}", example.text);
+            Some(News { text, ..example })
         });
         lines.collect()
     }
@@ -146,7 +151,7 @@ async fn steer(
     dead: &BTreeMap<u64, Duration>,
     own: &HostObservation,
     others: &[HostObservation],
-) -> Option<(Outcome, String)> {
+) -> Option<(Outcome, News)> {
     let node = host.node(group)?;
     let status = node.status().await.ok()?;
     let joining = status.raft.membership.joining();
@@ -159,7 +164,8 @@ async fn steer(
         others,
     )?;
 
-    let news = format!("group {group}: {}", action.news?);
+    let about_group = |text| News::about(group, format!("group {group}: {text}"));
+    let news = about_group(action.news?);
     let Some(change) = action.change else {
         return Some((Outcome::Advised, news));
     };
@@ -167,7 +173,7 @@ async fn steer(
     Some(
         match carry_out(&node, change.change(), CHANGE_WITHIN).await {
             Ok(_) => (Outcome::Changed, news),
-            Err(reason) => (Outcome::Failed, format!("group {group}: {reason}")),
+            Err(reason) => (Outcome::Failed, about_group(reason)),
         },
     )
 }

@@ -149,12 +149,14 @@ async fn looks(hosts: &[Host], pilots: &mut [Sweep; 2], seconds: u64) -> Vec<Str
         }
         for (own, pilot) in pilots.iter_mut().enumerate() {
             let others = [seen[1 - own].clone(), seen[3].clone()];
-            news.extend(
-                pilot
-                    .look(&hosts[own], None, &seen[own], &others)
-                    .await
-                    .unwrap(),
-            );
+            for told in pilot
+                .look(&hosts[own], None, &seen[own], &others)
+                .await
+                .unwrap()
+            {
+                assert_eq!(told.group.is_some(), told.text.contains("such as group "));
+                news.push(told.text);
+            }
         }
     }
     news
@@ -359,7 +361,7 @@ async fn groups_whose_backups_keep_failing_starve_no_others() {
     let replicas = Replicas::Hosted(hosts[0].clone());
     let first = schedule.round(&replicas, || EVERY).await.unwrap();
     assert_eq!((first.written, first.failed), (0, 256));
-    assert!(first.failure.unwrap().contains(": cannot write "));
+    assert!(first.failure.unwrap().1.contains(": cannot write "));
     fs::remove_file(blocked(7)).unwrap();
     let second = schedule.round(&replicas, || EVERY).await.unwrap();
     assert_eq!((second.written, second.failed), (5, 255));

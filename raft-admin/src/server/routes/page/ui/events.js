@@ -9,7 +9,7 @@ const FAULTS = /(full|lost|loss|superseded|failed|panicked|unreadable|unreachabl
 const ROUTINE = ["backup_written", "snapshot_taken"];
 
 /** @param {NodeEvent} event */
-const isFault = ({ kind, text }) => FAULTS.test(kind) || (kind === "link_changed" && text.endsWith(" is down"));
+const isFault = ({ kind, link }) => FAULTS.test(kind) || link === "down";
 
 /** @type {Record<string, ((event: NodeEvent) => boolean) | undefined>} */
 const FILTERS = {

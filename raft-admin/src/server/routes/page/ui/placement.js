@@ -13,8 +13,8 @@ const MOVES_SHOWN = 10;
  * @param {Hosts["health"]} health
  */
 export function headline(health) {
-  const [first, ...others] = health.troubles.map((trouble) => trouble.split(/: | \(|, (?:such as|because|so|with) /)[0]);
-  const cause = [first, ...others.filter((other) => /^zone .* is down$/.test(other))].join(", ");
+  const first = health.troubles.slice(0, 1).map((trouble) => trouble.split(/: | \(|, (?:such as|because|so|with) /)[0]);
+  const cause = [...new Set([...first, ...health.down_zones.map((zone) => `zone ${zone} is down`)])].join(", ");
   return cause ? `${cause} · ${verdict(health)}` : verdict(health);
 }
 

@@ -6,7 +6,7 @@
 /** @typedef {{log_sync: Histogram, commit: Histogram, round_trips: Record<NodeId, Histogram>}} Latencies */
 /** @typedef {{matched: number, vote_counts: boolean}} Progress */
 /** @typedef {{id: NodeId, voter: boolean, progress: Progress | null}} Member */
-/** @typedef {{at: number, node: NodeId, kind: string, text: string}} NodeEvent */
+/** @typedef {{at: number, node: NodeId, kind: string, text: string, link?: string}} NodeEvent */
 /** @typedef {{allowed: boolean, tolerance: number, text: string}} Effect */
 /** @typedef {{safe: boolean, reason: string}} StopVerdict */
 /** @typedef {{name: string, value: string | number | boolean | null, needs_restart: boolean}} Setting */
@@ -68,6 +68,7 @@
  * @property {number | null} tolerance
  * @property {boolean | null} can_lose_zone
  * @property {string[]} needed_zones
+ * @property {string[]} down_zones
  * @property {number} unavailable_groups
  * @property {number} under_replicated_groups
  * @property {string[]} troubles
