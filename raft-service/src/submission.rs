@@ -9,6 +9,7 @@ use raft_core::internal::program::HookSlot;
 use raft_core::internal::stamps::{Stamper, stamper_of};
 use raft_core::node::{Node, Outcome, ProposeError};
 use raft_core::sessions::{NamedLimits, Proposer as _, SessionError};
+use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::replica::{Replica, unless_too_new};
@@ -32,6 +33,18 @@ pub(crate) struct Failed {
     pub(crate) needs_fallback: bool,
     /// Whether the group is unavailable until an operator acts, so that the call should not wait.
     pub(crate) is_lasting: bool,
+    /// Set if this member has proposed nothing, and a different one may take the command.
+    pub(crate) declined: Option<Declined>,
+}
+
+/// The reason why a member leaves a command to the others. Hosts send these names to each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Declined {
+    /// The member's program does not know the command.
+    UnknownCommand,
+    /// The member's replica has moved, has stopped or is not fit to serve.
+    CannotServe,
 }
 
 impl Submission {
@@ -60,6 +73,7 @@ impl Submission {
         executed.map_err(|error| Failed {
             needs_fallback: self.has_fallback && needs_fallback(&error, has_sessions),
             is_lasting: self.is_lasting(&error, &replica),
+            declined: declined(&error),
             problem: problem_of(error),
         })
     }
@@ -103,6 +117,7 @@ impl<E: Into<Problem>> From<E> for Failed {
             problem: error.into(),
             needs_fallback: false,
             is_lasting: false,
+            declined: None,
         }
     }
 }
@@ -153,6 +168,16 @@ fn needs_fallback(error: &SessionError, has_sessions: bool) -> bool {
     }
 }
 
+fn declined(error: &SessionError) -> Option<Declined> {
+    match error {
+        SessionError::Unanswered {
+            outcome: Outcome::NeverApplied,
+            cause: ProposeError::UnknownCommand,
+        } => Some(Declined::UnknownCommand),
+        _ => None,
+    }
+}
+
 fn problem_of(error: SessionError) -> Problem {
     match error {
         SessionError::NameReused => {
@@ -179,4 +204,20 @@ pub(crate) fn is_unknown(problem: &Problem) -> bool {
 pub(crate) fn of_both(earlier: Option<Problem>, later: Problem) -> Problem {
     let unknown = earlier.filter(|earlier| is_unknown(earlier) && !is_unknown(&later));
     unknown.unwrap_or(later)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_command_is_declined_only_if_no_attempt_may_have_been_applied() {
+        let after = |outcome| {
+            let cause = ProposeError::UnknownCommand;
+            declined(&SessionError::Unanswered { outcome, cause })
+        };
+
+        assert_eq!(after(Outcome::NeverApplied), Some(Declined::UnknownCommand));
+        assert_eq!(after(Outcome::Unknown), None);
+    }
 }

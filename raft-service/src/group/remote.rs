@@ -1,28 +1,29 @@
 //! Both ends of `POST /raft/commands`, by which a host without a replica submits a command to one that has it.
 //!
-//! The body is the encoded command, and that of a successful answer the encoded response. A header has the rest.
+//! The body is the encoded command, and that of a successful answer the encoded response. A header has the rest. The body of
+//! an error is a [`Problem`], with the further field `declined` if the sender is to ask the next member.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
+use axum::{Json, Router};
 use bytes::Bytes;
 use raft_admin::http::Retry;
 use raft_admin::server::Problem;
+use raft_cluster::internal::previous_release;
 use raft_core::id::GroupId;
-use raft_core::node::ProposeError;
 use raft_core::sessions::NamedLimits;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
 use crate::replicas::Replicas;
 use crate::request::Name;
-use crate::submission::{Failed, Submission};
+use crate::submission::{Declined, Failed, Submission, is_unknown};
 
 /// A [`Submission`] without its command, as JSON. A later release may add fields.
 #[derive(Serialize, Deserialize)]
@@ -39,6 +40,15 @@ struct Envelope {
     table_bytes_max: u64,
     sessions_since: Option<u16>,
     has_fallback: bool,
+}
+
+/// The body of an error.
+#[derive(Serialize, Deserialize)]
+struct Rejection {
+    #[serde(flatten)]
+    problem: Problem,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    declined: Option<Declined>,
 }
 
 const PATH: &str = "/commands";
@@ -72,15 +82,14 @@ pub(super) async fn submit(
                 break;
             };
 
-            // A member gives both errors before it proposes anything. Released ones mark them only by their texts.
-            match read_answer(answer).await {
-                Err(failed) if failed.problem == ProposeError::UnknownCommand.into() => {
-                    declined = Some(too_new(group, submission));
-                }
-                Err(failed) if failed.problem == cannot_serve(group) => {
-                    declined.get_or_insert(failed);
-                }
-                answer => return answer,
+            let failed = match read_answer(group, answer).await {
+                Ok(response) => return Ok(response),
+                Err(failed) => failed,
+            };
+            match failed.declined {
+                Some(Declined::UnknownCommand) => declined = Some(too_new(group, submission)),
+                Some(Declined::CannotServe) => declined = declined.or(Some(failed)),
+                None => return Err(failed),
             }
         }
 
@@ -125,7 +134,7 @@ fn request(
         .expect("the path and the headers are ASCII")
 }
 
-async fn read_answer(answer: Response) -> Result<Bytes, Failed> {
+async fn read_answer(group: GroupId, answer: Response) -> Result<Bytes, Failed> {
     let (head, body) = answer.into_parts();
     let body = to_bytes(body, RESPONSE_BYTES_MAX).await;
     let body = body.map_err(|error| unknown(&format!("has sent no whole answer ({error})")))?;
@@ -136,28 +145,45 @@ async fn read_answer(answer: Response) -> Result<Bytes, Failed> {
         let text = "the host of the group takes no commands from other hosts: upgrade it, or ask it directly";
         return Err(Problem::unavailable(&text).into());
     }
-    let problem = serde_json::from_slice::<Problem>(&body);
-    let problem = problem.map_err(|_| unknown(&format!("has answered {}", head.status)))?;
+
+    let rejection = serde_json::from_slice(&body);
+    let Rejection { problem, declined } =
+        rejection.map_err(|_| unknown(&format!("has answered {}", head.status)))?;
+    let problem = Problem::new(head.status, &problem.code, &problem.message);
+    let declined = declined.or_else(|| declined_by_previous_release(group, &problem));
     Err(Failed {
-        problem: Problem::new(head.status, &problem.code, &problem.message),
         needs_fallback: head.headers.contains_key(NEEDS_FALLBACK),
         is_lasting: head.headers.contains_key(IS_LASTING),
+        // The error of the next member would deny that the command may have been applied.
+        declined: declined.filter(|_| !is_unknown(&problem)),
+        problem,
     })
 }
 
-fn cannot_serve(group: GroupId) -> Problem {
-    Problem::unavailable(&format!(
+fn declined_by_previous_release(group: GroupId, problem: &Problem) -> Option<Declined> {
+    if previous_release::is_unknown_command(problem) {
+        return Some(Declined::UnknownCommand);
+    }
+    previous_release::cannot_serve(problem, group).then_some(Declined::CannotServe)
+}
+
+fn cannot_serve(group: GroupId) -> Failed {
+    let problem = Problem::unavailable(&format!(
         "the replica of group {group} has moved, has stopped or cannot serve: try again"
-    ))
+    ));
+    Failed {
+        declined: Some(Declined::CannotServe),
+        ..Failed::from(problem)
+    }
 }
 
 fn too_new(group: GroupId, submission: &Submission) -> Failed {
+    let problem = Problem::unavailable(&format!(
+        "no member of group {group} that serves knows the command: start the newer program on every member first"
+    ));
     Failed {
-        problem: Problem::unavailable(&format!(
-            "no member of group {group} that serves knows the command: start the newer program on every member first"
-        )),
         needs_fallback: submission.has_fallback,
-        is_lasting: false,
+        ..Failed::from(problem)
     }
 }
 
@@ -228,23 +254,77 @@ impl IntoResponse for Failed {
     fn into_response(self) -> Response {
         let fallback = self.needs_fallback.then_some([(NEEDS_FALLBACK, "true")]);
         let lasting = self.is_lasting.then_some([(IS_LASTING, "true")]);
-        (fallback, lasting, self.problem).into_response()
+        let rejection = Json(Rejection {
+            problem: self.problem.clone(),
+            declined: self.declined,
+        });
+
+        // The problem supplies the status and the other headers.
+        let mut answer = (fallback, lasting, self.problem).into_response();
+        *answer.body_mut() = rejection.into_response().into_body();
+        answer
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use raft_core::node::ProposeError;
+    use serde_json::{Value, json};
+
     use super::*;
 
-    #[test]
-    fn a_member_declines_a_command_in_the_words_of_the_releases() {
+    const GROUP: GroupId = GroupId::new(7);
+
+    async fn declined_in(answer: impl IntoResponse) -> Option<Declined> {
+        let read = read_answer(GROUP, answer.into_response()).await;
+        read.expect_err("the answer is an error").declined
+    }
+
+    fn declining(problem: Problem, declined: Declined) -> Failed {
+        Failed {
+            declined: Some(declined),
+            ..Failed::from(problem)
+        }
+    }
+
+    #[tokio::test]
+    async fn a_member_declines_a_command_by_a_field_whatever_its_message_is() {
+        let problem = Problem::unavailable(&"any words");
+        assert_eq!(declined_in(Failed::from(problem.clone())).await, None);
+
+        for (declined, name) in [
+            (Declined::UnknownCommand, "unknown_command"),
+            (Declined::CannotServe, "cannot_serve"),
+        ] {
+            let failed = || declining(problem.clone(), declined);
+            assert_eq!(declined_in(failed()).await, Some(declined));
+
+            let body = to_bytes(failed().into_response().into_body(), 1024).await;
+            let sent: Value = serde_json::from_slice(&body.unwrap()).unwrap();
+            let expected = json!({"code": "unavailable", "message": "any words", "leader": null, "declined": name});
+            assert_eq!(sent, expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_command_that_may_have_been_applied_is_not_offered_to_the_next_member() {
+        let failed = declining(unknown("is slow"), Declined::CannotServe);
+        assert_eq!(declined_in(failed).await, None);
+    }
+
+    /// A host of 0.1.8 sends no field, and reads none.
+    #[tokio::test]
+    async fn the_errors_without_their_field_are_those_of_the_previous_release() {
+        let unknown_command = Problem::from(ProposeError::UnknownCommand);
         assert_eq!(
-            Problem::from(ProposeError::UnknownCommand).message,
-            "this node's program does not know the command: upgrade it before clients propose such commands"
+            declined_in(unknown_command).await,
+            Some(Declined::UnknownCommand)
         );
-        assert_eq!(
-            cannot_serve(GroupId::new(7)).message,
-            "the replica of group 7 has moved, has stopped or cannot serve: try again"
-        );
+
+        let Failed {
+            problem, declined, ..
+        } = cannot_serve(GROUP);
+        assert_eq!(declined, Some(Declined::CannotServe));
+        assert_eq!(declined_in(problem).await, declined);
     }
 }

@@ -98,6 +98,7 @@ impl Target {
                     problem,
                     needs_fallback: failed.needs_fallback && !is_in_doubt,
                     is_lasting: failed.is_lasting,
+                    declined: None,
                 });
             }
 
@@ -120,9 +121,8 @@ impl Target {
                 submission.adapt(hooks);
                 if let Some(objection) = hooks.objection(&submission.command) {
                     return Err(Failed {
-                        problem: objection.into(),
                         needs_fallback: submission.has_fallback,
-                        is_lasting: false,
+                        ..Failed::from(objection)
                     });
                 }
                 Box::pin(remote::submit(&replicas, self.group, submission, left)).await
