@@ -18,7 +18,6 @@ use crate::demo;
 use crate::kv::describe;
 use crate::server::{ServeOptions, runtime, serve};
 use options::KvCommand;
-use servers::ServersOptions;
 
 /// Carries out the command line of this process, and returns its exit code: 0 done, 1 not done (or no such key), 3 unknown.
 pub fn main() -> ExitCode {

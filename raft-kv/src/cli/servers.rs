@@ -58,7 +58,7 @@ impl ServersOptions {
     ///
     /// # Errors
     /// [`Failure`] for a configuration or a certificate that cannot be read, or an invalid address.
-    pub fn client(&self) -> Result<Client, Failure> {
+    pub(super) fn client(&self) -> Result<Client, Failure> {
         let (urls, proof) = self.servers()?;
         Client::with_proof(urls, &proof)
     }
@@ -67,14 +67,14 @@ impl ServersOptions {
     ///
     /// # Errors
     /// As [`ServersOptions::client`].
-    pub fn admin(&self) -> Result<AdminClient, Failure> {
+    pub(super) fn admin(&self) -> Result<AdminClient, Failure> {
         let (urls, proof) = self.servers()?;
         let urls = urls.into_iter().map(|url| format!("{url}/raft"));
         Ok(AdminClient::new(urls.collect(), proof, self.within()))
     }
 
     /// The time limit.
-    pub fn within(&self) -> Duration {
+    pub(super) fn within(&self) -> Duration {
         self.within.0
     }
 }

@@ -13,4 +13,4 @@ pub use history::HistoryGone;
 pub(crate) use history::PART_BYTES;
 pub use machine::KvMachine;
 pub use state::{KvState, SharedState, Stored};
-pub(crate) use transaction::{Guard, Test, Transaction, VERSION, describe};
+pub(crate) use transaction::{Guard, Test, Transaction, describe};

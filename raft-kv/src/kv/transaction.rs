@@ -31,7 +31,7 @@ pub(crate) enum Test {
 const GUARDS_VERSION: u16 = 1;
 /// The latest command version. No command has it, so it never prevents a rollback. It tells a server of 0.1.8 that this one
 /// recognises a write whose `Idempotency-Key` has no reservation.
-pub(crate) const VERSION: u16 = 2;
+pub(super) const VERSION: u16 = 2;
 /// The first byte of a command with guards. Those of [`Command`] are lower.
 const FORMAT: u8 = 4;
 
