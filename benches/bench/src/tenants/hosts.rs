@@ -1,8 +1,7 @@
 //! Three processes of `tenants`.
 
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, mem};
 
@@ -35,20 +34,7 @@ pub(super) struct Hosts {
     directory: TempDir,
 }
 
-const EXTRA_MIGRATIONS: &str = "--extra-migrations";
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
-
-impl Plan {
-    /// Programs before 0.1.5 have a fixed schema. Blocks.
-    pub(super) fn takes_extra_migrations(&self) -> Result<bool, Failure> {
-        let help = isolated(&self.program, Path::new("."))
-            .args(["serve", "--help"])
-            .stdout(Stdio::piped())
-            .output()
-            .or_fail(|| format!("cannot start {}", self.program.display()))?;
-        Ok(String::from_utf8_lossy(&help.stdout).contains(EXTRA_MIGRATIONS))
-    }
-}
 
 impl Hosts {
     pub(super) async fn start(plan: Plan) -> Result<Self, Failure> {
@@ -82,7 +68,7 @@ impl Hosts {
             fs::write(directory.path().join(&file), text)
                 .or_fail(|| format!("cannot write {file}"))?;
 
-            let extra = format!("{EXTRA_MIGRATIONS}={}", plan.extra_migrations);
+            let extra = format!("--extra-migrations={}", plan.extra_migrations);
             let mut arguments = vec!["serve", "--stop-with-parent", "--config", &file];
             if plan.extra_migrations > 0 {
                 arguments.push(&extra);

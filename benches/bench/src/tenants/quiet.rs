@@ -24,7 +24,7 @@ impl TenantsOptions {
         report: &mut Report,
     ) -> Result<(), Failure> {
         let mut schemas = vec![(1, self.active())];
-        if self.migrations > 1 && plan.takes_extra_migrations()? {
+        if self.migrations > 1 {
             let tenants = self.active().min(TENANTS_WITH_LONG_SCHEMA_MAX);
             schemas.push((self.migrations, tenants));
         }
