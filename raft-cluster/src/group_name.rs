@@ -32,11 +32,6 @@ pub fn may_be_named(id: u64) -> bool {
     (FIRST_ID..FIRST_ID + (1 << (HASH_BITS + ATTEMPT_BITS))).contains(&id)
 }
 
-/// Whether the range of any name ends with this id.
-pub fn is_last_id_of_a_name(id: u64) -> bool {
-    may_be_named(id) && id.trailing_ones() >= ATTEMPT_BITS
-}
-
 /// One step of SplitMix64: each bit of the result depends on every bit of `value`.
 pub(crate) fn mix(value: u64) -> u64 {
     let value = value.wrapping_add(0x9e37_79b9_7f4a_7c15);

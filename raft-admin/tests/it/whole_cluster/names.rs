@@ -116,7 +116,7 @@ async fn the_offline_commands_find_a_name_in_the_catalog() {
     let place = &site.place;
 
     assert_eq!(place.json("inspect 1 --group acme --json")["label"], "acme");
-    place.run("inspect 1 --group acne", 1, "has the name in --group");
+    place.run("inspect 1 --group acne", 1, "no replica of group acne");
     place.run(
         "recover 1 --group acne --yes",
         1,

@@ -4,7 +4,6 @@ mod backup;
 #[cfg(feature = "client")]
 mod cluster_backup;
 pub(super) mod entries;
-mod group_option;
 mod groups;
 mod report;
 mod scan;
@@ -27,7 +26,7 @@ use self::scan::{kept, look_at_snapshots, scan};
 use super::{find_group, hosted};
 use crate::cli::backup_input::is_standard_stream;
 use crate::cli::failure::{Failure, OrFail};
-use crate::cli::group_ref::Candidate;
+use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::terminal::{progress, say_json, say_text};
 use raft_backends::{OpenError, StoreConfig, StoreKind, StoreSettings};
 
@@ -43,8 +42,8 @@ pub struct InspectOptions {
     pub store: Option<StoreKind>,
     /// The id or the name of a group, in the directory of a host or of nodes that share a log. For a host, the default lists
     /// all groups, and describes group 0 if there is one.
-    #[arg(long, default_value_t = 0, value_parser = group_option::encode)]
-    pub group: u64,
+    #[arg(long)]
+    group: Option<GroupRef>,
     /// Read the snapshots too, and verify every checksum. The log is always read and verified.
     #[arg(long)]
     pub verify: bool,
@@ -76,7 +75,7 @@ pub(super) fn run_on(
         return cluster_backup::inspect(directory, options.json);
     }
     if is_standard_stream(directory) || directory.metadata().is_ok_and(|it| !it.is_dir()) {
-        return if options.entries.is_some() || options.store.is_some() || options.group != 0 {
+        return if options.entries.is_some() || options.store.is_some() || options.group.is_some() {
             Err(Failure::new(
                 "--entries, --store and --group need a node's directory, not a backup file",
             ))
@@ -102,11 +101,10 @@ pub(super) fn run_on(
         return inspect_host(options, &store, describe);
     }
 
-    // Only the groups of a host have names.
-    group_option::decode(options.group, [])?;
+    let group = lone_group(options)?;
     let mut damage = Vec::new();
-    let mut stores = match store.open_group_read_only(GroupId::new(options.group)) {
-        Err(OpenError::Store { source, .. }) if source.is_damage() && options.group == 0 => {
+    let mut stores = match store.open_group_read_only(GroupId::new(group)) {
+        Err(OpenError::Store { source, .. }) if source.is_damage() && group == 0 => {
             damage.push(Damage::of(&source));
             let remains = store.salvage().or_fail(|| source.to_string())?;
             remains.into_stores().or_fail(|| source.to_string())?
@@ -133,15 +131,26 @@ pub(super) fn run_on(
     }
 }
 
+/// The id of the group that `--group` selects in the directory of lone nodes. It is 0 without that option.
+fn lone_group(options: &InspectOptions) -> Result<u64, Failure> {
+    let Some(group) = &options.group else {
+        return Ok(0);
+    };
+    group.id().ok_or_else(|| {
+        Failure::new("only the groups of a host have names: give --group an id, or leave it out")
+    })
+}
+
 fn inspect_copy(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Failure> {
     let place = options.directory.display().to_string();
     let (copy, mut stores) =
         ReplicaCopy::open(&options.directory).or_fail(|| format!("cannot inspect {place}"))?;
 
     let copied = Candidate::new(copy.group.get(), &copy.label);
-    let is_meant = options.group == 0
-        || group_option::decode(options.group, [copied])
-            .is_ok_and(|group| !group.select([copied]).is_empty());
+    let is_meant = options
+        .group
+        .as_ref()
+        .is_none_or(|group| !group.select([copied]).is_empty());
     if options.store.is_some() || !is_meant {
         return Err(Failure::new(format!(
             "{place} is a copy of group {}: leave out --store and --group",
@@ -202,7 +211,7 @@ fn inspect_host(
         Ok::<_, Failure>(report)
     };
 
-    let count = if options.group != 0 {
+    let count = if options.group.is_some() {
         let report = one()?;
         if options.json {
             say_json(&report)?;
@@ -214,7 +223,6 @@ fn inspect_host(
         let all = HostReport::of(store, &host, options.verify);
         let all = all.or_fail(|| format!("cannot inspect {}", store.directory.display()))?;
         let count = all.damage.len();
-        // `--group 0` cannot be told from no `--group`, so it gets both reports.
         let first = all.has_intact_replica(group).then(one).transpose()?;
         match (options.json, first) {
             (true, Some(first)) => say_json(&WithGroups::new(first, all))?,
@@ -236,14 +244,13 @@ fn inspect_host(
 
 /// The id of the group that `--group` selects on a host. It is 0 without that option.
 fn hosted_group(options: &InspectOptions, host: &ReadOnlyHostStore) -> Result<GroupId, Failure> {
-    if options.group == 0 {
+    let Some(group) = &options.group else {
         return Ok(GroupId::new(0));
-    }
+    };
 
     let labels = find_group::labels(host);
     let candidates = labels.iter().map(|(id, label)| Candidate::new(*id, label));
-    let group = group_option::decode(options.group, candidates.clone())?;
-    find_group::only_one(&group.select(candidates), &group)
+    find_group::only_one(&group.select(candidates), group)
 }
 
 /// The stores of a hosted replica, or their intact parts.
