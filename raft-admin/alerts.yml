@@ -47,7 +47,7 @@ groups:
           action: >-
             Read the reasons in `raftctl events`. Fix a slow disk, or raise `election_timeout` for an unreliable network.
       - alert: RaftMemberIsSilent
-        # The second condition is for a leader of an older release, which publishes no faults.
+        # The second condition is for a member that has a different fault too.
         expr: >-
           max without (fault) (raft_member_fault{fault="silent"}) == 1
           or raft_member_last_contact_seconds > 10
@@ -58,7 +58,7 @@ groups:
           action: >-
             Start the node, fix its network connection, or replace it.
       - alert: RaftMemberLags
-        # The second condition is for a leader of an older release, and for a member that has a different fault too.
+        # The second condition is for a member that has a different fault too.
         expr: >-
           raft_member_lag_entries and ignoring (fault) raft_member_fault{fault="behind"} == 1
           or raft_member_lag_entries > 100000

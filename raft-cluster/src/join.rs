@@ -14,7 +14,7 @@ use raft_core::membership::Priority;
 use crate::api::{ChangeRequest, MemberReport, NewMember, NodeReport, NodeView};
 use crate::health::{Fault, Verdict};
 
-/// The priority of a learner that wants a vote. Priorities have no effect on learners, and every release stores them.
+/// The priority of a learner that wants a vote. Priorities have no effect on learners, and every membership stores them.
 /// The number is one that operators are unlikely to choose.
 const JOINING: Priority = Priority::new(97);
 

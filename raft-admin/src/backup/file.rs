@@ -199,7 +199,7 @@ pub(super) mod tests {
     use super::*;
     use crate::backup::fuzzing::verified;
 
-    /// A first line as release 0.1.1 writes it.
+    /// A first line in its earliest stored form.
     const OLDEST: &str = r#"{"cluster":"0532a9790d3c64bf6f16e4e4b3a8a83f","snapshot":{"header":{"last":{"id":{"term":3,"index":228},"checksum":832665776},"time":25952736,"membership":{"voters":[2],"outgoing":[],"members":{"2":{"address":"127.0.0.1:25102","priority":100,"incarnation":17149775729599072182}},"goal":null,"founding":5147132567049871240},"membership_at":{"term":2,"index":226},"command_version":0},"size":9,"checksum":3808858755}}"#;
     /// The same backup as this build writes it.
     const CURRENT: &str = r#"{"format":1,"cluster":"0532a9790d3c64bf6f16e4e4b3a8a83f","snapshot":{"header":{"last":{"id":{"term":3,"index":228},"checksum":832665776},"time":25952736,"membership":{"voters":[2],"outgoing":[],"members":{"2":{"address":"127.0.0.1:25102","priority":100,"incarnation":17149775729599072182}},"goal":null,"founding":5147132567049871240},"membership_at":{"term":2,"index":226},"command_version":0},"size":9,"checksum":3808858755},"kind":null,"cluster_name":null,"created_at":null,"line_checksum":"52cc0e56"}"#;

@@ -1,7 +1,7 @@
 //! Takes the last backup of a state, just before its group is destroyed or restored.
 //!
 //! The backup of a destroyed group is an ordinary scheduled one, so a restore finds it. A state that a restore replaces goes into
-//! the folder [`REPLACED`]. No release looks there unless it is told to, so a repeated restore cannot choose that state.
+//! the folder [`REPLACED`]. No command looks there unless it is told to, so a repeated restore cannot choose that state.
 
 use std::io;
 use std::path::PathBuf;

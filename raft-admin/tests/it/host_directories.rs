@@ -460,7 +460,7 @@ async fn a_corrupt_last_entry_is_inspected_where_it_was_set_aside_and_given_up_o
         place.run("inspect 1", 0, "LOST DATA");
         place.run("inspect 1/damaged-1", 1, "2 (2 with a replica, 1 corrupt)");
         place.run("inspect 1/damaged-1 --group 7", 1, "no intact copy");
-        // The first release with hosts has set stores aside without this file.
+        // A store may have been set aside without this file.
         fs::remove_file(place.path("1/damaged-1/raft-format-3")).unwrap();
         place.run("inspect 1/damaged-1", 1, "2 (2 with a replica, 1 corrupt)");
         place.run("recover 1 --group 7 --yes", 1, "--accept-loss");

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! The age counts down with the date of the cluster's bootstrap, so the older of two clusters has the greater id. A rebuild
-//! raises the generation and keeps the age. A rebuild by 0.1.3 has its own date.
+//! raises the generation and keeps the age.
 
 use std::ops::Range;
 
@@ -41,7 +41,7 @@ pub(super) fn are_related(one: GroupId, other: GroupId) -> bool {
     one == other || (is_rebuilt(one.max(other)) && one.get() & AGE_MASK == other.get() & AGE_MASK)
 }
 
-/// The time of the cluster's bootstrap, or of its last rebuild by 0.1.3, in seconds since 1970.
+/// The time of the cluster's bootstrap, in seconds since 1970.
 pub(super) fn date_of(id: GroupId) -> u64 {
     let age = (id.get() & AGE_MASK) >> HOST_BITS;
     u64::from(u32::MAX) - age

@@ -485,7 +485,7 @@ impl Directory {
                 self.commit(&separate).await?;
             } else {
                 match self.commit(&[Command::Hosts(steps)]).await {
-                    // Beside a host of 0.1.3, the check above must do.
+                    // A lost host never tells its version, and must still be removable. The check above must do then.
                     Err(problem) if problem.code == UPGRADE_NEEDED => {
                         self.commit(&separate).await?;
                     }

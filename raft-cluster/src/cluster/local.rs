@@ -225,7 +225,7 @@ impl Local {
                 None => "the hosts are forming the cluster's directory: try again".to_owned(),
             },
             Some(hosts) => format!(
-                "the cluster has no directory until these run version 0.1.3 or later, and answer: {}. If they are gone permanently, use \
+                "the cluster has no directory until these run with one, and answer: {}. If they are gone permanently, use \
                  `raftctl hosts rebuild`",
                 hosts.join(", ")
             ),
@@ -496,7 +496,7 @@ pub const UPGRADE_NEEDED: &str = "upgrade_needed";
 fn unconfirmed(error: &ProposeError) -> Problem {
     if let ProposeError::TooNew { member, .. } = error {
         let text = format!(
-            "this needs version 0.1.4 or later on every host: upgrade and start host {member}, or remove it"
+            "host {member} has not told the cluster directory that it knows this change: upgrade and start it, or remove it"
         );
         return Problem::new(StatusCode::CONFLICT, UPGRADE_NEEDED, &text);
     }

@@ -8,7 +8,7 @@ use raft_core::membership::Membership;
 
 use crate::backup::file::Header;
 
-/// Release 0.1.0 drew no bootstrap id, so all groups that it has bootstrapped have this one.
+/// The first log format has no bootstrap id, so all groups that were bootstrapped in it have this one.
 const SHARED_BOOTSTRAP_ID: FoundingId = FoundingId::new(1);
 
 #[derive(Clone, Debug, PartialEq, Eq)]

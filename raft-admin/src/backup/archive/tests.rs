@@ -395,7 +395,7 @@ async fn a_cluster_name_cannot_lead_out_of_the_directory() {
 
 #[tokio::test]
 async fn a_backup_counts_and_is_deleted_only_with_proof_that_it_is_of_this_group() {
-    // Each pair is a bootstrap id and an incarnation. All groups of release 0.1.0 have the id 1.
+    // Each pair is a bootstrap id and an incarnation. All groups of the first log format have the id 1.
     for (first, second, is_same_group) in [
         ((Some(7), 5), (Some(7), 6), true),
         ((Some(7), 5), (Some(8), 5), false),

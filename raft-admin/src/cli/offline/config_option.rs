@@ -28,7 +28,7 @@ use crate::cli::failure::{Failure, OrFail as _};
 /// command.run_with_config(config.as_deref(), "counter", |_| None)?;
 /// # Ok::<(), raft_admin::failure::Failure>(())
 /// ```
-// The commands cannot have the option themselves, because `InspectOptions` and `OfflineCommand` are exhaustive.
+// The commands cannot declare the option, because it must give way to a global `--config` of the program.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct WithConfig<C> {

@@ -46,7 +46,7 @@ pub(super) fn reject_unknown_store(directory: &Path) -> Result<(), Failure> {
 
 /// Whether this is the store of a host, or one that a host has set aside.
 pub(super) fn is_of_host(store: &StoreConfig) -> bool {
-    // The first release with hosts has set stores aside without their format file. An adopted node's may be beside them.
+    // A store may have been set aside without its format file. An adopted node's may be beside them.
     let has_records = |host: ReadOnlyHostStore| host.catalog().values().any(|it| !it.is_empty());
     store.is_of_host()
         || (Remains::is_set_aside(&store.directory) && store.salvage_host().is_ok_and(has_records))

@@ -1,7 +1,7 @@
 //! Puts the names of groups into the messages of hosts.
 //!
-//! A host's advice, events and errors have only ids: most come from code that knows no names, or from an earlier release. The id of
-//! a named group has 16 digits, so it is not mistaken for a different number.
+//! A host's advice, events and errors have only ids: they come from code that knows no names. The id of a named group has 16
+//! digits, so it is not mistaken for a different number.
 
 use std::collections::{BTreeMap, BTreeSet};
 

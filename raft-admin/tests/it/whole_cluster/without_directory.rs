@@ -1,4 +1,4 @@
-//! The commands on hosts that keep no directory, as those of earlier releases.
+//! The commands on hosts that keep no directory.
 
 use raft_admin::server::Access;
 use raft_core::host::HostLimits;

@@ -105,7 +105,7 @@ impl<'a> Restores<'a> {
     /// Begins a restore, or returns the one that has the same key.
     ///
     /// # Errors
-    /// Status 409 if a different restore is in the way, or a host may run an earlier release.
+    /// Status 409 if a different restore is in the way, or a host has not told its version.
     pub async fn begin(self, new: NewRestore) -> Result<RestoreReport, Problem> {
         let is_valid =
             |text: &str| text.len() <= TEXT_BYTES_MAX && !text.contains(char::is_control);

@@ -27,9 +27,8 @@ pub(crate) enum Command {
 /// The first byte of a command or a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Format {
-    /// Since 0.1.3.
     One = 1,
-    /// Since 0.1.4.
+    /// Adds restores, and changes of several hosts at once.
     Two = 2,
 }
 

@@ -8,7 +8,7 @@
 //! | snapshot of format 2 | the same, followed by the number of [`Extra`] records and by each of them |
 //!
 //! Everything is written in the earliest format that can hold it. The leader admits a command of a later format only when every
-//! member knows that format, so a host of an earlier release never gets bytes that it cannot read.
+//! member knows that format, so a host never gets bytes that it cannot read.
 
 use std::io::Read;
 

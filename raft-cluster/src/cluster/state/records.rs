@@ -39,7 +39,7 @@ pub(crate) struct Profile {
 pub(crate) struct HostEntry {
     /// The values in force. An operator may have changed them.
     pub(crate) profile: Profile,
-    /// The values that the host has last stated itself. `None` if it never has, and so may be of an earlier release.
+    /// The values that the host has last stated itself. `None` if it never has, and so may run without a directory.
     pub(crate) stated: Option<Profile>,
     pub(crate) state: HostState,
     pub(crate) moves_pinned: bool,

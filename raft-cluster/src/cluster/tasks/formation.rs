@@ -176,7 +176,7 @@ impl Formation {
     }
 }
 
-/// The catalog keeps a tombstone for each deleted replica, so a disk of 0.1.3 has this record too.
+/// The catalog keeps a tombstone for each deleted replica, so this record needs no storage of its own.
 async fn read_disk(local: &Local) -> Result<DiskRecord, Problem> {
     let deleted = local
         .layer

@@ -21,7 +21,7 @@ use crate::erased::join_all;
 const STEADY_FOR: Duration = Duration::from_secs(5);
 /// Replicas that make no progress for this long no longer hold up the others.
 const STUCK_AFTER: Duration = Duration::from_secs(60);
-/// A host of an earlier release never understands the request.
+/// A host that is down is not asked again and again.
 const ATTEMPTS_MAX: usize = 3;
 
 pub(super) async fn run(local: Arc<Local>) {

@@ -245,7 +245,7 @@ fn news(state: &State, holding: &Holding, replicas: u8) -> Option<GroupChange> {
 
     GroupChange::of_leader(view, replicas).or_else(|| {
         let mut entry = GroupEntry::of_replica(view, replicas);
-        // A catalog of 0.1.2 lacks the bootstrap id, so a replica that did not start may have data. That guess waits for the end
+        // An old catalog record lacks the bootstrap id, so a replica that did not start may have data. That guess waits for the end
         // of the census, because it must not confirm an unfinished creation.
         let may_have_data =
             view.state == GroupState::Stopped && !entry.is_named && state.is_complete;

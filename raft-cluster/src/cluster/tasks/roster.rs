@@ -107,7 +107,7 @@ impl Task for Roster {
         commands.extend(self.dead.look(local, &self.autopilot, &hosts).await?);
         current.update(commands).await?;
 
-        // This is rejected for as long as a member may run an earlier release.
+        // This is rejected for as long as a member has not told its version.
         let is_upgraded = current.update(vec![Command::Upgrade]).await.is_ok();
 
         let is_calm = is_in_place
@@ -332,7 +332,7 @@ fn wanted_members(current: &Current, hosts: &[HostRecord]) -> BTreeMap<u64, Stri
         let takes_its_address =
             |it: &HostRecord| it.address == host.address && !it.state.is_removed();
         let is_replaced = host.state.is_removed() && hosts.iter().any(takes_its_address);
-        // A host of an earlier release states nothing, and could not run the replica.
+        // A host that runs without a directory states nothing, and could not run the replica.
         let has_stated = state
             .hosts
             .get(&host.id)

@@ -144,7 +144,7 @@ pub(super) async fn write(world: &World, group: u64) -> bool {
     true
 }
 
-/// Creates a group as a released program does. The first voter must run.
+/// Creates a group as a program without a directory does. The first voter must run.
 pub(super) async fn create_pinned(world: &World, id: u64, voters: &[u64]) {
     let members = Membership::of_voters(voters.iter().map(|it| (*it, world.address(*it)))).unwrap();
     world

@@ -46,7 +46,7 @@ pub(super) struct Listener {
     boot: u64,
     address: String,
     inbox: Inbox,
-    /// `None` for a program of an earlier release.
+    /// `None` for a program without a directory.
     pub(super) directory: Option<Directory>,
     /// The boots of the processes that have stated their address to it.
     connected: BTreeSet<u64>,

@@ -45,7 +45,7 @@ pub(super) fn run(migration: &Migration) -> Result<MigrationReport, Failure> {
         copy_and_retire(migration, &mut source)?;
     }
 
-    // This compares the tickets of both stores. It also completes a migration that 0.1.4 has begun, which had no other marks.
+    // This compares the tickets of both stores. It also completes an interrupted migration that has left no other marks.
     let target = migration.new_store_in(&migration.to);
     let mut target = migration.attempt(target.open())?;
     let paths = MigrationPaths {

@@ -11,7 +11,7 @@ use crate::http::Probed;
 impl Session<'_> {
     /// Makes the URL of a host that answers usable in this session.
     ///
-    /// The direct way is tried once, and preferred: it outlasts the gateway, and a host up to 0.1.5 passes on only `?node=`.
+    /// The direct way is tried once, and preferred, because it outlasts the gateway.
     pub(super) async fn find_route(&self, host: &mut HostView, gateway: &Gateway) {
         let Some(report) = &host.report else {
             return;

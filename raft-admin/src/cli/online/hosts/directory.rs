@@ -73,7 +73,7 @@ impl<'a> DirectoryClient<'a> {
             }
             if began.elapsed() >= session.wait_max() {
                 return Err(Failure::new(
-                    "nothing was done: the hosts have no directory. It forms when all of them run version 0.1.3 or later. If one \
+                    "nothing was done: the hosts have no directory. It forms when all of them run with one, and answer. If one \
                      is permanently lost, use `hosts rebuild`",
                 ));
             }
