@@ -1,7 +1,6 @@
 //! Recognises a retry whose command has different bytes, by the client's request from which the command was built.
 //!
-//! This uses no field or kind of request of its own. Only this
-//! file knows the encoding:
+//! The origin has no field or kind of request of its own. Only this file knows the encoding:
 //!
 //! - A named request stores its origin as the microseconds within the last second of its deadline.
 //! - After `NameReused`, the client sends a *lookup*: the same request with the deadline zero, and with the origin in place of its

@@ -1,7 +1,7 @@
 //! The facts about a core's log by which a host decides about its replica's data.
 
 use crate::consensus::{Raft, Recovery};
-use crate::id::{ChainLink, FoundingId, Incarnation, LogId, LogIndex};
+use crate::id::{ChainLink, FoundingId, Incarnation, LogIndex};
 
 /// The extent of a replica's log.
 #[derive(Clone, Copy, Debug)]

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use raft_core::change::MembershipChange;
 use raft_core::id::{ClusterId, LogIndex};
-use raft_core::node::{BackupMeta, Outcome, RestoreError, StartError};
+use raft_core::node::{BackupDescription, BackupMeta, Outcome, RestoreError, StartError};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{SnapshotSink, StoreError, Stores};
 use raft_test_support::{
@@ -14,12 +14,20 @@ use raft_test_support::{
     on_snapshot_create, soon, succeeds, write_at_once,
 };
 
+/// The description of a backup without its kind, which is then not checked.
+pub(super) fn without_kind(description: BackupDescription) -> BackupMeta {
+    BackupMeta {
+        cluster: description.cluster,
+        snapshot: description.snapshot,
+    }
+}
+
 /// A backup of a group of three after `lines` lines.
 async fn backup_of(lines: usize) -> (BackupMeta, Vec<u8>) {
     let (cluster, leader) = Cluster::with_lines(3, 0..0).await;
     write_at_once(cluster.node(leader), 0..lines).await;
     let (description, bytes) = in_memory(succeeds(cluster.node(leader).create_backup()).await);
-    let meta = description.meta();
+    let meta = without_kind(description);
     assert_eq!(bytes.len() as u64, meta.snapshot.size);
     (meta, bytes)
 }

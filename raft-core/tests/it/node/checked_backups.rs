@@ -10,6 +10,8 @@ use raft_test_support::{
     found_if_new, in_memory, lines, snapshot_of, soon, succeeds,
 };
 
+use super::backups::without_kind;
+
 type Check = fn(&mut dyn Read) -> Result<(), StateMachineError>;
 
 /// A book that accepts only lines that begin with `line`, and can check a backup.
@@ -69,7 +71,7 @@ async fn backup_with(content: impl AsRef<[u8]>) -> (BackupMeta, Vec<u8>) {
     let cluster = Cluster::start(1).await;
     cluster.leader().await;
     let (description, _) = succeeds(cluster.node(1).create_backup()).await;
-    let mut meta = description.meta();
+    let mut meta = without_kind(description);
     meta.snapshot.size = content.len() as u64;
     meta.snapshot.checksum = crc32c::crc32c(content);
     (meta, content.to_vec())
@@ -169,7 +171,9 @@ async fn sessions_take_a_backup_that_was_taken_without_and_none_of_a_later_versi
     let leader = cluster.leader().await;
     snapshot_of(cluster.node(leader)).await;
     let (own, bytes) = in_memory(succeeds(cluster.node(leader).create_backup()).await);
-    restore(&cluster, &(own.meta(), bytes)).await.unwrap();
+    restore(&cluster, &(without_kind(own), bytes))
+        .await
+        .unwrap();
 }
 
 /// A group of one on `disk` that begins with a state.

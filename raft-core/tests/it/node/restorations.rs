@@ -20,6 +20,8 @@ use raft_test_support::{
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use super::backups::without_kind;
+
 /// A backup has many pieces, and the log is purged as soon as possible.
 fn in_pieces() -> Config {
     let mut config = Config::default();
@@ -40,7 +42,7 @@ async fn group_with(numbers: Range<usize>) -> (Cluster, u64) {
 
 async fn backup_of(node: &Node) -> (BackupMeta, Vec<u8>) {
     let (description, bytes) = in_memory(succeeds(node.create_backup()).await);
-    (description.meta(), bytes)
+    (without_kind(description), bytes)
 }
 
 /// A backup of a group after these lines.
