@@ -22,9 +22,8 @@
 //! raftctl settings snapshot_entries=1000000 --all      changes a setting of all nodes while they run
 //! ```
 //!
-//! `Raftctl::main` is that whole program, for a build with your own stores.
-//! A service that has a command line of its own gets the commands for stopped nodes by [`OfflineCommand`], which is
-//! a [`clap::Subcommand`], and the others by `OnlineCommand`, `HostCommand`, `CanStop`, `Wait`, `Verify` and `DebugBundle`:
+//! `Raftctl::main` is that whole program, for a build with your own stores. A service that has a command line of its own gets all
+//! commands by `Raftctl` as a subcommand, or only those for stopped nodes by [`OfflineCommand`], which is a [`clap::Subcommand`]:
 //!
 //! ```
 //! use clap::Parser;
@@ -66,6 +65,7 @@ pub use cli::config_source;
 pub use cli::offline::certs;
 pub use cli::offline::{DescribeCommand, OfflineCommand, WithConfig, inspect, migrate, recover};
 #[cfg(feature = "client")]
+#[doc(hidden)]
 pub use cli::online;
 #[cfg(feature = "client")]
 pub use cli::raftctl::Raftctl;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_admin::autopilot::Autopilot;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::http::HttpLimits;
-use raft_admin::online::{AdminClient, ClientProof, OnlineCommand};
+use raft_admin::online::{AdminClient, ClientProof};
 use raft_admin::server::{AccessConfig, NodeReport};
 use raft_service::config::{Address, BackendConfig, NodeName, PeerConfig, ServerConfig};
 use tokio::time::{Instant, sleep};
@@ -143,8 +143,7 @@ impl LocalCluster {
     /// # Errors
     /// [`Failure`] if the leader rejects it, or if there is no leader.
     pub fn transfer(&self, to: Option<u64>) -> Result<(), Failure> {
-        let client = self.admin();
-        OnlineCommand::Transfer { to, client }.run()
+        self.admin().transfer(to)
     }
 
     /// Bootstraps a single-node cluster.
@@ -152,8 +151,7 @@ impl LocalCluster {
     /// # Errors
     /// [`Failure`] if it exists, or if the node does not answer.
     pub fn found(&self) -> Result<(), Failure> {
-        let client = self.admin();
-        OnlineCommand::Found { client }.run()
+        self.admin().bootstrap()
     }
 
     fn admin(&self) -> AdminClient {

@@ -38,25 +38,25 @@ fn blocks() -> Vec<String> {
     for (heading, names) in Raftctl::SECTIONS {
         let mut rows = vec!["| command | purpose |\n|---|---|".to_owned()];
         for name in names {
-            rows.extend(describe("", name, parser.find_subcommand(name).unwrap()));
+            rows.extend(describe("", parser.find_subcommand(name).unwrap()));
         }
         blocks.extend([format!("## {heading}"), rows.join("\n")]);
     }
     blocks
 }
 
-/// A row for a command, and one for each of its subcommands. The help lists the command as `name`, which may be an alias in the parser.
-fn describe(prefix: &str, name: &str, command: &Command) -> Vec<String> {
+/// A row for a command, and one for each of its subcommands.
+fn describe(prefix: &str, command: &Command) -> Vec<String> {
+    let name = command.get_name();
     let mut purpose = markdown(&command.get_about().unwrap().to_string());
-    let names = command.get_visible_aliases().chain([command.get_name()]);
-    for alias in names.filter(|alias| *alias != name) {
+    for alias in command.get_visible_aliases() {
         purpose += &format!(" Alias: `{alias}`.");
     }
 
     let mut rows = vec![format!("| `{prefix}{name}` | {purpose} |")];
     let prefix = format!("{prefix}{name} ");
     for subcommand in command.get_subcommands() {
-        rows.extend(describe(&prefix, subcommand.get_name(), subcommand));
+        rows.extend(describe(&prefix, subcommand));
     }
     rows
 }

@@ -17,17 +17,22 @@ use crate::health::overview::Effect;
 pub(super) async fn change(
     session: &Session<'_>,
     change: &ChangeRequest,
+    accepts_loss: bool,
     done: &str,
 ) -> Result<(), Failure> {
     if let ([id], []) = (
         &[&change.remove[..], &change.demote].concat()[..],
         &change.add[..],
     ) {
-        warn_of_removal(session, *id).await;
+        warn_of_removal(session, *id, accepts_loss).await;
     }
-    let path = format!("/members{}", session.overrides().query());
+    let path = if accepts_loss {
+        "/members?accept_loss=true"
+    } else {
+        "/members"
+    };
     let changed = tokio::select! {
-        changed = session.command(&path, change) => changed,
+        changed = session.command(path, change) => changed,
         () = show_progress(session, change) => return Ok(()), // It has no end.
     };
     let changed = changed?;
@@ -36,7 +41,7 @@ pub(super) async fn change(
 }
 
 /// Warns if the group would tolerate no failure without this voter.
-async fn warn_of_removal(session: &Session<'_>, id: u64) {
+async fn warn_of_removal(session: &Session<'_>, id: u64, accepts_loss: bool) {
     // Without a verdict, the request itself finds out what is wrong.
     let Ok((cluster, _)) = session.cluster().await else {
         return;
@@ -51,7 +56,7 @@ async fn warn_of_removal(session: &Session<'_>, id: u64) {
 
     // The leader rejects a removal that is not allowed, with the same reason.
     let effect = Effect::of_removal(&verdict, id);
-    if effect.tolerance == 0 && (effect.allowed || session.overrides().accepts_loss) {
+    if effect.tolerance == 0 && (effect.allowed || accepts_loss) {
         complain(format_args!("warning: {}", effect.text));
     }
 }

@@ -2,13 +2,14 @@
 
 mod actions;
 mod backup;
+mod changes;
 mod client;
 mod commands;
 mod debug;
 mod events;
-mod flags;
 mod hosts;
 mod names;
+mod options;
 mod response;
 mod restore;
 mod settings;
@@ -19,10 +20,9 @@ mod verify;
 mod wait;
 
 pub use client::{AdminClient, ClientProof};
-pub use commands::OnlineCommand;
-pub use debug::DebugBundle;
-pub use hosts::HostCommand;
-pub use settings::NewSetting;
+pub(crate) use commands::OnlineCommand;
+pub(crate) use debug::DebugBundle;
+pub(crate) use hosts::HostCommand;
 pub(crate) use token::Token;
-pub use verify::Verify;
-pub use wait::{CanStop, Wait};
+pub(crate) use verify::Verify;
+pub(crate) use wait::{CanStop, Wait};

@@ -5,9 +5,9 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use tokio::time::{Instant, sleep};
 
-use super::client::{AdminClient, LEADER_WITHIN, PAUSE, Session, block_on};
-use super::flags::ExtraFlags;
+use super::client::{LEADER_WITHIN, PAUSE, Session, block_on};
 use super::hosts;
+use super::options::GroupClient;
 use crate::cli::failure::Failure;
 use crate::cli::terminal::{escaped, progress, show_text};
 use crate::health::HostsReport;
@@ -18,26 +18,22 @@ use crate::health::{ClusterReport, Fault, HealthState, StopVerdict, Verdict, rea
 /// Fails if it cannot, or if that is not known. With --within, waits that long for it to become safe. The answer holds for
 /// one node at a time.
 #[derive(Clone, Debug, Args)]
-#[command(arg = ExtraFlags::of_group())]
-pub struct CanStop {
+pub(crate) struct CanStop {
     /// The node.
     id: u64,
-    /// The nodes to ask.
     #[command(flatten)]
-    client: AdminClient,
+    client: GroupClient,
 }
 
 /// Wait until the group or the cluster is healthy or available.
 ///
 /// Fails with the condition that is not met after 30s, or after the time of --within. The nodes need not be running yet.
 #[derive(Clone, Debug, Args)]
-#[command(arg = ExtraFlags::of_group())]
-pub struct Wait {
+pub(crate) struct Wait {
     #[command(flatten)]
     goal: Goal,
-    /// The nodes to ask.
     #[command(flatten)]
-    client: AdminClient,
+    client: GroupClient,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -61,11 +57,7 @@ enum State {
 }
 
 impl CanStop {
-    /// Carries out the command.
-    ///
-    /// # Errors
-    /// [`Failure`] if the node is not known to be safe to stop, with the reason.
-    pub fn run(&self) -> Result<(), Failure> {
+    pub(crate) fn run(&self) -> Result<(), Failure> {
         block_on(async || {
             let session = self.client.open().await?;
             let within = session.within().unwrap_or_default();
@@ -102,11 +94,7 @@ pub(super) async fn stop_verdict(
 }
 
 impl Wait {
-    /// Carries out the command.
-    ///
-    /// # Errors
-    /// [`Failure`] if the time is over, with what was missing last.
-    pub fn run(&self) -> Result<(), Failure> {
+    pub(crate) fn run(&self) -> Result<(), Failure> {
         block_on(|| self.wait())?
     }
 
@@ -207,7 +195,7 @@ impl Goal {
     }
 
     /// As [`Self::missing`], and the node must have applied `commit`, which the first call without a different reason sets. The verdict
-    /// shows no backlog if the leader runs 0.1.5, or if the node's disk is full.
+    /// shows no backlog if the node's disk is full.
     fn missing_since(&self, cluster: &ClusterReport, commit: &mut Option<u64>) -> Option<String> {
         if let Some(missing) = self.missing(cluster) {
             return Some(missing);

@@ -3,9 +3,6 @@
 use clap::Command;
 use clap::builder::Styles;
 
-/// The name under which the help lists [`OnlineCommand::Found`](crate::cli::online::OnlineCommand::Found).
-pub(super) const BOOTSTRAP: &str = "bootstrap";
-
 /// The commands by task, in the order of the help and of the reference.
 pub(super) const SECTIONS: [(&str, &[&str]); 7] = [
     (
@@ -24,7 +21,7 @@ pub(super) const SECTIONS: [(&str, &[&str]); 7] = [
             "demote",
             "set-address",
             "abort",
-            BOOTSTRAP,
+            "bootstrap",
         ],
     ),
     (
@@ -71,17 +68,6 @@ Offline commands take the data directory of a stopped node or host:
   raftctl inspect /var/lib/kv --verify
 
 `raftctl help COMMAND` describes a command and its options.";
-
-/// Makes [`BOOTSTRAP`] the name of its command, and `found` the alias.
-///
-/// The public parsers keep the name `found`. A program that embeds one may look the command up by that name, or dispatch the
-/// name `bootstrap` to a command of its own.
-pub(super) fn with_bootstrap(parser: Command) -> Command {
-    parser.mut_subcommands(|command| match command.get_name() {
-        "found" => command.name(BOOTSTRAP).alias(None).visible_alias("found"),
-        _ => command,
-    })
-}
 
 /// Replaces the list of commands in the parser's help with the [`SECTIONS`].
 pub(super) fn with_headings(parser: Command) -> Command {

@@ -5,15 +5,13 @@ mod help;
 use std::io::stdout;
 use std::process::ExitCode;
 
-use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::{Shell, generate};
 
 use crate::cli::failure::Failure;
 use crate::cli::offline::backups::Backups;
 use crate::cli::offline::{OfflineCommand, WithConfig};
-use crate::cli::online::{
-    AdminClient, CanStop, DebugBundle, HostCommand, OnlineCommand, Token, Verify, Wait,
-};
+use crate::cli::online::{CanStop, DebugBundle, HostCommand, OnlineCommand, Token, Verify, Wait};
 use crate::cli::terminal::complain;
 
 /// Tools for the nodes of a service that is built on raft-core.
@@ -60,7 +58,7 @@ impl Raftctl {
     /// Ends the process after `--help`, and with the exit code 2 for an invalid command line.
     pub fn main(name: &'static str) -> ExitCode {
         let mut parser = Self::parser(name);
-        let options = Self::from_parsed(&parser.get_matches_mut())
+        let options = Self::from_arg_matches(&parser.get_matches_mut())
             .unwrap_or_else(|error| error.format(&mut parser).exit());
 
         match options.run(name) {
@@ -103,26 +101,13 @@ impl Raftctl {
 
     /// The parser of [`Self::main`].
     fn parser(name: &'static str) -> clap::Command {
-        help::with_headings(help::with_bootstrap(Self::command().name(name)))
-    }
-
-    /// Reads the matches of [`Self::parser`].
-    fn from_parsed(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let Some((help::BOOTSTRAP, options)) = matches.subcommand() else {
-            return Self::from_arg_matches(matches);
-        };
-
-        let client = AdminClient::from_arg_matches(options)?;
-        let command = Command::Online(OnlineCommand::Found { client });
-        Ok(Self { command })
+        help::with_headings(Self::command().name(name))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const NAMES: [&str; 2] = ["bootstrap", "found"];
 
     fn line(name: &str) -> [&str; 6] {
         let nodes = "http://127.0.0.1:8001/raft";
@@ -139,20 +124,54 @@ mod tests {
 
     #[test]
     fn bootstrap_and_found_are_one_command() {
-        let expected = Raftctl::try_parse_from(line("found")).unwrap();
+        let parsed = |name| format!("{:?}", Raftctl::try_parse_from(line(name)).unwrap());
 
-        for name in NAMES {
-            let matches = Raftctl::parser("raftctl").try_get_matches_from(line(name));
-            let parsed = Raftctl::from_parsed(&matches.unwrap()).unwrap();
-            assert_eq!(format!("{parsed:?}"), format!("{expected:?}"), "{name}");
-        }
+        assert_eq!(parsed("bootstrap"), parsed("found"));
     }
 
     #[test]
-    fn a_program_that_embeds_the_commands_still_sees_the_name_found() {
-        for name in NAMES {
-            let matches = Raftctl::command().try_get_matches_from(line(name));
-            assert_eq!(matches.unwrap().subcommand_name(), Some("found"), "{name}");
+    fn each_command_takes_only_its_own_options_in_their_valid_combinations() {
+        Raftctl::command().debug_assert();
+
+        for (words, is_valid) in [
+            (
+                "verify --groups a --groups b --concurrency 4 --dry-run",
+                true,
+            ),
+            ("verify --groups a --group b", false),
+            ("events --groups a --group b", false),
+            ("debug - --dry-run", false),
+            ("status --groups a", false),
+            ("hosts --group a", false),
+            ("replace 1 2", true),
+            ("demote 1 --accept-loss", true),
+            ("promote 1 --accept-loss", false),
+            ("restore", false),
+            ("restore --cancel --groups a", true),
+            ("restore file --cancel", false),
+            ("restore --cancel --group a", false),
+            ("restore file --raw --above 7", true),
+            ("restore file --above 7", false),
+            ("restore file --raw --at latest", false),
+            ("restore file --yes --dry-run", false),
+            ("discard-group a", false),
+            ("discard-group --host 1", false),
+            ("discard-group --host 1 --rivals", true),
+            ("discard-group a --host 1 --rivals", false),
+            ("discard-group --host 1 --conflicts --erase", false),
+            ("destroy-group", false),
+            ("destroy-group --superseded", true),
+            ("destroy-group --superseded --host 1", false),
+            ("bring-back --host 1 --leaderless --dry-run", true),
+            ("bring-back --host 1 --leaderless --copy 2", false),
+            ("bring-back a --host 1 --dry-run", false),
+            ("drop-copy --host 1", false),
+            ("pin", false),
+            ("pin --groups a --dry-run", true),
+        ] {
+            let line = format!("raftctl {words} --nodes http://127.0.0.1:8001/raft");
+            let parsed = Raftctl::try_parse_from(line.split(' '));
+            assert_eq!(parsed.is_ok(), is_valid, "{words}: {parsed:?}");
         }
     }
 }

@@ -38,7 +38,6 @@ use crate::printable;
 
 /// The node to recover, and the new members.
 #[derive(Clone, Debug, Args)]
-#[command(arg = dry_run::instead_of_yes().conflicts_with("write_survey"))]
 pub struct RecoverOptions {
     /// The directory of the node or host that survived. It must be stopped.
     pub(super) directory: PathBuf,
@@ -94,6 +93,9 @@ pub struct RecoverOptions {
     /// Carry out the recovery. Without this, nothing is changed.
     #[arg(long)]
     yes: bool,
+    #[arg(id = "dry_run", long = "dry-run", help = dry_run::HELP)]
+    #[arg(conflicts_with_all = ["yes", "write_survey"])]
+    _dry_run: bool,
 }
 
 /// Shows the plan, and carries it out with `--yes`.

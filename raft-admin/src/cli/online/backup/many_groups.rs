@@ -21,20 +21,25 @@ use crate::cli::online::client::Session;
 use crate::cli::online::hosts::each::at_leaders;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::{Group, Inventory, Leader};
+use crate::cli::online::options::BulkOptions;
 use crate::cli::terminal::complain;
 use crate::cluster::RecordState;
 
 const MANIFEST: &str = "manifest.json";
 
 /// The manifest is written first, and marked as complete last. A repeated run keeps the intact files of an incomplete backup.
-pub(crate) async fn backup(session: &Session<'_>, path: &Path) -> Result<(), Failure> {
+pub(crate) async fn backup(
+    session: &Session<'_>,
+    options: &BulkOptions,
+    path: &Path,
+) -> Result<(), Failure> {
     if is_standard_stream(path) {
         return Err(Failure::new(
             "the backup of a cluster is a folder: name one, or choose one group with --group",
         ));
     }
 
-    let mut inventory = Inventory::selected(session).await?;
+    let mut inventory = Inventory::selected(session, &options.selection()).await?;
     session.require_one_cluster_of_hosts()?;
     check_no_restore(&inventory)?;
     let mut manifest = manifest_of(&inventory)?;
@@ -44,7 +49,7 @@ pub(crate) async fn backup(session: &Session<'_>, path: &Path) -> Result<(), Fai
     }
 
     let save = |manifest: &Manifest| {
-        if session.overrides().is_dry_run {
+        if options.dry_run.is_set {
             return Ok(());
         }
         let cannot = || format!("cannot write the manifest in {}", path.display());
@@ -75,7 +80,14 @@ pub(crate) async fn backup(session: &Session<'_>, path: &Path) -> Result<(), Fai
             .insert(group.id, header.backup.snapshot.checksum);
         Ok(Outcome::Done)
     };
-    let summary = at_leaders(&inventory, tally, "would be backed up", download).await;
+    let summary = at_leaders(
+        &inventory,
+        options.dry_run,
+        tally,
+        "would be backed up",
+        download,
+    )
+    .await;
 
     record_results(&mut manifest, &checksums.into_inner(), &summary);
     manifest.is_complete = summary.failed.is_empty() && inventory.check_complete().is_ok();
@@ -91,7 +103,7 @@ fn check_no_restore(inventory: &Inventory<'_>) -> Result<(), Failure> {
         .directory
         .iter()
         .flat_map(|it| &it.report.restores);
-    if inventory.session.overrides().selection.is_all() && restores.any(|it| it.reserved > 0) {
+    if inventory.is_whole && restores.any(|it| it.reserved > 0) {
         return Err(Failure::new(
             "nothing was done: a restore is unfinished, so the backup would lack groups. See `status`, or select others with --groups",
         ));
@@ -149,7 +161,7 @@ fn manifest_of(inventory: &Inventory<'_>) -> Result<Manifest, Failure> {
         });
     }
 
-    if inventory.session.overrides().selection.is_all() {
+    if inventory.is_whole {
         for record in records
             .values()
             .filter(|it| !inventory.groups.contains_key(&it.id))

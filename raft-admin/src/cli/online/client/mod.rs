@@ -23,7 +23,6 @@ use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, join};
 use futures_util::stream::FuturesUnordered;
 use raft_backends::TomlDocument;
-use raft_core::id::GroupId;
 use raft_core::units::HumanDuration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -32,15 +31,14 @@ use tokio::time::{sleep, timeout};
 pub(super) use self::one_cluster::require_one_cluster;
 pub(super) use self::retries::Retries;
 use self::routes::{Gateway, Routes};
-use super::flags::ExtraFlags;
 use super::names::Names;
 use super::response::{body, parse};
-use crate::api::{About, HostReport, HostView, NodeReport, Problem, RELAY_TO, Views};
+use crate::api::{HostReport, HostView, NodeReport, Problem, RELAY_TO};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::group_ref::GroupRef;
 pub(super) use crate::cli::runtime::block_on;
 use crate::cli::terminal::{say, say_text};
-use crate::erased::{IntoTree as _, join_all, sort_by_key};
+use crate::erased::{join_all, sort_by_key};
 use crate::health::overview::Overview;
 use crate::health::{ClusterReport, HostsReport, second_cluster};
 use crate::http::watchdog::while_alive;
@@ -60,8 +58,6 @@ pub struct AdminClient {
     /// Print JSON, for programs.
     #[arg(long)]
     json: bool,
-    #[command(flatten)]
-    flags: ExtraFlags,
 }
 
 /// A client's credentials, as command-line options.
@@ -105,6 +101,8 @@ pub(super) struct Session<'a> {
     pub(super) group: Option<u64>,
     /// The names of the groups that the command line refers to.
     pub(super) names: Names,
+    /// The number of groups that a command works on at the same time.
+    pub(super) concurrency: usize,
     http: HttpClient,
     routes: Routes,
     token: Option<HeaderValue>,
@@ -117,7 +115,6 @@ pub(super) struct Session<'a> {
 /// The group as all the given nodes see it.
 pub(super) struct Survey<'a> {
     pub(super) report: ClusterReport,
-    pub(super) abouts: BTreeMap<u64, About>,
     /// The URLs that have not answered.
     pub(super) failures: Vec<(&'a str, Failure)>,
 }
@@ -130,7 +127,7 @@ impl Survey<'_> {
     }
 
     pub(super) fn overview(&self) -> Overview {
-        Overview::new(self.report.clone(), &self.abouts)
+        Overview::new(&self.report)
     }
 }
 
@@ -186,6 +183,8 @@ pub(super) const NEEDS_GROUP: &str =
     "these nodes are hosts with many groups: choose one with --group ID. `groups` lists them";
 /// The environment variable with the cluster's secret. It has no option, because other users can read a command line.
 const SECRET_VARIABLE: &str = "RAFT_TLS_SECRET";
+/// The help of `--concurrency` states this number too.
+const CONCURRENCY_DEFAULT: usize = 32;
 /// The time for looking at a node.
 pub(super) const LOOK_WITHIN: Duration = Duration::from_secs(3);
 /// The time to find a leader.
@@ -201,7 +200,6 @@ impl AdminClient {
             proof,
             within: Some(HumanDuration(within)),
             json: false,
-            flags: ExtraFlags::default(),
         }
     }
 
@@ -212,35 +210,17 @@ impl AdminClient {
         self
     }
 
-    /// Addresses one group of the hosts, as `--group` does.
-    #[must_use]
-    pub fn group(mut self, group: GroupId) -> Self {
-        self.flags.group = Some(GroupRef::Id(group.get()));
-        self
-    }
-
-    /// Opens a session with the given nodes, or with the chosen group on their hosts.
-    pub(super) async fn open(&self) -> Result<Session<'_>, Failure> {
-        let mut session = self.session()?;
-        if let Some(group) = &self.flags.group {
-            let group = session.id_of(group).await?;
-            session.nodes = session.urls_of_group(group).await;
-            session.group = Some(group);
-        }
+    /// Opens a session with one group on the given hosts.
+    pub(super) async fn open_group(&self, group: &GroupRef) -> Result<Session<'_>, Failure> {
+        let mut session = self.open()?;
+        let group = session.id_of(group).await?;
+        session.nodes = session.urls_of_group(group).await;
+        session.group = Some(group);
         Ok(session)
     }
 
-    /// Opens a session for a command that only hosts have.
-    pub(super) fn open_hosts(&self) -> Result<Session<'_>, Failure> {
-        match self.flags.group {
-            Some(_) => Err(Failure::new(
-                "this command is for whole hosts: omit --group",
-            )),
-            None => self.session(),
-        }
-    }
-
-    fn session(&self) -> Result<Session<'_>, Failure> {
+    /// Opens a session with the given nodes or hosts themselves.
+    pub(super) fn open(&self) -> Result<Session<'_>, Failure> {
         // Errors quote the URLs.
         let has_password = |url: &String| url.split('/').take(3).any(|part| part.contains('@'));
         if self.nodes.iter().any(has_password) {
@@ -253,6 +233,7 @@ impl AdminClient {
             nodes: self.nodes.clone(),
             group: None,
             names: Names::default(),
+            concurrency: CONCURRENCY_DEFAULT,
             has_timeout: true,
             second_cluster: Arc::default(),
             routes: Routes::default(),
@@ -368,7 +349,7 @@ impl Session<'_> {
     pub(super) async fn survey(&self) -> Result<Survey<'_>, Failure> {
         let nodes = self.nodes.iter();
         let asked = nodes.map(async |node| {
-            let report = self.get::<Views>(node, "/cluster").await;
+            let report = self.get::<ClusterReport>(node, "/cluster").await;
             (node.as_str(), report)
         });
         let answers = join_all(asked).await;
@@ -384,18 +365,10 @@ impl Session<'_> {
             }
         }
 
-        // A node that does not reach another one remembers its former version. An older node passes no version on.
-        let mut told: Vec<_> = (views.iter().filter(|it| it.more.version.is_some())).collect();
-        sort_by_key(&mut told, |view| {
-            view.base.report.as_ref().map(|it| it.recovery_epoch)
-        });
-        let abouts = told.iter().map(|view| (view.base.id, view.more.clone()));
         let mut survey = Survey {
-            abouts: abouts.into_map(),
-            report: Views { nodes: views }.into_report(),
+            report: ClusterReport::new(views),
             failures,
         };
-        survey.report = About::add_troubles(survey.report, &survey.abouts);
 
         if survey.is_unknown() {
             let has_answer = survey.report.newest().is_some();
@@ -412,9 +385,13 @@ impl Session<'_> {
         Ok(survey)
     }
 
-    /// As [`Self::is_for_hosts`], and fails if the answer is no although a flag needs hosts. A dry run must not become real.
-    pub(super) async fn is_for_many_groups(&self) -> Result<bool, Failure> {
-        match (self.is_for_hosts().await, self.overrides().only_for_hosts()) {
+    /// As [`Self::is_for_hosts`], and fails if the answer is no although the given option needs hosts. A dry run must not
+    /// become real.
+    pub(super) async fn is_for_many_groups(
+        &self,
+        only_for_hosts: Option<&str>,
+    ) -> Result<bool, Failure> {
+        match (self.is_for_hosts().await, only_for_hosts) {
             (false, Some(flag)) => {
                 self.require_answer().await?;
                 Err(Failure::new(format!(
@@ -438,10 +415,7 @@ impl Session<'_> {
 
     /// Whether the command is for whole hosts. The first node that responds decides, so a frozen one delays nothing.
     pub(super) async fn is_for_hosts(&self) -> bool {
-        let asked = self
-            .nodes
-            .iter()
-            .filter(|_| self.options.flags.group.is_none());
+        let asked = self.nodes.iter().filter(|_| self.group.is_none());
         let asked = asked.map(|node| self.get::<HostReport>(node, "/host"));
         let mut answers = FuturesUnordered::from_iter(asked);
         while let Some(answer) = answers.next().await {
@@ -532,7 +506,8 @@ impl Session<'_> {
         Ok(Session {
             routes: self.routes.clone(),
             second_cluster: Arc::clone(&self.second_cluster),
-            ..self.options.session()?
+            concurrency: self.concurrency,
+            ..self.options.open()?
         })
     }
 
@@ -542,11 +517,6 @@ impl Session<'_> {
             has_timeout: false,
             ..self.clone()
         }
-    }
-
-    /// The flags that only some commands have.
-    pub(super) fn overrides(&self) -> &ExtraFlags {
-        &self.options.flags
     }
 
     /// Whether the results are for a program.
@@ -877,14 +847,15 @@ impl Session<'_> {
 
 /// The path of a request that only this node or host may answer. A different one passes the request on, or rejects it.
 ///
-/// A URL does not identify a node: behind a load balancer, each request may reach a different one. Every release honours the
-/// name, except in `/status` and `/metrics` up to 0.1.4. Those change nothing, and their responses tell their node.
+/// A URL does not identify a node: behind a load balancer, each request may reach a different one.
 pub(super) fn for_node(node: u64, path: &str) -> String {
     let separator = if path.contains('?') { '&' } else { '?' };
     format!("{path}{separator}node={node}")
 }
 
 const MAY_BE_DONE: &str = "The request may still be carried out: see `status`";
+const WRONG_URL: &str = "Is that the address of the admin API?";
+const PATH_HINT: &str = "It usually ends with /raft";
 
 fn encode(request: &impl Serialize) -> Result<Bytes, Failure> {
     let json = serde_json::to_vec(request).or_fail(|| "cannot encode the request".into())?;
@@ -896,8 +867,12 @@ async fn read_problem(node: &str, answer: Response) -> Problem {
     let status = answer.status();
     let text = body(node, answer).await;
     match text.and_then(|text| parse::<Problem>(node, &text)) {
-        // A service answers a path that it does not have with no more than the status.
-        Ok(body) if body.message != StatusCode::NOT_FOUND.to_string() => {
+        // A service gives this code for a path that it does not have.
+        Ok(body) if status == StatusCode::NOT_FOUND && body.code == "refused" => {
+            let text = format!("{node} answers: {}. {WRONG_URL} {PATH_HINT}", body.message);
+            Problem::new(status, "refused", &text)
+        }
+        Ok(body) => {
             let hint = if status == StatusCode::UNAUTHORIZED {
                 " (see --token, --key for the cluster's secret, or --cert and --key)"
             } else {
@@ -910,15 +885,13 @@ async fn read_problem(node: &str, answer: Response) -> Problem {
             problem.leader = body.leader;
             problem
         }
-        Ok(_) | Err(_) => {
+        Err(_) => {
             let hint = if status == StatusCode::BAD_REQUEST && node.starts_with("http://") {
                 "A node with `https = true` needs https://"
             } else {
-                "It usually ends with /raft"
+                PATH_HINT
             };
-            let text = format!(
-                "{node} answers with {status}: is that the address of the admin API? {hint}"
-            );
+            let text = format!("{node} answers with {status}. {WRONG_URL} {hint}");
             Problem::new(status, "refused", &text)
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::cli::bulk::{Outcome, Summary, Tally};
+use crate::cli::bulk::{Outcome, Selection, Summary, Tally};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Session, for_node};
 use crate::cli::online::hosts::each::for_each;
@@ -18,11 +18,14 @@ use crate::erased::IntoTree as _;
 const DETAILED_MAX: usize = 100;
 
 /// The parts of the bundle, and the account of the groups that it describes in detail.
-pub(super) async fn collect(session: &Session<'_>) -> Result<(Value, Summary), Failure> {
-    let inventory = Inventory::selected(session).await?;
+pub(super) async fn collect(
+    session: &Session<'_>,
+    selection: &Selection,
+) -> Result<(Value, Summary), Failure> {
+    let inventory = Inventory::selected(session, selection).await?;
     let fleet = &inventory.fleet;
     let groups = inventory.groups.values();
-    let detailed: Vec<&Group> = if session.overrides().selection.is_given() {
+    let detailed: Vec<&Group> = if selection.is_given() {
         groups.collect()
     } else {
         groups

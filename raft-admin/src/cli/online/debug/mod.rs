@@ -10,9 +10,9 @@ use futures_util::future::join3;
 use serde_json::{Value, json};
 
 use self::many_groups::or_error;
-use super::client::{AdminClient, Session, block_on, for_node};
-use super::flags::ExtraFlags;
-use crate::api::{Extended, now};
+use super::client::{Session, block_on, for_node};
+use super::options::BulkClient;
+use crate::api::now;
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::private_file;
 use crate::cli::terminal::say_text;
@@ -28,38 +28,46 @@ use crate::erased::join_all;
 /// On hosts, without --group: the hosts and all groups, with their names and labels. The single replicas are described for
 /// up to 100 groups with a problem, or for those of --groups.
 #[derive(Clone, Debug, Args)]
-#[command(args = ExtraFlags::of_many())]
-pub struct DebugBundle {
+pub(crate) struct DebugBundle {
     /// The file, which must not exist yet, or - for the standard output.
     file: PathBuf,
-    /// The nodes to ask.
     #[command(flatten)]
-    client: AdminClient,
+    client: BulkClient,
+}
+
+/// The content of the file.
+#[derive(serde::Serialize)]
+struct Bundle {
+    /// In milliseconds since 1970.
+    created: u64,
+    raftctl_version: &'static str,
+    #[serde(flatten)]
+    parts: Value,
 }
 
 impl DebugBundle {
-    /// Carries out the command.
-    ///
-    /// # Errors
-    /// [`Failure`] if no node answers, or if the file cannot be written. The errors of single nodes are in the file.
-    pub fn run(&self) -> Result<(), Failure> {
+    pub(crate) fn run(&self) -> Result<(), Failure> {
         block_on(|| self.write())?
     }
 
     async fn write(&self) -> Result<(), Failure> {
         let session = self.client.open().await?;
-        if !session.is_for_many_groups().await? {
+        if !session
+            .is_for_many_groups(self.client.only_for_hosts())
+            .await?
+        {
             return self.save(&session, collect(&session).await?);
         }
-        let (parts, summary) = many_groups::collect(&session).await?;
+        let (parts, summary) = many_groups::collect(&session, &self.client.selection()).await?;
         self.save(&session, parts)?;
         summary.check()
     }
 
     fn save(&self, session: &Session<'_>, parts: Value) -> Result<(), Failure> {
-        let bundle = json!(Extended {
-            base: json!({ "created": now(), "raftctl_version": env!("CARGO_PKG_VERSION") }),
-            more: parts,
+        let bundle = json!(Bundle {
+            created: now(),
+            raftctl_version: env!("CARGO_PKG_VERSION"),
+            parts,
         });
         let bundle = without_credentials(&format!("{bundle:#}"));
         if self.file.as_os_str() == "-" {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api::EventReport;
-use crate::cli::bulk::some_of;
+use crate::cli::bulk::{Selection, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::Session;
 use crate::cli::online::hosts::fleet::Fleet;
@@ -21,13 +21,16 @@ pub(super) struct HostEvents<'a> {
 
 impl<'a> HostEvents<'a> {
     /// The events of `group`, or else those of the selection. The session is one with whole hosts.
-    pub(super) async fn new(session: &'a Session<'a>, group: Option<u64>) -> Result<Self, Failure> {
-        let selection = &session.overrides().selection;
+    pub(super) async fn new(
+        session: &'a Session<'a>,
+        group: Option<u64>,
+        selection: &Selection,
+    ) -> Result<Self, Failure> {
         let groups = match group {
             Some(group) => Some(BTreeSet::from([group])),
             None if !selection.is_given() => None,
             None => {
-                let selected = Inventory::selected(session).await?.groups;
+                let selected = Inventory::selected(session, selection).await?.groups;
                 (!selection.is_all()).then(|| selected.into_keys().collect())
             }
         };
@@ -52,7 +55,7 @@ impl<'a> HostEvents<'a> {
         let is_selected = |event: &&EventReport| {
             self.groups
                 .as_ref()
-                .is_none_or(|groups| groups_in(&event.text).any(|id| groups.contains(&id)))
+                .is_none_or(|groups| event.groups.iter().any(|id| groups.contains(id)))
         };
         let hosts = fleet.answering().map(|(host, _)| {
             (
@@ -61,27 +64,5 @@ impl<'a> HostEvents<'a> {
             )
         });
         Ok(hosts.into_map())
-    }
-}
-
-/// An event has no field for its group, and hosts of earlier releases would not fill one.
-fn groups_in(text: &str) -> impl Iterator<Item = u64> {
-    let mentions = text.split("group ").skip(1);
-    mentions.filter_map(|rest| {
-        rest.split(|it: char| !it.is_ascii_digit())
-            .next()?
-            .parse()
-            .ok()
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_event_is_of_the_groups_that_it_names() {
-        let text = "failed: 3, such as group 31: the group has stopped, like group 7";
-        assert_eq!(Vec::from_iter(groups_in(text)), [31, 7]);
     }
 }

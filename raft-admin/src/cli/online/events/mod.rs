@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use self::many_groups::HostEvents;
 use super::client::Session;
 use crate::api::EventReport;
+use crate::cli::bulk::Selection;
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::terminal::{complain, say};
 use crate::erased::{IntoTree as _, sort_by_key};
@@ -29,9 +30,13 @@ pub(super) async fn of_nodes(session: &Session<'_>, follow: bool) -> Result<(), 
     print_from(session, follow, async || read_members(session).await).await
 }
 
-pub(super) async fn of_hosts(session: &Session<'_>, follow: bool) -> Result<(), Failure> {
+pub(super) async fn of_hosts(
+    session: &Session<'_>,
+    selection: &Selection,
+    follow: bool,
+) -> Result<(), Failure> {
     let whole_hosts = session.with_whole_hosts()?;
-    let mut hosts = HostEvents::new(&whole_hosts, session.group).await?;
+    let mut hosts = HostEvents::new(&whole_hosts, session.group, selection).await?;
     let read = async || {
         let mut events = hosts.read().await?;
         if session.group.is_some() {
@@ -156,6 +161,7 @@ mod tests {
             node,
             kind: "leadership_changed".into(),
             text: text.into(),
+            ..EventReport::default()
         };
         let events = vec![
             event(1_000, 1, "node 2 leads"),

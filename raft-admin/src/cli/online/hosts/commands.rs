@@ -2,28 +2,25 @@
 
 use clap::Subcommand;
 
-use super::copies::{DropCopy, ListCopies, NamedCopy};
+use super::copies::{BringBack, DropCopy, ListCopies};
 use super::create::CreateGroup;
-use super::groups::{DeleteGroup, ListGroups, RestartGroup};
-use super::placement::{ForgetGroup, PinGroups, PlaceGroups};
+use super::groups::{DestroyGroup, DiscardGroup, ListGroups, RestartGroup};
+use super::placement::{ForgetGroup, PlaceGroups, PlacementOptions};
 use super::roster::RosterCommand;
 use super::{leaders, status};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{AdminClient, block_on};
-use crate::cli::online::flags::{CONFLICTS, ExtraFlags, LEADERLESS, RIVALS, SUPERSEDED};
 
-/// Commands for hosts with many groups. `status`, `drain` and `replace` of
-/// [`OnlineCommand`](crate::online::OnlineCommand) apply to whole hosts too, unless `--group` selects one group.
+/// Commands for hosts with many groups. `status`, `drain` and `replace` apply to whole hosts too, unless `--group` selects one
+/// group.
 #[derive(Clone, Debug, Subcommand)]
-#[non_exhaustive]
-pub enum HostCommand {
+pub(crate) enum HostCommand {
     /// Show, add or remove the hosts of a cluster.
     ///
     /// Without a subcommand, shows the hosts, their leaders and their links, and what is leaderless or behind. That fails if
     /// a replica knows no leader.
     #[command(visible_alias = "host")]
     #[command(subcommand_negates_reqs = true, args_conflicts_with_subcommands = true)]
-    #[non_exhaustive]
     Hosts {
         /// The subcommand. `None` shows the hosts.
         #[command(subcommand)]
@@ -39,7 +36,6 @@ pub enum HostCommand {
     /// End the drain of a host.
     ///
     /// Run `rebalance` afterwards to give it leaderships.
-    #[non_exhaustive]
     Resume {
         /// The host.
         id: u64,
@@ -48,7 +44,6 @@ pub enum HostCommand {
         client: AdminClient,
     },
     /// Spread the leaders evenly over the hosts.
-    #[non_exhaustive]
     Rebalance {
         /// The hosts to ask.
         #[command(flatten)]
@@ -67,28 +62,21 @@ pub enum HostCommand {
     ///
     /// The group's members stay the same. Fails if the group needs the replica's data or its vote, which a dry run does not
     /// check. The host keeps a copy for a while if it can. Without --yes, only describes the replica.
-    #[command(args = ExtraFlags::of_discard())]
-    #[command(mut_arg("host", |host| host.required(true)))]
-    #[command(mut_arg("id", |id| id.required(false).required_unless_present_any([RIVALS, CONFLICTS])))]
-    DiscardGroup(DeleteGroup),
+    DiscardGroup(DiscardGroup),
     /// Delete a group on every host, permanently.
     ///
     /// Its data stays in each host's shared log until later writes overwrite it, and in its backups until you delete them.
     ///
     /// A group with a name needs its quorum. For any other group without one, one host acts alone, and the hosts set the data
     /// aside. Without --yes, only describes the group.
-    #[command(args = ExtraFlags::of_destruction())]
-    #[command(mut_arg("id", |id| id.required(false).required_unless_present(SUPERSEDED)))]
-    DestroyGroup(DeleteGroup),
+    DestroyGroup(DestroyGroup),
     /// List the copies that hosts keep of deleted replicas.
     Copies(ListCopies),
     /// Turn the copy of a deleted replica into a replica again.
     ///
     /// The host must have no replica of the group with data. A destroyed group elects a leader only when the copies of a
     /// quorum are back.
-    #[command(args = ExtraFlags::of_bring_back())]
-    #[command(mut_arg("id", |id| id.required(false).required_unless_present(LEADERLESS)))]
-    BringBack(NamedCopy),
+    BringBack(BringBack),
     /// Erase the copy of a deleted replica before it expires.
     ///
     /// Without --yes, only describes the copy.
@@ -100,7 +88,7 @@ pub enum HostCommand {
     /// Keep groups on their current hosts.
     ///
     /// They stay there until an operator changes their members.
-    Pin(PinGroups),
+    Pin(PlacementOptions),
     /// Give up a group whose replicas are lost, and free its name.
     ///
     /// The cluster stops reporting the group. Deletes no data. Without --yes, only describes the change.
@@ -108,33 +96,29 @@ pub enum HostCommand {
 }
 
 impl HostCommand {
-    /// Carries out the command.
-    ///
-    /// # Errors
-    /// [`Failure`] with what was not done, and the reason.
-    pub fn run(&self) -> Result<(), Failure> {
+    pub(crate) fn run(&self) -> Result<(), Failure> {
         block_on(|| self.carry_out())?
     }
 
     async fn carry_out(&self) -> Result<(), Failure> {
         match self {
             Self::Place(command) => command.run().await,
-            Self::Pin(command) => command.run().await,
+            Self::Pin(options) => options.pin().await,
             Self::ForgetGroup(command) => command.run().await,
             Self::Hosts {
                 command: Some(command),
                 ..
             } => command.run().await,
-            Self::Hosts { client, .. } => status::show(&client.open_hosts()?).await,
+            Self::Hosts { client, .. } => status::show(&client.open()?).await,
             Self::Groups(command) => command.run().await,
-            Self::Resume { id, client } => leaders::resume(&client.open_hosts()?, *id).await,
-            Self::Rebalance { client } => leaders::rebalance(&client.open_hosts()?).await,
+            Self::Resume { id, client } => leaders::resume(&client.open()?, *id).await,
+            Self::Rebalance { client } => leaders::rebalance(&client.open()?).await,
             Self::CreateGroup(command) => command.run().await,
             Self::RestartGroup(command) => command.run().await,
-            Self::DiscardGroup(command) => command.discard().await,
-            Self::DestroyGroup(command) => command.destroy().await,
+            Self::DiscardGroup(command) => command.run().await,
+            Self::DestroyGroup(command) => command.run().await,
             Self::Copies(command) => command.run().await,
-            Self::BringBack(command) => command.bring_back().await,
+            Self::BringBack(command) => command.run().await,
             Self::DropCopy(command) => command.run().await,
         }
     }

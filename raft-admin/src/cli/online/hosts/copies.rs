@@ -17,12 +17,15 @@ use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session, for_node};
+use crate::cli::online::options::DRY_RUN;
 use crate::cli::terminal::{Table, complain};
 use crate::erased::sort_by_key;
 
+const LEADERLESS: &str = "raft-leaderless";
+
 /// The options of `copies`.
 #[derive(Clone, Debug, Args)]
-pub struct ListCopies {
+pub(crate) struct ListCopies {
     /// Only the copies of the group with this id or name.
     #[arg(value_name = "GROUP")]
     id: Option<GroupRef>,
@@ -33,37 +36,55 @@ pub struct ListCopies {
     client: AdminClient,
 }
 
-/// The options that name one copy.
+/// The options of `bring-back`.
 #[derive(Clone, Debug, Args)]
-pub struct NamedCopy {
+pub(crate) struct BringBack {
     /// The id or the name of the group.
-    #[arg(value_name = "GROUP", required = true)]
+    #[arg(value_name = "GROUP", required_unless_present = LEADERLESS)]
     id: Option<GroupRef>,
+    #[command(flatten)]
+    place: CopyPlace,
+    /// In place of GROUP: the host's newest copy of each group that exists and has no leader.
+    #[arg(id = LEADERLESS, long = "leaderless", conflicts_with_all = ["id", "copy"])]
+    leaderless: bool,
+    /// With --leaderless: list the groups, and change nothing.
+    #[arg(id = DRY_RUN, long = "dry-run", conflicts_with = "id")]
+    dry_run: bool,
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+/// The options that select one copy of a group.
+#[derive(Clone, Debug, Args)]
+struct CopyPlace {
     /// The host of the copy.
     #[arg(long, value_name = "ID")]
     host: u64,
     /// The number that `copies` shows. Needed if the host has several copies of the group.
     #[arg(long, value_name = "NUMBER")]
     copy: Option<u64>,
-    #[command(flatten)]
-    client: AdminClient,
 }
 
 /// The options of `drop-copy`.
 #[derive(Clone, Debug, Args)]
-pub struct DropCopy {
+pub(crate) struct DropCopy {
+    /// The id or the name of the group.
+    #[arg(value_name = "GROUP")]
+    id: GroupRef,
+    #[command(flatten)]
+    place: CopyPlace,
     #[command(flatten)]
     confirmation: Confirmation,
     /// Go on although no quorum of the group is known to have the data.
     #[arg(long)]
     accept_loss: bool,
     #[command(flatten)]
-    named: NamedCopy,
+    client: AdminClient,
 }
 
 impl ListCopies {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let session = self.client.open_hosts()?;
+        let session = self.client.open()?;
         let fleet = survey_of(&session, self.host).await?;
         let warn = |host: u64, error: &str| {
             complain(format_args!(
@@ -79,7 +100,6 @@ impl ListCopies {
             match listed {
                 Ok(listed) => copies.extend(listed),
                 Err(failure) if self.host.is_some() => return Err(failure),
-                // The host may be of a release without copies.
                 Err(failure) => warn(host, &failure.to_string()),
             }
         }
@@ -129,14 +149,18 @@ fn table(copies: &[CopyReport]) -> Table {
     table
 }
 
-impl NamedCopy {
-    pub(super) async fn bring_back(&self) -> Result<(), Failure> {
-        let session = self.client.open_hosts()?;
-        if session.overrides().selects_leaderless {
+impl BringBack {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let session = self.client.open()?;
+        if self.leaderless {
             return self.bring_back_leaderless(&session).await;
         }
 
-        let (url, copy) = self.find(&session).await?;
+        let id = self
+            .id
+            .as_ref()
+            .ok_or_else(|| Failure::new("name a group"))?;
+        let (url, copy) = self.place.find(&session, id).await?;
         let replica = bring_back_at(&session, &url, &copy).await?;
         let mut lines = vec![format!("brought back {}", described(&copy))];
         lines.extend(missing_quorum(&session, &replica).await);
@@ -146,7 +170,7 @@ impl NamedCopy {
     /// Leaves out the copies of destroyed and forgotten groups, which an operator has given up.
     async fn bring_back_leaderless(&self, session: &Session<'_>) -> Result<(), Failure> {
         let inventory = Inventory::whole(session).await?;
-        let (_, url) = inventory.fleet.host(self.host)?;
+        let (_, url) = inventory.fleet.host(self.place.host)?;
         let has_leader = |group: u64| {
             let listed = inventory.listed.get(&group);
             listed.is_some_and(|it| it.report.leader.is_some() && !it.report.is_rival)
@@ -154,7 +178,7 @@ impl NamedCopy {
 
         // The host lists its oldest copy first.
         let mut newest = BTreeMap::new();
-        for copy in copies_at(session, self.host, url).await? {
+        for copy in copies_at(session, self.place.host, url).await? {
             if inventory.groups.contains_key(&copy.group) && !has_leader(copy.group) {
                 newest.insert(copy.group, copy);
             }
@@ -165,7 +189,7 @@ impl NamedCopy {
             .map(|copy| Candidate::new(copy.group, &copy.label));
         let tally = Tally::of("replicas brought back", candidates);
         let bring_back = async |copy: CopyReport| {
-            if session.overrides().is_dry_run {
+            if self.dry_run {
                 let work = format!("would be brought back on host {}", copy.host);
                 return Ok(Outcome::Planned(work));
             }
@@ -175,15 +199,19 @@ impl NamedCopy {
         };
         once_each(session, tally, newest, bring_back).await
     }
+}
 
-    /// The URL of the host, and the copy.
-    async fn find(&self, session: &Session<'_>) -> Result<(String, CopyReport), Failure> {
-        let Self { id, host, .. } = self;
-        let id = id.as_ref().ok_or_else(|| Failure::new("name a group"))?;
-
+impl CopyPlace {
+    /// The URL of the host, and its copy of the group `id`.
+    async fn find(
+        &self,
+        session: &Session<'_>,
+        id: &GroupRef,
+    ) -> Result<(String, CopyReport), Failure> {
+        let host = self.host;
         let fleet = Fleet::survey(session).await?;
-        let (_, url) = fleet.host(*host)?;
-        let mut copies = copies_at(session, *host, url).await?;
+        let (_, url) = fleet.host(host)?;
+        let mut copies = copies_at(session, host, url).await?;
         retain_group(session, &mut copies, id).await;
         copies.retain(|it| self.copy.is_none_or(|number| number == it.copy));
         match copies.as_slice() {
@@ -201,8 +229,8 @@ impl NamedCopy {
 
 impl DropCopy {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let session = self.named.client.open_hosts()?;
-        let (url, copy) = self.named.find(&session).await?;
+        let session = self.client.open()?;
+        let (url, copy) = self.place.find(&session, &self.id).await?;
         let lost = described(&copy);
         if !self.confirmation.yes {
             let effect = format!("this erases {lost} permanently");

@@ -17,7 +17,7 @@ use crate::erased::sort_by_key;
 
 /// The options of `create-group`.
 #[derive(Clone, Debug, Args)]
-pub struct CreateGroup {
+pub(crate) struct CreateGroup {
     /// The name of the group. Or, with voters, an id that was never used.
     #[arg(value_name = "GROUP")]
     id: GroupRef,
@@ -45,7 +45,7 @@ pub struct CreateGroup {
 
 impl CreateGroup {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let session = self.client.open_hosts()?;
+        let session = self.client.open()?;
         match (&self.id, self.voters.is_empty()) {
             (GroupRef::Name(name), true) => self.create_placed(&session, name).await,
             (GroupRef::Name(_), false) => Err(Failure::of_usage(

@@ -12,6 +12,7 @@ use super::inventory::{Group, Inventory, Leader};
 use crate::cli::bulk::{Outcome, Summary, Tally};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, PAUSE, Retries, Session};
+use crate::cli::online::options::DryRun;
 
 /// A [transient](Miss::is_transient) error makes the group wait for the next round. Any other one is final.
 pub(crate) type Attempt = Result<Outcome, Miss>;
@@ -58,7 +59,7 @@ async fn in_rounds(
             group.after(attempt, tally)
         });
         let left: Vec<_> = attempts
-            .buffer_unordered(session.overrides().concurrency())
+            .buffer_unordered(session.concurrency)
             .collect()
             .await;
         pending = left.into_iter().flatten().collect();
@@ -81,7 +82,7 @@ pub(super) async fn once_each<T>(
 ) -> Result<(), Failure> {
     let record = async |id, item| tally.record(id, step(item).await);
     stream::iter(groups)
-        .for_each_concurrent(session.overrides().concurrency(), |(id, item)| {
+        .for_each_concurrent(session.concurrency, |(id, item)| {
             record(id, item).boxed_local()
         })
         .await;
@@ -91,17 +92,17 @@ pub(super) async fn once_each<T>(
 /// Runs `step` at the leader of each group. A dry run finds the leaders, and reports `work` for each.
 pub(crate) async fn at_leaders(
     inventory: &Inventory<'_>,
+    dry_run: DryRun,
     tally: Tally,
     work: &str,
     step: impl AsyncFn(&Fleet, &Group, Leader) -> Attempt,
 ) -> Summary {
     let session = inventory.session;
-    let is_dry_run = session.overrides().is_dry_run;
     let at_leader = async |fleet: &Fleet, group: &&Group| match group.leader(session, fleet).await {
-        Ok(_) if is_dry_run => Ok(Outcome::Planned(work.to_owned())),
+        Ok(_) if dry_run.is_set => Ok(Outcome::Planned(work.to_owned())),
         Ok(leader) => step(fleet, group, leader).await,
         Err(_) if inventory.is_destroyed(group.id).await => Ok(Outcome::Already),
-        Err(miss) if is_dry_run => Err(Miss::Refused(miss.failure())),
+        Err(miss) if dry_run.is_set => Err(Miss::Refused(miss.failure())),
         Err(miss) => Err(miss),
     };
     let groups = inventory.groups.values().map(|group| (group.id, group));
@@ -168,7 +169,7 @@ mod tests {
         };
         let groups = (0..3_000).map(|id| (id, id));
         for_each(
-            &client.open_hosts().unwrap(),
+            &client.open().unwrap(),
             &Fleet(Vec::new()),
             &tally,
             groups,

@@ -12,19 +12,25 @@ use super::directory::DirectoryClient;
 use super::each::once_each;
 use super::fleet::Fleet;
 use super::unsaved::warn_of_unsaved;
-use crate::api::{Deleted, Extended, GroupList, GroupReport};
+use crate::api::{Deleted, GroupList, GroupReport};
 use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session, for_node};
+use crate::cli::online::options::ACCEPT_LOSS;
 use crate::cli::terminal::{Table, complain};
 use crate::cluster::{GroupRecord, RecordState};
 use crate::erased::sort_by_key;
 use crate::health::Listed;
 
+const RIVALS: &str = "raft-rivals";
+const CONFLICTS: &str = "raft-conflicts";
+const ERASE: &str = "raft-erase";
+const SUPERSEDED: &str = "raft-superseded";
+
 /// The options of `groups`.
 #[derive(Clone, Debug, Args)]
-pub struct ListGroups {
+pub(crate) struct ListGroups {
     /// Only groups with a replica in this state.
     #[arg(long, value_parser = ["starting", "leader", "follower", "leaderless", "stopped", "deleting"])]
     state: Option<String>,
@@ -52,7 +58,7 @@ pub struct ListGroups {
 
 /// The options of `restart-group`.
 #[derive(Clone, Debug, Args)]
-pub struct RestartGroup {
+pub(crate) struct RestartGroup {
     /// The id or the name of the group.
     #[arg(value_name = "GROUP")]
     id: GroupRef,
@@ -63,15 +69,50 @@ pub struct RestartGroup {
     client: AdminClient,
 }
 
-/// The options of `discard-group` and `destroy-group`.
+/// The options of `discard-group`.
 #[derive(Clone, Debug, Args)]
-pub struct DeleteGroup {
+pub(crate) struct DiscardGroup {
     /// The id or the name of the group.
-    #[arg(value_name = "GROUP", required = true)]
+    #[arg(value_name = "GROUP", required_unless_present_any = [RIVALS, CONFLICTS])]
+    id: Option<GroupRef>,
+    /// The host of the replica.
+    #[arg(long, value_name = "ID")]
+    host: u64,
+    /// In place of GROUP: all replicas of the host that are not of the group which the cluster directory has recorded.
+    #[arg(id = RIVALS, long = "rivals", conflicts_with_all = ["id", ACCEPT_LOSS, ERASE])]
+    rivals: bool,
+    /// In place of GROUP: the host's replicas of all groups that `groups --finding conflict` lists. With a cluster directory, use
+    /// --rivals.
+    #[arg(id = CONFLICTS, long = "conflicts", conflicts_with_all = ["id", RIVALS, ERASE])]
+    conflicts: bool,
+    /// Go on although the group may lose its quorum, or its last replica.
+    #[arg(id = ACCEPT_LOSS, long = "accept-loss")]
+    accept_loss: bool,
+    /// Keep no copy of the replica. Its data is lost permanently.
+    #[arg(id = ERASE, long = "erase")]
+    erase: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+/// The options of `destroy-group`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct DestroyGroup {
+    /// The id or the name of the group.
+    #[arg(value_name = "GROUP", required_unless_present = SUPERSEDED)]
     id: Option<GroupRef>,
     /// The host of the replica.
     #[arg(long, value_name = "ID")]
     host: Option<u64>,
+    /// In place of GROUP: all groups that have lost their name to a different group.
+    #[arg(id = SUPERSEDED, long = "superseded", conflicts_with_all = ["id", "host", ACCEPT_LOSS])]
+    superseded: bool,
+    /// Let one host act alone also for a group with a name. The other members may serve the group until they hear of it. Also go
+    /// on if the backup schedule cannot save the group's state anywhere.
+    #[arg(id = ACCEPT_LOSS, long = "accept-loss")]
+    accept_loss: bool,
     #[command(flatten)]
     confirmation: Confirmation,
     #[command(flatten)]
@@ -87,15 +128,18 @@ struct Target {
     name: String,
 }
 
-/// The host whose replica a row describes.
+/// A group in the list.
 #[derive(serde::Serialize)]
-struct Origin {
+struct Row {
+    #[serde(flatten)]
+    group: GroupReport,
+    /// The host whose replica the row describes.
     host: u64,
 }
 
 impl ListGroups {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let session = self.client.open_hosts()?;
+        let session = self.client.open()?;
         let fleet = survey_of(&session, self.host).await?;
         for host in fleet.silent() {
             let id = host.id;
@@ -108,10 +152,11 @@ impl ListGroups {
         let rows = groups
             .into_values()
             .filter_map(|Listed { report, hosts, .. }| {
-                let more = Origin {
-                    host: *hosts.first()?,
-                };
-                Some(Extended { base: report, more })
+                let host = *hosts.first()?;
+                Some(Row {
+                    group: report,
+                    host,
+                })
             });
         let rows: Vec<_> = rows.collect();
         session.tell(&rows, &table(&rows))
@@ -135,7 +180,7 @@ impl ListGroups {
     }
 }
 
-fn table(rows: &[Extended<GroupReport, Origin>]) -> Table {
+fn table(rows: &[Row]) -> Table {
     let mut table = Table::new([
         "group",
         "host",
@@ -150,7 +195,7 @@ fn table(rows: &[Extended<GroupReport, Origin>]) -> Table {
         "",
     ]);
 
-    for Extended { base: group, more } in rows {
+    for Row { group, host } in rows {
         let members = |votes| {
             let members = group.members.iter().filter(|it| it.voter == votes);
             some_of(&Vec::from_iter(members.map(|it| it.id)))
@@ -158,7 +203,7 @@ fn table(rows: &[Extended<GroupReport, Origin>]) -> Table {
         let changing = (group.changing_to.as_ref()).map(|goal| format!("changing to {goal}"));
         table.row([
             group.id.to_string(),
-            more.host.to_string(),
+            host.to_string(),
             group.state.clone(),
             group.leader.map_or("-".into(), |id| id.to_string()),
             group.term.to_string(),
@@ -175,7 +220,7 @@ fn table(rows: &[Extended<GroupReport, Origin>]) -> Table {
 
 impl RestartGroup {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let mut session = self.client.open_hosts()?;
+        let mut session = self.client.open()?;
         let id = session.id_of(&self.id).await?;
         let fleet = Fleet::survey(&session).await?;
         let (_, url) = fleet.host(self.host)?;
@@ -190,21 +235,21 @@ impl RestartGroup {
     }
 }
 
-impl DeleteGroup {
-    pub(super) async fn discard(&self) -> Result<(), Failure> {
-        let mut session = self.client.open_hosts()?;
-        if session.overrides().selects_rivals || session.overrides().selects_conflicts {
+impl DiscardGroup {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let mut session = self.client.open()?;
+        if self.rivals || self.conflicts {
             return self.discard_many(&session).await;
         }
 
-        let target = self.find(&mut session).await?;
+        let target = Target::find(&mut session, self.id.as_ref(), Some(self.host)).await?;
         let replica = format!("the replica on host {} of {}", target.host, target.name);
         if !self.confirmation.yes {
             let effect = format!("this deletes {replica}");
             return self.confirmation.preview(&session, target.group, &effect);
         }
 
-        let done = self.send(&session, &target, "discard").await?;
+        let done = target.send(&session, self.route()).await?;
         session.tell(
             &done,
             &format_args!("deleted {replica}: {}", fate_of_data(&session, &done)),
@@ -213,14 +258,12 @@ impl DeleteGroup {
 
     /// The host checks each replica as for a single discard.
     async fn discard_many(&self, session: &Session<'_>) -> Result<(), Failure> {
-        let host = self
-            .host
-            .ok_or_else(|| Failure::new("name a host with --host"))?;
+        let host = self.host;
         let fleet = survey_of(session, Some(host)).await?;
         let (_, url) = fleet.host(host)?;
 
         let mut chosen = fleet.list(session, "").await?;
-        if session.overrides().selects_rivals {
+        if self.rivals {
             chosen.retain(|_, listed| listed.report.is_rival);
         } else {
             // The wrong replica may not know of the conflict itself.
@@ -240,8 +283,7 @@ impl DeleteGroup {
                     .plan(format!("would be set aside on host {host}"));
             }
 
-            let query = session.overrides().query();
-            let path = format!("/groups/{}/discard{query}", listed.report.id);
+            let path = format!("/groups/{}/{}", listed.report.id, self.route());
             session
                 .post::<Deleted>(url, &for_node(host, &path), &())
                 .await?;
@@ -250,19 +292,30 @@ impl DeleteGroup {
         once_each(session, tally, chosen, discard).await
     }
 
-    pub(super) async fn destroy(&self) -> Result<(), Failure> {
-        let session = self.client.open_hosts()?;
+    fn route(&self) -> &'static str {
+        match (self.accept_loss, self.erase) {
+            (false, false) => "discard",
+            (true, false) => "discard?accept_loss=true",
+            (false, true) => "discard?erase=true",
+            (true, true) => "discard?accept_loss=true&erase=true",
+        }
+    }
+}
+
+impl DestroyGroup {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let session = self.client.open()?;
         let destroy = Box::pin(self.destroy_selected());
         warn_of_unsaved(&session, self.confirmation.yes, destroy).await
     }
 
     async fn destroy_selected(&self) -> Result<(), Failure> {
-        let mut session = self.client.open_hosts()?;
-        if session.overrides().selects_superseded {
+        let mut session = self.client.open()?;
+        if self.superseded {
             return self.destroy_superseded(&session).await;
         }
 
-        let target = self.find(&mut session).await?;
+        let target = Target::find(&mut session, self.id.as_ref(), self.host).await?;
         let Target { host, name, .. } = &target;
         if !self.confirmation.yes {
             let effect = format!(
@@ -271,7 +324,7 @@ impl DeleteGroup {
             return self.confirmation.preview(&session, target.group, &effect);
         }
 
-        let done = self.send(&session, &target, "destroy").await?;
+        let done = target.send(&session, self.route()).await?;
         let text = match done.committed {
             Some(false) => format!(
                 "host {host} has acted alone, because {name} could not commit its destruction: {}\n\
@@ -310,37 +363,49 @@ impl DeleteGroup {
                 return self.confirmation.plan(work);
             }
 
-            let target = self.locate(session, &fleet, group.id).await?;
-            self.send(session, &target, "destroy").await?;
+            let target = Target::locate(session, &fleet, group.id, None).await?;
+            target.send(session, self.route()).await?;
             Ok(Outcome::Done)
         };
         once_each(session, tally, superseded, destroy).await
     }
 
-    async fn find(&self, session: &mut Session<'_>) -> Result<Target, Failure> {
-        let group = self
-            .id
-            .as_ref()
-            .ok_or_else(|| Failure::new("name a group"))?;
+    fn route(&self) -> &'static str {
+        if self.accept_loss {
+            "destroy?accept_loss=true"
+        } else {
+            "destroy"
+        }
+    }
+}
+
+impl Target {
+    /// The replica of `group` on `host`. Without a host, a replica that is not a rival.
+    async fn find(
+        session: &mut Session<'_>,
+        group: Option<&GroupRef>,
+        host: Option<u64>,
+    ) -> Result<Self, Failure> {
+        let group = group.ok_or_else(|| Failure::new("name a group"))?;
         let id = session.id_of(group).await?;
-        let fleet = survey_of(session, self.host).await?;
-        self.locate(session, &fleet, id).await
+        let fleet = survey_of(session, host).await?;
+        Self::locate(session, &fleet, id, host).await
     }
 
     async fn locate(
-        &self,
         session: &Session<'_>,
         fleet: &Fleet,
         id: u64,
-    ) -> Result<Target, Failure> {
+        host: Option<u64>,
+    ) -> Result<Self, Failure> {
         let mut found = replicas(session, fleet, id).await?;
         // A replica that runs can tell the other members.
         sort_by_key(&mut found, |(_, replica)| replica.members.is_empty());
-        found.retain(|(_, replica)| self.host.is_some() || !replica.is_rival);
+        found.retain(|(_, replica)| host.is_some() || !replica.is_rival);
         let Some((host, GroupReport { label, .. })) = found.first() else {
             return Err(not_found(session, fleet, id).await);
         };
-        Ok(Target {
+        Ok(Self {
             group: id,
             host: *host,
             url: fleet.host(*host)?.1.to_owned(),
@@ -348,19 +413,10 @@ impl DeleteGroup {
         })
     }
 
-    async fn send(
-        &self,
-        session: &Session<'_>,
-        target: &Target,
-        route: &str,
-    ) -> Result<Deleted, Failure> {
-        let path = format!(
-            "/groups/{}/{route}{}",
-            target.group,
-            session.overrides().query()
-        );
+    async fn send(&self, session: &Session<'_>, route: &str) -> Result<Deleted, Failure> {
+        let path = format!("/groups/{}/{route}", self.group);
         session
-            .post(&target.url, &for_node(target.host, &path), &())
+            .post(&self.url, &for_node(self.host, &path), &())
             .await
     }
 }

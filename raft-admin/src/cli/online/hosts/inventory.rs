@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::directory::{DirectoryClient, Records};
 use super::fleet::Fleet;
 use crate::api::NodeReport;
-use crate::cli::bulk::{Tally, some_of};
+use crate::cli::bulk::{Selection, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::{Miss, Session, for_node};
@@ -22,6 +22,8 @@ pub(crate) struct Inventory<'a> {
     pub(crate) listed: BTreeMap<u64, Listed>,
     /// The groups that exist, also those without a replica that answers.
     pub(crate) groups: BTreeMap<u64, Group>,
+    /// Whether all groups were asked for.
+    pub(crate) is_whole: bool,
 }
 
 /// A group, and where to look for its leader.
@@ -43,12 +45,15 @@ pub(crate) struct Leader {
 
 impl<'a> Inventory<'a> {
     /// Lists the groups that `--groups` selects.
-    pub(crate) async fn selected(session: &'a Session<'a>) -> Result<Self, Failure> {
+    pub(crate) async fn selected(
+        session: &'a Session<'a>,
+        selection: &Selection,
+    ) -> Result<Self, Failure> {
         let mut inventory = Self::whole(session).await?;
         let all = Vec::from_iter(inventory.groups.values().map(Group::candidate));
-        let selection = &session.overrides().selection;
         let chosen = selection.choose_among(&all, &inventory.known())?;
         inventory.groups.retain(|id, _| chosen.contains(id));
+        inventory.is_whole = selection.is_all();
         Ok(inventory)
     }
 
@@ -89,6 +94,7 @@ impl<'a> Inventory<'a> {
             records,
             listed,
             groups,
+            is_whole: true,
         })
     }
 
@@ -106,10 +112,7 @@ impl<'a> Inventory<'a> {
     /// Fails if all groups were asked for, and some may be unknown.
     pub(crate) fn check_complete(&self) -> Result<(), Failure> {
         let silent = Vec::from_iter(self.fleet.silent().map(|host| host.id));
-        if silent.is_empty()
-            || self.records.is_current
-            || !self.session.overrides().selection.is_all()
-        {
+        if silent.is_empty() || self.records.is_current || !self.is_whole {
             return Ok(());
         }
         Err(Failure::new(format!(

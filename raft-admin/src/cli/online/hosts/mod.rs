@@ -19,7 +19,7 @@ mod status;
 mod unsaved;
 
 pub(super) use can_stop::can_stop;
-pub use commands::HostCommand;
+pub(crate) use commands::HostCommand;
 pub(super) use leaders::drain;
 pub(super) use replace::replace;
 pub(super) use status::{health, show as show_status, watch as watch_status};

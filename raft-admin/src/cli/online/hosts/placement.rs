@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 use super::directory::DirectoryClient;
 use super::moves::{follow, foresee, planned};
 use crate::api::REPLICAS_MAX;
-use crate::cli::bulk::{Outcome, Tally};
+use crate::cli::bulk::{Outcome, SELECTION_HELP, Selection, Selector, Tally};
 use crate::cli::dry_run;
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::{Candidate, GroupRef};
-use crate::cli::online::client::{AdminClient, Session};
-use crate::cli::online::flags::ExtraFlags;
+use crate::cli::online::client::AdminClient;
+use crate::cli::online::options::{DryRun, GROUPS};
 use crate::cluster::{GroupRecord, HostRecord, HostState, NewPlacement, RecordState, is_reachable};
 
 /// The limit of the route.
@@ -21,27 +21,29 @@ const GROUPS_PER_REQUEST: usize = 10_000;
 
 /// The options of `place`.
 #[derive(Clone, Debug, Args)]
-#[command(arg = ExtraFlags::of_selection().required(true), arg = ExtraFlags::of_dry_run())]
-pub struct PlaceGroups {
+pub(crate) struct PlaceGroups {
     /// The number of voters of each group.
     #[arg(long, value_parser = value_parser!(u8).range(1..=i64::from(REPLICAS_MAX)))]
     replicas: u8,
     #[command(flatten)]
-    client: AdminClient,
+    options: PlacementOptions,
 }
 
-/// The options of `pin`.
+/// The options of `pin`, which `place` has too.
 #[derive(Clone, Debug, Args)]
-#[command(arg = ExtraFlags::of_selection().required(true), arg = ExtraFlags::of_dry_run())]
-pub struct PinGroups {
+pub(crate) struct PlacementOptions {
+    #[arg(id = GROUPS, long = "groups", value_name = "SELECTION", help = SELECTION_HELP)]
+    #[arg(required = true)]
+    selectors: Vec<Selector>,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     client: AdminClient,
 }
 
 /// The options of `forget-group`.
 #[derive(Clone, Debug, Args)]
-#[command(arg = dry_run::instead_of_yes())]
-pub struct ForgetGroup {
+pub(crate) struct ForgetGroup {
     /// The ids or the names of the groups.
     #[arg(required_unless_present = "unreachable", value_name = "GROUP")]
     ids: Vec<GroupRef>,
@@ -51,25 +53,27 @@ pub struct ForgetGroup {
     /// Confirm the command.
     #[arg(long)]
     yes: bool,
+    #[arg(id = "dry_run", long = "dry-run", conflicts_with = "yes", help = dry_run::HELP)]
+    _dry_run: bool,
     #[command(flatten)]
     client: AdminClient,
 }
 
 impl PlaceGroups {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        set_replicas(&self.client.open_hosts()?, Some(self.replicas)).await
+        set_replicas(&self.options, Some(self.replicas)).await
     }
 }
 
-impl PinGroups {
-    pub(super) async fn run(&self) -> Result<(), Failure> {
-        set_replicas(&self.client.open_hosts()?, None).await
+impl PlacementOptions {
+    pub(super) async fn pin(&self) -> Result<(), Failure> {
+        set_replicas(self, None).await
     }
 }
 
 impl ForgetGroup {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let mut session = self.client.open_hosts()?;
+        let mut session = self.client.open()?;
         let mut ids = Vec::new();
         for group in &self.ids {
             ids.push(session.id_of(group).await?);
@@ -109,8 +113,9 @@ impl ForgetGroup {
 }
 
 /// `None` pins the selected groups.
-async fn set_replicas(session: &Session<'_>, replicas: Option<u8>) -> Result<(), Failure> {
-    let flags = session.overrides();
+async fn set_replicas(options: &PlacementOptions, replicas: Option<u8>) -> Result<(), Failure> {
+    let session = &options.client.open()?;
+    let is_dry_run = options.dry_run.is_set;
     let directory = DirectoryClient::require(session, &[]).await?;
     let mut groups = directory.records().await?.groups;
     let known = Vec::from_iter(groups.values().map(candidate));
@@ -118,11 +123,11 @@ async fn set_replicas(session: &Session<'_>, replicas: Option<u8>) -> Result<(),
         .values()
         .filter(|group| group.state == RecordState::Live);
     let live = Vec::from_iter(live.map(candidate));
-    let chosen = flags.selection.choose_among(&live, &known)?;
+    let chosen = Selection::of(&options.selectors).choose_among(&live, &known)?;
     groups.retain(|id, _| chosen.contains(id));
 
     let tally = Tally::new(replicas.map_or("groups pinned", |_| "groups placed"), 0);
-    if !flags.is_dry_run {
+    if !is_dry_run {
         for ids in Vec::from_iter(chosen).chunks(GROUPS_PER_REQUEST) {
             let placement = NewPlacement::new(ids.to_vec(), replicas);
             directory.change::<Value>("/placement", &placement).await?;
@@ -138,9 +143,9 @@ async fn set_replicas(session: &Session<'_>, replicas: Option<u8>) -> Result<(),
         let is_same = group.replicas == replicas;
         group.replicas = replicas;
         let outcome = match foresee(&directory.report.hosts, &group) {
-            Some(next) if flags.is_dry_run => planned(&next),
+            Some(next) if is_dry_run => planned(&next),
             _ if is_same => Outcome::Already,
-            _ if flags.is_dry_run => Outcome::Planned("would stay on the same hosts".into()),
+            _ if is_dry_run => Outcome::Planned("would stay on the same hosts".into()),
             _ => Outcome::Done,
         };
         tally.expect(candidate(&group));

@@ -17,10 +17,11 @@ use super::each::{Attempt, TELL_AFTER, for_each};
 use super::fleet::Fleet;
 use super::inventory::{Group, Leader};
 use super::roster::RosterChange;
-use crate::api::{ChangeRequest, Changed, Extended, HostReport, NewMember, NodeReport};
+use crate::api::{ChangeRequest, Changed, HostReport, NewMember, NodeReport};
 use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Session, for_node};
+use crate::cli::online::options::DryRun;
 use crate::cli::terminal::{complain, thousands};
 use crate::cluster::{DirectoryState, GroupRecord, NewHost, RecordState};
 use crate::erased::sort_by_key;
@@ -35,6 +36,7 @@ struct Replacement<'a> {
     tally: &'a Tally,
     old: u64,
     new: NewMember,
+    dry_run: DryRun,
     /// The last time at which a replica on the new host was seen to work.
     last_progress: Cell<Instant>,
     /// The reason why a move that this run has begun was given up.
@@ -46,12 +48,13 @@ struct Move {
     rejections: Cell<usize>,
 }
 
-/// Replaces host `old` with host `new` in every group. An empty `address` is looked up.
+/// Replaces host `old` with host `new` in every group. Without `address`, that of the new host is looked up.
 pub(crate) async fn replace(
     session: &Session<'_>,
     old: u64,
     new: u64,
-    address: &str,
+    address: Option<&str>,
+    dry_run: DryRun,
 ) -> Result<(), Failure> {
     let fleet = Fleet::survey(session).await?;
     let member = check(&fleet, old, new, address);
@@ -65,6 +68,7 @@ pub(crate) async fn replace(
         tally: &tally,
         old,
         new: member,
+        dry_run,
         last_progress: Cell::new(Instant::now()),
         last_stall: RefCell::default(),
     };
@@ -79,6 +83,7 @@ pub(crate) async fn replace(
                 added: Some(host),
                 removed: vec![old],
                 handled: pinned,
+                is_dry_run: dry_run.is_set,
                 ..RosterChange::default()
             };
             change_roster(directory, &fleet, &change, old, &tally).await
@@ -88,7 +93,7 @@ pub(crate) async fn replace(
 
     let summary = tally.finish();
     let moved = summary.done + summary.already;
-    let text = if session.overrides().is_dry_run {
+    let text = if dry_run.is_set {
         summary.to_string()
     } else {
         format!(
@@ -96,10 +101,7 @@ pub(crate) async fn replace(
             thousands(moved)
         )
     };
-    let result = Extended {
-        base: &summary,
-        more: json!({ "moved": moved }),
-    };
+    let result = summary.with("moved", json!(moved));
     session.tell(&result, &text)?;
     summary.check().and(is_whole)
 }
@@ -114,7 +116,7 @@ async fn change_roster(
 ) -> Result<(), Failure> {
     let report = &directory.report;
     let is_held_up = report.state == DirectoryState::Incomplete && fleet.silent().next().is_some();
-    if !is_held_up || directory.session.overrides().is_dry_run {
+    if !is_held_up || change.is_dry_run {
         return change.carry_out(directory, tally).await;
     }
     let is_left = |group: &GroupRecord| {
@@ -147,7 +149,7 @@ fn check_others_answer(fleet: &Fleet, old: u64, removed: &[u64]) -> Result<(), F
 }
 
 /// Checks that the new host can take replicas, and finds its address.
-fn check(fleet: &Fleet, old: u64, id: u64, address: &str) -> Result<NewMember, Failure> {
+fn check(fleet: &Fleet, old: u64, id: u64, address: Option<&str>) -> Result<NewMember, Failure> {
     if old == id {
         return Err(Failure::new("name two different hosts"));
     }
@@ -162,7 +164,7 @@ fn check(fleet: &Fleet, old: u64, id: u64, address: &str) -> Result<NewMember, F
             .is_ok_and(|it: SocketAddr| it.ip().is_unspecified())
     };
     let listening = new.address.as_deref().filter(|it| !is_wildcard(it));
-    let mut addresses = [address].into_iter().chain(dialed).chain(listening);
+    let mut addresses = address.into_iter().chain(dialed).chain(listening);
     let address = addresses.find(|it| !it.is_empty()).map(str::to_owned);
     let unknown =
         || format!("the address of host {id} is not known: use `replace {old} {id} HOST:PORT`");
@@ -231,7 +233,7 @@ impl Replacement<'_> {
             }
         };
 
-        if self.session.overrides().is_dry_run {
+        if self.dry_run.is_set {
             return Ok(Outcome::Planned(format!(
                 "would move to host {} at {}",
                 self.new.id, self.new.address
@@ -477,10 +479,13 @@ mod tests {
                 .ok()
                 .map(|new| new.address)
         };
-        assert_eq!(address("given:1", "dialed:1", "own:1").unwrap(), "given:1");
-        assert_eq!(address("", "dialed:1", "own:1").unwrap(), "dialed:1");
-        assert_eq!(address("", "", "own:1").unwrap(), "own:1");
-        assert_eq!(address("", "", "0.0.0.0:7000"), None);
-        assert_eq!(address("", "", "[::]:7000"), None);
+        assert_eq!(
+            address(Some("given:1"), "dialed:1", "own:1").unwrap(),
+            "given:1"
+        );
+        assert_eq!(address(None, "dialed:1", "own:1").unwrap(), "dialed:1");
+        assert_eq!(address(None, "", "own:1").unwrap(), "own:1");
+        assert_eq!(address(None, "", "0.0.0.0:7000"), None);
+        assert_eq!(address(None, "", "[::]:7000"), None);
     }
 }

@@ -14,7 +14,7 @@ use crate::cli::bulk::{Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::{AdminClient, PAUSE, Session};
-use crate::cli::online::flags::ExtraFlags;
+use crate::cli::online::options::DryRun;
 use crate::cli::online::too_old::{lacks_route, too_old};
 use crate::cli::terminal::{Table, complain, say_text, thousands};
 use crate::cluster::PlacementConfig;
@@ -29,17 +29,14 @@ const MOVES_SHOWN: usize = 50;
 
 /// The subcommands of `hosts`.
 #[derive(Clone, Debug, Subcommand)]
-#[non_exhaustive]
-pub enum RosterCommand {
+pub(crate) enum RosterCommand {
     /// Add a host, change its zone or weight, or cancel its removal.
     ///
     /// Waits until the host has its share of the groups.
-    #[command(arg = ExtraFlags::of_dry_run())]
     Add(AddHost),
     /// Move all replicas off some hosts, which may be dead.
     ///
     /// Waits until the hosts are retired, and can be turned off.
-    #[command(arg = ExtraFlags::of_dry_run())]
     Remove(RemoveHosts),
     /// Show the share of each host, and the moves that are left.
     ///
@@ -53,7 +50,7 @@ pub enum RosterCommand {
 
 /// The options of `hosts add`.
 #[derive(Clone, Debug, Args)]
-pub struct AddHost {
+pub(crate) struct AddHost {
     /// The node id of the host.
     id: u64,
     /// The URL of its admin API. Needed only if its configuration names no running host.
@@ -72,12 +69,14 @@ pub struct AddHost {
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     client: AdminClient,
 }
 
 /// The options of `hosts remove`.
 #[derive(Clone, Debug, Args)]
-pub struct RemoveHosts {
+pub(crate) struct RemoveHosts {
     /// The hosts. Name all that are to go, so that no replica moves twice.
     #[arg(required = true, value_delimiter = ',')]
     ids: Vec<u64>,
@@ -92,12 +91,14 @@ pub struct RemoveHosts {
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     client: AdminClient,
 }
 
 /// The options of `hosts plan`.
 #[derive(Clone, Debug, Args)]
-pub struct ShowPlan {
+pub(crate) struct ShowPlan {
     /// Wait until no move is left.
     #[arg(long)]
     wait: bool,
@@ -112,6 +113,7 @@ pub(super) struct RosterChange {
     pub(super) removed: Vec<u64>,
     pub(super) moves_pinned: bool,
     pub(super) are_lost: bool,
+    pub(super) is_dry_run: bool,
     /// The groups that the caller moves and counts itself.
     pub(super) handled: BTreeSet<u64>,
 }
@@ -128,25 +130,23 @@ impl RosterCommand {
 
                 let change = RosterChange {
                     added: Some(host),
+                    is_dry_run: options.dry_run.is_set,
                     ..RosterChange::default()
                 };
-                change
-                    .run(&options.client.open_hosts()?, options.no_wait)
-                    .await
+                change.run(&options.client.open()?, options.no_wait).await
             }
             Self::Remove(options) => {
                 let change = RosterChange {
                     removed: options.ids.clone(),
                     moves_pinned: options.move_pinned,
                     are_lost: options.lost,
+                    is_dry_run: options.dry_run.is_set,
                     ..RosterChange::default()
                 };
-                change
-                    .run(&options.client.open_hosts()?, options.no_wait)
-                    .await
+                change.run(&options.client.open()?, options.no_wait).await
             }
             Self::Plan(options) => options.run().await,
-            Self::Rebuild(client) => rebuild(&client.open_hosts()?).await,
+            Self::Rebuild(client) => rebuild(&client.open()?).await,
         }
     }
 }
@@ -164,8 +164,7 @@ impl RosterChange {
             self.require_silence(session).await?;
         }
 
-        let is_dry_run = session.overrides().is_dry_run;
-        if only_records && !is_dry_run {
+        if only_records && !self.is_dry_run {
             let hosts = self.record(&directory).await?;
             return session.tell(
                 &json!({ "hosts": hosts }),
@@ -182,7 +181,7 @@ impl RosterChange {
         self.carry_out(&directory, &tally).await?;
         tally.finish().conclude(session.is_for_program())?;
 
-        if !is_dry_run && !session.is_for_program() {
+        if !self.is_dry_run && !session.is_for_program() {
             say_text(&match &self.added {
                 Some(host) => format!("host {} is active, and has its share", host.id),
                 None => format!(
@@ -200,7 +199,7 @@ impl RosterChange {
         directory: &DirectoryClient<'_>,
         tally: &Tally,
     ) -> Result<(), Failure> {
-        if directory.session.overrides().is_dry_run {
+        if self.is_dry_run {
             let hosts = self.applied_to(directory.report.hosts.clone());
             let mut groups = directory.records().await?.groups;
             groups.retain(|id, it| it.state == RecordState::Live && !self.handled.contains(id));
@@ -326,7 +325,7 @@ impl RosterChange {
 
 impl ShowPlan {
     async fn run(&self) -> Result<(), Failure> {
-        let session = self.client.open_hosts()?;
+        let session = self.client.open()?;
         let directory = DirectoryClient::require(&session, &[]).await?;
         if self.wait {
             await_ready(&directory).await?;

@@ -1,5 +1,6 @@
 //! Gives up the groups that restores have left.
 
+use super::RestoreOptions;
 use crate::cli::bulk::{Outcome, Tally};
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::Candidate;
@@ -11,7 +12,7 @@ use crate::cluster::{RESERVATIONS_PER_REQUEST_MAX, RestoreStep, Subject};
 const STAYS_RESERVED: &str = "the restore has created it, and it is empty, so it stays reserved: restore it, or use `destroy-group`, \
                               after which its id cannot be used again";
 
-pub(crate) async fn cancel(session: &Session<'_>, is_confirmed: bool) -> Result<(), Failure> {
+pub(super) async fn cancel(session: &Session<'_>, options: &RestoreOptions) -> Result<(), Failure> {
     let reservations = Reservations::require(session).await?;
     let mut restores = Vec::new();
     for restore in reservations.list().await? {
@@ -22,7 +23,7 @@ pub(crate) async fn cancel(session: &Session<'_>, is_confirmed: bool) -> Result<
         .iter()
         .flat_map(|(_, subjects)| subjects)
         .map(candidate);
-    let selection = &session.overrides().selection;
+    let selection = options.selection();
 
     // The operator may mean a group that no restore has left.
     let inventory = match selection.is_given() {
@@ -35,14 +36,14 @@ pub(crate) async fn cancel(session: &Session<'_>, is_confirmed: bool) -> Result<
     let tally = Tally::new("groups given up", 0);
     for (restore, mut subjects) in restores {
         subjects.retain(|it| chosen.contains(&candidate(it).id));
-        let left = if is_confirmed {
+        let left = if options.yes {
             give_up(&reservations, restore, &subjects).await?
         } else {
             Vec::new()
         };
 
         for subject in &subjects {
-            let outcome = if !is_confirmed {
+            let outcome = if !options.yes {
                 Ok(Outcome::Planned(
                     "would stay unrestored, and clients could use or create it".into(),
                 ))

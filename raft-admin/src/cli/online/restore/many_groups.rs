@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::RestoreOptions;
 use super::cancel::give_up;
 use super::dropped_fields::Loader;
 use super::identity;
@@ -30,16 +31,17 @@ const UNRESERVED: &str = "these hosts cannot reserve groups, which needs a clust
      clients away until the restore succeeds: writes in that time are lost. No progress is kept, so a repeated command restores \
      every group again";
 
-pub(crate) async fn restore(
+pub(super) async fn restore(
     session: &Session<'_>,
+    options: &RestoreOptions,
     source: &Path,
-    is_confirmed: bool,
 ) -> Result<(), Failure> {
-    let flags = session.overrides();
+    let is_confirmed = options.yes;
+    let is_whole = options.selection().is_all();
     let fleet = Fleet::survey(session).await?;
-    let catalog = open(session, &fleet, source).await?;
+    let catalog = open(options, &fleet, source).await?;
     let reservations = connect(session, &fleet, &catalog).await?;
-    let new = identity::of_folder(source, &catalog.manifests, flags);
+    let new = identity::of_folder(source, &catalog.manifests, options);
 
     let mut done_before = 0;
     let mut pending = None;
@@ -59,8 +61,8 @@ pub(crate) async fn restore(
 
     let is_continued = pending.is_some();
     let inventory = Inventory::whole(session).await?;
-    let plan = Plan::new(&catalog, &inventory, pending).await?;
-    if plan.jobs.is_empty() && !is_continued && (flags.at.is_some() || !flags.selection.is_all()) {
+    let plan = Plan::new(options, &catalog, &inventory, pending).await?;
+    if plan.jobs.is_empty() && !is_continued && (options.at.is_some() || !is_whole) {
         return Err(Failure::new(
             "nothing was done: the selected groups were deleted, or have no backup that is early enough. `backups` lists them",
         ));
@@ -68,10 +70,10 @@ pub(crate) async fn restore(
 
     // A continued restore has changed groups already, and each further one that it restores serves again.
     if !is_continued {
-        Box::pin(check_voters(&inventory, &catalog, &plan.jobs)).await?;
+        Box::pin(check_voters(options, &inventory, &catalog, &plan.jobs)).await?;
     }
     if !session.is_for_program() {
-        let at = flags.at.and_then(PointInTime::note);
+        let at = options.at.and_then(PointInTime::note);
         for note in plan.source.note.iter().chain(&at) {
             complain(format_args!("{note}"));
         }
@@ -104,6 +106,7 @@ pub(crate) async fn restore(
 
     let tally = tally_of(&plan, &catalog, done_before);
     let work = Work {
+        options,
         inventory: &inventory,
         catalog: &catalog,
         source: &plan.source,
@@ -118,7 +121,7 @@ pub(crate) async fn restore(
             "to restore the state of {times}, repeat with --yes"
         ));
     }
-    if outcome.is_ok() && catalog.manifests.is_incomplete && flags.selection.is_all() {
+    if outcome.is_ok() && catalog.manifests.is_incomplete && is_whole {
         outcome = Err(Failure::new(
             "the backup was not completed, so the cluster may have had further groups",
         ));
@@ -134,21 +137,21 @@ pub(crate) async fn restore(
 }
 
 /// Opens the backups, and checks that the cluster may get them.
-async fn open(session: &Session<'_>, fleet: &Fleet, source: &Path) -> Result<Catalog, Failure> {
+async fn open(options: &RestoreOptions, fleet: &Fleet, source: &Path) -> Result<Catalog, Failure> {
     let own = fleet
         .answering()
         .next()
         .map(|(host, _)| host.cluster.as_str());
     let opened = match Catalog::open(source, own).await {
         // Without a manifest, only the files name the other cluster.
-        Err(_) if session.overrides().any_cluster => Catalog::open(source, None).await,
+        Err(_) if options.any_cluster => Catalog::open(source, None).await,
         opened => opened,
     };
     let catalog = opened.or_fail(|| format!("cannot restore {}", source.display()))?;
 
     if let Some(cluster) = &catalog.manifests.cluster
         && fleet.answering().any(|(host, _)| host.cluster != *cluster)
-        && !session.overrides().any_cluster
+        && !options.any_cluster
     {
         return Err(Failure::new(format!(
             "nothing was done: the backup is of a different cluster ({}). To copy its groups into this one, add --any-cluster",

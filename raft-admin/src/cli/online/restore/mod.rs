@@ -4,8 +4,9 @@ mod cancel;
 mod dropped_fields;
 mod hashicorp;
 mod identity;
-pub(super) mod many_groups;
+mod many_groups;
 mod one_group;
+mod options;
 mod plan;
 mod progress;
 mod readiness;
@@ -23,10 +24,12 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::timeout;
 
-pub(super) use self::cancel::cancel;
+use self::cancel::cancel;
 use self::dropped_fields::Loader;
+pub(super) use self::options::RestoreOptions;
 use self::progress::{body_of, follow};
-use super::client::Session;
+use super::client::{NEEDS_GROUP, Session};
+use super::hosts::warn_of_unsaved;
 use crate::api::NodeReport;
 use crate::backup::catalog::is_source;
 use crate::backup::file::{Header, Verifier};
@@ -39,14 +42,43 @@ use crate::cli::terminal::{progress_of_bytes, say_text, thousands};
 /// A backup is described without a comparison if no node responds in this time.
 const COMPARE_WITHIN: Duration = Duration::from_secs(5);
 
-pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Result<(), Failure> {
-    let flags = session.overrides();
-    if !flags.is_raw && !is_standard_stream(file) && is_source(file) {
-        return Box::pin(one_group::restore(session, file, yes)).await;
+impl RestoreOptions {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let session = &self.client.open().await?;
+        let only_for_hosts = self
+            .client
+            .only_for_hosts()
+            .or(self.cancel.then_some("--cancel"));
+        let is_for_many_groups = session.is_for_many_groups(only_for_hosts).await?;
+
+        // Only `--cancel` goes without a file.
+        let Some(file) = &self.file else {
+            return Box::pin(cancel(session, self)).await;
+        };
+
+        if !is_for_many_groups {
+            let restore = Box::pin(restore(session, self, file));
+            return warn_of_unsaved(session, self.yes, restore).await;
+        }
+        if self.raw || is_standard_stream(file) {
+            return Err(Failure::new(NEEDS_GROUP));
+        }
+        let restore = Box::pin(many_groups::restore(session, self, file));
+        warn_of_unsaved(session, self.yes, restore).await
+    }
+}
+
+async fn restore(
+    session: &Session<'_>,
+    options: &RestoreOptions,
+    file: &Path,
+) -> Result<(), Failure> {
+    if !options.raw && !is_standard_stream(file) && is_source(file) {
+        return Box::pin(one_group::restore(session, options, file)).await;
     }
 
     let name = BackupInput::name(file);
-    if flags.at.is_some() || flags.from.is_some() {
+    if options.at.is_some() || options.from.is_some() {
         return Err(Failure::new(format!(
             "nothing was done: --at and --from choose among scheduled backups, and {name} is not their folder or bucket"
         )));
@@ -54,12 +86,12 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
 
     let cannot = || format!("cannot restore {name}, so the group is unchanged");
     let mut input = BackupInput::open(file).or_fail(cannot)?;
-    let raw_above = raw_index(session, file).or_fail(cannot)?;
+    let raw_above = raw_index(options, file).or_fail(cannot)?;
     if raw_above.is_some() && is_regular_file(file) {
         sqlite::check_whole(file).or_fail(cannot)?;
     }
 
-    if !yes {
+    if !options.yes {
         let target = timeout(COMPARE_WITHIN, any_status(session))
             .await
             .ok()
@@ -76,7 +108,7 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
         say_text(&format_args!("{name} {described}"));
 
         match target {
-            Some(target) => Box::pin(check(session, file, header, &target)).await?,
+            Some(target) => Box::pin(check(session, options, file, header, &target)).await?,
             None => say_text(&"no node has responded, so it was not compared with the group"),
         }
         say_text(&format_args!(
@@ -96,7 +128,7 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
     let mut header = raw
         .map_or_else(|| Header::read(&mut data), Ok)
         .or_fail(cannot)?;
-    header.backup = session.overrides().apply(header.backup);
+    header.backup = options.apply(header.backup);
     let stream = BackupStream::new(&header, None, data).or_fail(cannot)?;
 
     let bar = progress_of_bytes("sending the backup", stream.length);
@@ -122,7 +154,7 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
         if is_regular_file(file)
             && let Some(group) = stopped::find(session).await
         {
-            return stopped::replace(session, &group, file, &read_again).await;
+            return stopped::replace(session, options, &group, file, &read_again).await;
         }
 
         let read = async || match unsent.take() {
@@ -137,14 +169,15 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
 /// Fails if the group would reject the backup.
 async fn check(
     session: &Session<'_>,
+    options: &RestoreOptions,
     file: &Path,
     mut header: Header,
     target: &NodeReport,
 ) -> Result<(), Failure> {
-    header.backup = session.overrides().apply(header.backup);
+    header.backup = options.apply(header.backup);
 
     // A drill makes such a dry run to be sure that it does not talk to production.
-    if is_foreign(&header, target) && !session.overrides().any_cluster {
+    if is_foreign(&header, target) && !options.any_cluster {
         say_text(&"the restore needs --any-cluster, and only then is the group checked");
         return Ok(());
     }
@@ -169,12 +202,11 @@ fn is_regular_file(file: &Path) -> bool {
 }
 
 /// The index above which the log continues after a raw snapshot. `None` if the file is a backup.
-fn raw_index(session: &Session<'_>, file: &Path) -> io::Result<Option<u64>> {
-    let flags = session.overrides();
-    if !flags.is_raw {
+fn raw_index(options: &RestoreOptions, file: &Path) -> io::Result<Option<u64>> {
+    if !options.raw {
         return Ok(None);
     }
-    let index = hashicorp::verified_index(file)?.max(flags.raw_above);
+    let index = hashicorp::verified_index(file)?.max(options.above);
     let unknown = || io::Error::other("its last log index is not known: give it with --above");
     index.map(Some).ok_or_else(unknown)
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::dropped_fields::Loader;
 use super::progress::{body_of, follow};
-use super::{readiness, upload};
+use super::{RestoreOptions, readiness, upload};
 use crate::api::now;
 use crate::backup::catalog::{
     Backup, Catalog, Choice, Depth, History, Question, Running, Wish, choose,
@@ -29,22 +29,19 @@ struct Target {
 
 pub(super) async fn restore(
     session: &Session<'_>,
+    options: &RestoreOptions,
     source: &Path,
-    is_confirmed: bool,
 ) -> Result<(), Failure> {
     let cannot = || {
         let source = source.display();
         format!("cannot restore {source}, so the group is unchanged")
     };
     let target = Target::of(session).await?;
-    let catalog = open(session, source, &target).await?;
+    let catalog = open(session, options, source, &target).await?;
     let interval = target.interval;
-    let (history, backup) = choose_backup(session, &catalog, target).await?;
+    let (history, backup) = choose_backup(session, options, &catalog, target).await?;
 
-    let at = session
-        .overrides()
-        .at
-        .map_or(u64::MAX, PointInTime::seconds);
+    let at = options.at.map_or(u64::MAX, PointInTime::seconds);
     if interval.is_some_and(|it| has_gap(backup.time, at.min(now() / 1000), it)) {
         complain(format_args!(
             "warning: the schedule should have written a later backup than that of {}. If each node has its own folder, copy them all into one",
@@ -54,8 +51,8 @@ pub(super) async fn restore(
 
     let verified = catalog.verify(&history.group, &backup).await;
     let mut header = verified.or_fail(cannot)?;
-    header.backup = session.overrides().apply(header.backup);
-    if !is_confirmed {
+    header.backup = options.apply(header.backup);
+    if !options.yes {
         return describe(session, &catalog, &backup, &header).await;
     }
 
@@ -83,13 +80,12 @@ impl Target {
             return Err(Failure::new("nothing was done: no node is running"));
         };
 
-        let about = survey.abouts.get(&report.id);
-        let bootstrap_id = about.and_then(|it| it.bootstrap_id.clone());
+        let view = survey.report.nodes.iter().find(|node| node.id == report.id);
         Ok(Self {
             cluster: report.cluster.clone(),
             group: report.group,
-            interval: about.and_then(|it| it.backup_interval),
-            running: bootstrap_id.map(|bootstrap_id| Running {
+            interval: view.and_then(|view| view.backup_interval),
+            running: report.bootstrap_id.clone().map(|bootstrap_id| Running {
                 bootstrap_id,
                 term: survey.report.leader().map(|it| it.term),
                 restored_first: None,
@@ -98,7 +94,12 @@ impl Target {
     }
 }
 
-async fn open(session: &Session<'_>, source: &Path, target: &Target) -> Result<Catalog, Failure> {
+async fn open(
+    session: &Session<'_>,
+    options: &RestoreOptions,
+    source: &Path,
+    target: &Target,
+) -> Result<Catalog, Failure> {
     let needs_hosts = || {
         Failure::new(format!(
             "nothing was done: {} has the backups of a cluster. It needs hosts, and --groups in place of --group. Or name one file in it",
@@ -110,7 +111,7 @@ async fn open(session: &Session<'_>, source: &Path, target: &Target) -> Result<C
     }
 
     // A drill's own schedule may write there too. Its backups must not hide those that the operator wants to copy.
-    let cluster = (!session.overrides().any_cluster).then_some(target.cluster.as_str());
+    let cluster = (!options.any_cluster).then_some(target.cluster.as_str());
     match Catalog::of_lone_nodes(source, cluster).await {
         Err(_) if manifest::is_at(source) => Err(needs_hosts()),
         opened => opened.or_fail(|| format!("cannot restore {}", source.display())),
@@ -119,11 +120,11 @@ async fn open(session: &Session<'_>, source: &Path, target: &Target) -> Result<C
 
 async fn choose_backup(
     session: &Session<'_>,
+    options: &RestoreOptions,
     catalog: &Catalog,
     target: Target,
 ) -> Result<(History, Backup), Failure> {
-    let flags = session.overrides();
-    let at = flags.at.map(PointInTime::seconds);
+    let at = options.at.map(PointInTime::seconds);
 
     let wanted = [(target.group, Depth::All)].into_map();
     let histories = catalog.histories(wanted).await;
@@ -131,7 +132,7 @@ async fn choose_backup(
 
     let question = Question {
         running: &target.running.map(|it| (target.group, it)).into_map(),
-        from: flags.from.as_deref(),
+        from: options.from.as_deref(),
         wish: &|_, _| Wish {
             at,
             is_asked_for: true,
@@ -139,7 +140,7 @@ async fn choose_backup(
     };
     let source = question.narrow(&mut histories).map_err(Failure::new)?;
     if !session.is_for_program() {
-        let at = flags.at.and_then(PointInTime::note);
+        let at = options.at.and_then(PointInTime::note);
         for note in source.note.iter().chain(&at) {
             complain(format_args!("{note}"));
         }

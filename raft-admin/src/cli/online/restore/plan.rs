@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::{Extended, NodeReport};
+use super::RestoreOptions;
+use crate::api::NodeReport;
 use crate::backup::catalog::{
     Backup, Catalog, Choice, Depth, Histories, History, Question, Running, Source, Wish, choose,
 };
@@ -40,11 +41,12 @@ pub(super) struct Job<'a> {
 impl<'a> Plan<'a> {
     /// A continued restore has only its `pending` groups, with the backups that it has chosen at first.
     pub(super) async fn new(
+        options: &RestoreOptions,
         catalog: &Catalog,
         inventory: &'a Inventory<'a>,
         pending: Option<Vec<PendingGroup>>,
     ) -> Result<Self, Failure> {
-        let flags = inventory.session.overrides();
+        let selection = options.selection();
         let pending: Option<BTreeMap<_, _>> = pending.map(|all| {
             all.into_iter()
                 .map(|it| (it.subject, it.backup_time))
@@ -56,7 +58,7 @@ impl<'a> Plan<'a> {
             let chosen = pending.as_ref().and_then(|it| it.get(subject).copied());
             chosen
                 .filter(|time| *time > 0)
-                .or(flags.at.map(PointInTime::seconds))
+                .or(options.at.map(PointInTime::seconds))
         };
 
         let all = catalog
@@ -65,7 +67,7 @@ impl<'a> Plan<'a> {
             .map(|(id, label)| Candidate::new(*id, label));
         // The operator may mean a group that has no backup.
         let known = inventory.known();
-        let selected = flags.selection.choose_among(&Vec::from_iter(all), &known)?;
+        let selected = selection.choose_among(&Vec::from_iter(all), &known)?;
         let wanted = catalog
             .groups
             .iter()
@@ -88,12 +90,12 @@ impl<'a> Plan<'a> {
         let is_named = |of_name: &[History]| {
             of_name
                 .iter()
-                .any(|it| flags.selection.singles_out(candidate(&it.group)))
+                .any(|it| selection.singles_out(candidate(&it.group)))
         };
-        let running = running(inventory, &histories).await;
+        let running = running(inventory, &histories, selection.is_all()).await;
         let question = Question {
             running: &running,
-            from: flags.from.as_deref(),
+            from: options.from.as_deref(),
             wish: &|subject, of_name| Wish {
                 at: time_of(subject),
                 is_asked_for: is_named(of_name),
@@ -125,7 +127,7 @@ impl<'a> Plan<'a> {
                 }
                 Choice::Ambiguous(earlier, last) => ambiguous.push((earlier, last)),
                 Choice::Deleted(history) => {
-                    if flags.at.is_some() && history.group.destroyed_at.is_none() {
+                    if options.at.is_some() && history.group.destroyed_at.is_none() {
                         plan.warn("were deleted at an unknown time, and are restored only if --groups names them", &history.group);
                     }
                 }
@@ -140,7 +142,7 @@ impl<'a> Plan<'a> {
         }
 
         check_unambiguous(&ambiguous)?;
-        if pending.is_none() && flags.selection.is_all() {
+        if pending.is_none() && selection.is_all() {
             plan.keep_groups_restored_first(inventory);
         }
 
@@ -255,10 +257,13 @@ impl Job<'_> {
     }
 }
 
-/// The identities of the cluster's own groups.
-async fn running(inventory: &Inventory<'_>, histories: &Histories) -> BTreeMap<u64, Running> {
+/// The identities of the cluster's own groups. `is_whole` tells whether the restore is of all groups.
+async fn running(
+    inventory: &Inventory<'_>,
+    histories: &Histories,
+    is_whole: bool,
+) -> BTreeMap<u64, Running> {
     let Inventory { session, fleet, .. } = inventory;
-    let is_whole = session.overrides().selection.is_all();
 
     let mut running = BTreeMap::new();
     let mut add = |id: u64, bootstrap_id: Option<String>, last: Option<LastRestore>| {
@@ -280,11 +285,9 @@ async fn running(inventory: &Inventory<'_>, histories: &Histories) -> BTreeMap<u
     if inventory.directory.is_none() && histories.values().any(|it| it.len() > 1) {
         for group in inventory.groups.values() {
             if let Ok(leader) = group.leader(session, fleet).await
-                && let Ok(status) = session
-                    .look::<Extended<NodeReport>>(&leader.url, "/status")
-                    .await
+                && let Ok(status) = session.look::<NodeReport>(&leader.url, "/status").await
             {
-                add(group.id, status.more.bootstrap_id, None);
+                add(group.id, status.bootstrap_id, None);
             }
         }
     }

@@ -5,6 +5,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use serde::de::IgnoredAny;
 
+use super::RestoreOptions;
 use super::plan::{Job, candidate};
 use crate::backup::catalog::Catalog;
 use crate::backup::file::Header;
@@ -18,6 +19,7 @@ use crate::cli::online::too_old::{lacks_route, too_old};
 
 /// Fails if a group that lacks a voter cannot be restored. Whether it can depends on its state machine, which its leader knows.
 pub(super) async fn check_voters(
+    options: &RestoreOptions,
     inventory: &Inventory<'_>,
     catalog: &Catalog,
     jobs: &[Job<'_>],
@@ -42,7 +44,7 @@ pub(super) async fn check_voters(
                 && let Some((group, backup)) = job.existing.zip(job.backup.as_ref())
                 && let Some(mut header) = catalog.header(backup).await
             {
-                header.backup = session.overrides().apply(header.backup);
+                header.backup = options.apply(header.backup);
                 let leader = group.leader(session, fleet).await?;
                 ask(session, &leader.url, &header).await?;
             }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use axum::body::Body;
 
+use super::RestoreOptions;
 use super::identity;
 use super::reservations::Reservations;
 use super::upload;
@@ -40,6 +41,7 @@ pub(super) async fn find(session: &Session<'_>) -> Option<GroupRecord> {
 /// `read_file` gives the content of `file`, once for each attempt.
 pub(super) async fn replace(
     session: &Session<'_>,
+    options: &RestoreOptions,
     group: &GroupRecord,
     file: &Path,
     read_file: &(dyn Fn() -> Result<Body, Failure> + Sync),
@@ -55,7 +57,7 @@ pub(super) async fn replace(
     );
     let new = NewRestore::new(
         format!("group {} at {}", group.id, now()),
-        identity::command(file, vec![option], session.overrides()),
+        identity::command(file, vec![option], options),
         false,
     );
     let pending = PendingGroup::new(saved.subject(), 0);

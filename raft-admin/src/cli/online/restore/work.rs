@@ -7,6 +7,7 @@ use axum::body::Body;
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
+use super::RestoreOptions;
 use super::dropped_fields::Loader;
 use super::plan::Job;
 use super::readiness;
@@ -30,6 +31,7 @@ const CANNOT_CREATE: &str = "it does not exist, and the hosts have no directory:
                              `create-group` with its id and label";
 
 pub(super) struct Work<'a> {
+    pub(super) options: &'a RestoreOptions,
     pub(super) inventory: &'a Inventory<'a>,
     pub(super) catalog: &'a Catalog,
     pub(super) source: &'a Source,
@@ -51,7 +53,7 @@ impl Work<'_> {
     pub(super) async fn run(&self, jobs: &[Job<'_>], tally: &Tally) {
         let Inventory { session, fleet, .. } = self.inventory;
 
-        if session.overrides().selection.is_all() {
+        if self.options.selection().is_all() {
             self.record_destructions(jobs, tally).await;
         }
 
@@ -210,7 +212,7 @@ impl Work<'_> {
             .verify(&job.saved, backup)
             .await
             .map_err(rejected)?;
-        header.backup = self.inventory.session.overrides().apply(header.backup);
+        header.backup = self.options.apply(header.backup);
         Ok(Box::new(header))
     }
 

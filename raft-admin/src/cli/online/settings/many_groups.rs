@@ -8,29 +8,34 @@ use raft_core::Config;
 use serde_json::json;
 
 use super::{NewSetting, shown, sort_for_change, text, values_of};
-use crate::api::{Extended, SettingValues, SettingsChanged, SettingsReport, with_values};
+use crate::api::{SettingValues, SettingsChanged, SettingsReport, with_values};
 use crate::cli::bulk::Outcome;
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Session, for_node};
 use crate::cli::online::hosts::each::at_leaders;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::{Group, Inventory, Leader};
+use crate::cli::online::options::{BulkOptions, DryRun};
 use crate::cli::terminal::{Table, say_text};
 
 /// The groups that have a replica with each value of each setting.
 type Values = BTreeMap<String, BTreeMap<String, Vec<u64>>>;
 
-pub(crate) async fn settings(session: &Session<'_>, changes: &[NewSetting]) -> Result<(), Failure> {
-    let inventory = Inventory::selected(session).await?;
+pub(crate) async fn settings(
+    session: &Session<'_>,
+    options: &BulkOptions,
+    changes: &[NewSetting],
+) -> Result<(), Failure> {
+    let inventory = Inventory::selected(session, &options.selection()).await?;
     if changes.is_empty() {
-        show(&inventory).await?;
+        show(&inventory, options.dry_run).await?;
     } else {
-        change(&inventory, &values_of(changes)).await?;
+        change(&inventory, options.dry_run, &values_of(changes)).await?;
     }
     inventory.check_complete()
 }
 
-async fn show(inventory: &Inventory<'_>) -> Result<(), Failure> {
+async fn show(inventory: &Inventory<'_>, dry_run: DryRun) -> Result<(), Failure> {
     let values = RefCell::new(Values::new());
     let read = async |fleet: &Fleet, group: &Group, leader: Leader| {
         let reports = reports(inventory.session, fleet, group, &leader).await?;
@@ -49,6 +54,7 @@ async fn show(inventory: &Inventory<'_>) -> Result<(), Failure> {
     };
     let summary = at_leaders(
         inventory,
+        dry_run,
         inventory.tally("groups read"),
         "would be read",
         read,
@@ -69,20 +75,21 @@ async fn show(inventory: &Inventory<'_>) -> Result<(), Failure> {
         }
     }
 
-    let result = Extended {
-        base: &summary,
-        more: json!({ "settings": values }),
-    };
+    let result = summary.with("settings", json!(values));
     inventory
         .session
         .tell(&result, &format_args!("{table}\n{summary}"))?;
     summary.check()
 }
 
-async fn change(inventory: &Inventory<'_>, values: &SettingValues) -> Result<(), Failure> {
+async fn change(
+    inventory: &Inventory<'_>,
+    dry_run: DryRun,
+    values: &SettingValues,
+) -> Result<(), Failure> {
     let session = inventory.session;
     // A real run leaves this to the hosts, which may be of a later release.
-    if session.overrides().is_dry_run {
+    if dry_run.is_set {
         with_values(&Config::default(), values.clone()).map_err(Failure::new)?;
     }
 
@@ -101,6 +108,7 @@ async fn change(inventory: &Inventory<'_>, values: &SettingValues) -> Result<(),
     };
     let summary = at_leaders(
         inventory,
+        dry_run,
         inventory.tally("groups changed"),
         "would get these settings",
         change,

@@ -18,7 +18,7 @@ use crate::erased::{join_all, sort_by_key};
 
 /// A new value of a setting, as on a command line: `NAME=VALUE`.
 #[derive(Clone, Debug, PartialEq)]
-pub struct NewSetting {
+pub(crate) struct NewSetting {
     name: String,
     value: Value,
 }
@@ -215,7 +215,7 @@ fn parsed(text: &str) -> Value {
     }
 }
 
-/// The [`text`] of a value for a table. The API has a number for `auto`, which earlier releases can read.
+/// The [`text`] of a value for a table. The API has a number for `auto`.
 fn shown(name: &str, text: String) -> String {
     let config_with = |text: &str| {
         let values = SettingValues::from_iter([(name.to_owned(), parsed(text))]);

@@ -10,11 +10,16 @@ use crate::cli::online::client::{Miss, Session};
 use crate::cli::online::hosts::each::at_leaders;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::{Group, Inventory, Leader};
+use crate::cli::online::options::BulkOptions;
 use crate::health::MAJORITY_MAY_BE_WRONG;
 
 /// Posts to `route` of each selected group.
-pub(super) async fn verify(session: &Session<'_>, route: &str) -> Result<(), Failure> {
-    let inventory = Inventory::selected(session).await?;
+pub(super) async fn verify(
+    session: &Session<'_>,
+    options: &BulkOptions,
+    route: &str,
+) -> Result<(), Failure> {
+    let inventory = Inventory::selected(session, &options.selection()).await?;
     let tally = inventory.tally("groups with equal states");
     let has_mismatch = AtomicBool::new(false);
     let compare = async |_: &Fleet, _: &Group, leader: Leader| {
@@ -26,7 +31,14 @@ pub(super) async fn verify(session: &Session<'_>, route: &str) -> Result<(), Fai
             Err(Miss::Refused(Failure::new(found.to_string())))
         }
     };
-    let summary = at_leaders(&inventory, tally, "would be verified", compare).await;
+    let summary = at_leaders(
+        &inventory,
+        options.dry_run,
+        tally,
+        "would be verified",
+        compare,
+    )
+    .await;
 
     summary
         .conclude(session.is_for_program())

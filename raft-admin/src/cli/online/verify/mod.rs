@@ -5,8 +5,8 @@ mod many_groups;
 use clap::Args;
 use raft_core::node::Verification;
 
-use super::client::{AdminClient, block_on};
-use super::flags::ExtraFlags;
+use super::client::block_on;
+use super::options::BulkOptions;
 use crate::cli::failure::Failure;
 use crate::health::MAJORITY_MAY_BE_WRONG;
 
@@ -21,31 +21,28 @@ use crate::health::MAJORITY_MAY_BE_WRONG;
 /// After a release that drops or changes values, the majority can be wrong. Copy the data directory of a member that differs
 /// before you repair it.
 #[derive(Clone, Debug, Args)]
-#[command(args = ExtraFlags::of_many(), arg = ExtraFlags::of_dry_run())]
-pub struct Verify {
-    /// The nodes to ask.
+pub(crate) struct Verify {
     #[command(flatten)]
-    client: AdminClient,
+    options: BulkOptions,
 }
 
 impl Verify {
-    /// Carries out the command.
-    ///
-    /// # Errors
-    /// [`Failure`] if a member differs or was not compared, with its id.
-    pub fn run(&self) -> Result<(), Failure> {
+    pub(crate) fn run(&self) -> Result<(), Failure> {
         block_on(|| self.verify())?
     }
 
     async fn verify(&self) -> Result<(), Failure> {
-        let session = self.client.open().await?;
+        let session = self.options.open().await?;
         let route = match session.within() {
             // The result has to arrive before this command gives up.
             Some(within) => format!("/verify?within={}ms", within.as_millis() * 9 / 10),
             None => "/verify".to_owned(),
         };
-        if session.is_for_many_groups().await? {
-            return many_groups::verify(&session, &route).await;
+        if session
+            .is_for_many_groups(self.options.only_for_hosts())
+            .await?
+        {
+            return many_groups::verify(&session, &self.options, &route).await;
         }
         let found: Verification = session.command(&route, &()).await?;
         if found.is_unanimous() || session.is_for_program() {
