@@ -33,8 +33,8 @@ pub struct TransportName(&'static str);
 /// Environment variables override the keys of the section like any others, and its paths reach the provider as they are written.
 ///
 /// The record is the empty file `raft-store-NAME`, or `raft-store-NAME.host`; a built-in store is known by its main file, such as
-/// `raft.wal`. A store that a service opens without a name is recorded as `raft-store-unnamed`. To name it, register it, and set
-/// `store` in place of the call that opens it. [`StoreProvider::owns`] recognises the existing files, so they need no migration.
+/// `raft.wal`. A data directory without a record, or with `raft-store-unnamed`, opens with the registered store that
+/// [owns](StoreProvider::owns) its files, and needs no migration.
 ///
 /// ```
 /// use std::path::Path;

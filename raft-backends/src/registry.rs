@@ -27,7 +27,7 @@ pub(crate) const KEYS: &[&str] = &[
     "wal",
     "rocksdb",
 ];
-/// Stands for a store that a program opens by itself, in the record of a data directory.
+/// In the record of a data directory, stands for a store that a program has opened by itself. It is only read.
 pub(crate) const UNNAMED: &str = "unnamed";
 const NAME_BYTES_MAX: usize = 32;
 

@@ -203,7 +203,7 @@ impl StoreConfig {
                 ));
             }
 
-            let store = ManagedHost::new(store, catalog).in_charge_of(directory, rebuilds)?;
+            let store = ManagedHost::new(store, catalog, directory, rebuilds)?;
             Record::write(directory, self.name().as_str(), Role::Host)?;
             Ok(Box::new(store))
         })

@@ -43,7 +43,7 @@ pub(super) fn store_in(
         return Ok(wrapper.or_else(|| kinds.find(|name| name.as_str() == built_in)));
     }
 
-    // A program may open its store without a record, as all did before 0.1.4.
+    // A program may have opened its store by itself, with no record or with that of an unnamed store.
     let names = names_in(directory).map_err(failed)?;
     let has_engine = names.iter().any(|name| store_of(name).is_some());
     let is_used = record.is_some() || has_engine || has_foreign_store(directory).map_err(failed)?;

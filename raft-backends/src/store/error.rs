@@ -66,7 +66,7 @@ pub enum OpenError {
     },
     /// The directory holds a store without a name, whose files no registered store owns.
     #[error(
-        "{} holds a store that a program has opened by itself, as with `Service::stores` or `DirectoryPerGroup`: \
+        "{} holds a store that a program has opened by itself, as with `DirectoryPerGroup`: \
          register that store (`register_store`) to run on it, or to `inspect`, `recover` or `migrate` it. To start without its \
          data, choose an empty directory",
         .directory.display()
@@ -75,19 +75,6 @@ pub enum OpenError {
     Unnamed {
         /// The directory of the store.
         directory: PathBuf,
-    },
-    /// The program has opened an empty store by itself, beside one that has data.
-    #[error(
-        "{} holds a {found} store, and the program's own store is empty: register that one (`register_store`), and move \
-         the data to it first (`migrate`)",
-        .directory.display()
-    )]
-    #[non_exhaustive]
-    WouldHide {
-        /// The directory of the store.
-        directory: PathBuf,
-        /// The name of the store that has data.
-        found: String,
     },
 }
 

@@ -61,32 +61,24 @@ pub(super) struct ManagedHost {
     /// Kept for the host, because a store is asked for its catalog only once.
     catalog: Cell<Option<Vec<(GroupId, Bytes)>>>,
     may_repair: bool,
-    directory: Option<PathBuf>,
+    directory: PathBuf,
     _lock: Option<DirectoryLock>,
 }
 
 impl ManagedHost {
-    pub(super) fn new(store: Box<dyn HostStore>, catalog: Vec<(GroupId, Bytes)>) -> Self {
-        Self {
-            catalog: Cell::new(Some(catalog)),
-            may_repair: store.may_repair(),
-            directory: store.directory(),
-            store,
-            _lock: None,
-        }
-    }
-
-    /// Locks the data directory as [`lock_for`] does, and lets the configuration decide about repairs.
-    pub(super) fn in_charge_of(
-        self,
+    /// Locks the data directory as [`lock_for`] does. `may_repair` comes from the configuration.
+    pub(super) fn new(
+        store: Box<dyn HostStore>,
+        catalog: Vec<(GroupId, Bytes)>,
         directory: &Path,
         may_repair: bool,
     ) -> Result<Self, StoreError> {
         Ok(Self {
+            store,
+            catalog: Cell::new(Some(catalog)),
             may_repair,
-            directory: Some(directory.to_owned()),
+            directory: directory.to_owned(),
             _lock: lock_unless_held(directory)?,
-            ..self
         })
     }
 }
@@ -130,7 +122,7 @@ impl HostStore for ManagedHost {
     }
 
     fn directory(&self) -> Option<PathBuf> {
-        self.directory.clone()
+        Some(self.directory.clone())
     }
 
     fn space_meter(&self) -> Option<SpaceMeter> {

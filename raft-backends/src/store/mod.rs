@@ -5,7 +5,6 @@ mod detect;
 mod error;
 mod managed;
 mod record;
-mod unnamed;
 
 pub use config::StoreConfig;
 pub use error::OpenError;

@@ -174,29 +174,36 @@ fn the_files_of_an_application_are_not_a_store() {
 }
 
 #[test]
-fn a_store_without_a_name_never_hides_data_and_is_never_hidden() {
-    let places = [(); 3].map(|()| tempdir().unwrap());
-    let [node, host, new] = places
-        .each_ref()
-        .map(|place| StoreConfig::new(StoreKind::Wal, place.path()));
-    let own =
-        |beside: &StoreConfig| StoreConfig::new(StoreKind::Redb, beside.directory.join("own"));
+fn a_store_that_is_recorded_as_unnamed_is_never_hidden_and_opens_once_it_is_registered() {
+    for (is_host, suffix) in [(false, ""), (true, ".host")] {
+        let place = tempdir().unwrap();
+        let path = |name: &str| place.path().join(name);
+        let own = nested(place.path());
+        let wal = StoreConfig::new(StoreKind::Wal, place.path());
 
-    // The function may open the very store that is there, new or used.
-    drop(node.open().unwrap());
-    use_as_node(node.open_unnamed(|| node.open()).unwrap());
-    use_as_host(host.open_unnamed_host(|| host.open_host()).unwrap());
-    assert_fails(node.open_unnamed(|| own(&node).open()), "migrate");
-    assert_fails(host.open_unnamed_host(|| own(&host).open_host()), "migrate");
-    let reopened = host.open_unnamed_host(|| host.open_host()).unwrap();
-    assert_eq!(reopened.catalog().unwrap().len(), 2);
+        if is_host {
+            use_as_host(Nested.open_host(place.path()).unwrap());
+        } else {
+            use_as_node(Nested.open(place.path()).unwrap());
+        }
+        let record = path(&format!("raft-store-unnamed{suffix}"));
+        fs::write(&record, "").unwrap();
 
-    // An earlier release has let the program run beside the old data.
-    use_as_node(own(&node).open().unwrap());
-    node.open_unnamed(|| own(&node).open()).unwrap();
+        // No registered store owns the files under this name.
+        fs::rename(path(FOLDER), path("unknown")).unwrap();
+        assert_fails(wal.open(), "register that store");
+        assert_fails(wal.open_host(), "register that store");
+        fs::rename(path("unknown"), path(FOLDER)).unwrap();
 
-    use_as_node(new.open_unnamed(|| own(&new).open()).unwrap());
-    assert_fails(new.open(), "migrate");
+        if is_host {
+            assert_eq!(own.open_host().unwrap().catalog().unwrap().len(), 2);
+        } else {
+            let stores = own.open().unwrap();
+            assert!(Identity::load(stores.stable.as_ref()).unwrap().is_some());
+        }
+        assert!(!record.exists());
+        assert!(path(&format!("raft-store-nested{suffix}")).exists());
+    }
 }
 
 #[test]
