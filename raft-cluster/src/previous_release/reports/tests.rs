@@ -127,9 +127,11 @@ fn current_groups() -> Vec<Vec<NodeView>> {
     ];
     for (kind, _) in super::CONDITION_EVENTS {
         let mut nodes = healthy();
-        nodes[1]
-            .conditions
-            .push(NodeCondition::new(kind, "a reason".into()));
+        nodes[1].conditions.push(NodeCondition {
+            kind,
+            text: "a reason".into(),
+            since: (kind == ConditionKind::TlsRejected).then_some(7),
+        });
         add_condition_events(&mut nodes[1]);
         groups.push(nodes);
     }
