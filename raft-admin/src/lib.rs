@@ -63,7 +63,7 @@ pub mod signals;
 pub use cli::config_source;
 #[cfg(feature = "certs")]
 pub use cli::offline::certs;
-pub use cli::offline::{DescribeCommand, OfflineCommand, WithConfig, inspect, migrate, recover};
+pub use cli::offline::{DescribeCommand, OfflineCommand, WithConfig};
 #[cfg(feature = "client")]
 #[doc(hidden)]
 pub use cli::online;

@@ -8,9 +8,9 @@ mod config_option;
 mod find_group;
 mod hosted;
 mod hosted_salvage;
-pub mod inspect;
-pub mod migrate;
-pub mod recover;
+mod inspect;
+mod migrate;
+mod recover;
 mod salvage;
 mod staged;
 
@@ -118,9 +118,9 @@ impl OfflineCommand {
 
     fn run_on(&self, settings: &StoreSettings, describe: DescribeCommand) -> Result<(), Failure> {
         match self {
-            Self::Inspect(options) => inspect::run_on(options, settings, describe),
-            Self::Migrate(options) => migrate::run_on(options, settings),
-            Self::Recover(options) => recover::run_on(options, settings),
+            Self::Inspect(options) => inspect::run(options, settings, describe),
+            Self::Migrate(options) => migrate::run(options, settings),
+            Self::Recover(options) => recover::run(options, settings),
             #[cfg(feature = "certs")]
             Self::Certs(options) => certs::run(options),
         }

@@ -20,7 +20,7 @@ pub type DescribeCommand = fn(&[u8]) -> Option<String>;
 
 /// Entries from `from` to before `to`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Range {
+pub(super) struct Range {
     from: u64,
     to: u64,
 }

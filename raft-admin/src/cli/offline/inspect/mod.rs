@@ -36,23 +36,23 @@ pub struct InspectOptions {
     /// The directory of a node or a host, or a store that was set aside in it (`damaged-1`). The node must be stopped; it cannot start
     /// while this runs. Or a backup file or folder, which is verified; - reads a file from standard input. Or the copy of a
     /// deleted replica (`set-aside/7-1`), also while its host runs.
-    pub directory: PathBuf,
+    pub(super) directory: PathBuf,
     /// A built-in store backend. Default: the store that the directory records, which may also be a registered one.
     #[arg(long)]
-    pub store: Option<StoreKind>,
+    store: Option<StoreKind>,
     /// The id or the name of a group, in the directory of a host or of nodes that share a log. For a host, the default lists
     /// all groups, and describes group 0 if there is one.
     #[arg(long)]
     group: Option<GroupRef>,
     /// Read the snapshots too, and verify every checksum. The log is always read and verified.
     #[arg(long)]
-    pub verify: bool,
+    verify: bool,
     /// Print these entries: FROM..TO, the last one not included, or a single index.
     #[arg(long)]
-    pub entries: Option<Range>,
+    entries: Option<Range>,
     /// Print JSON, for programs.
     #[arg(long)]
-    pub json: bool,
+    json: bool,
 }
 
 /// Reads the directory or the backup file, and prints its contents. `describe` describes single commands.
@@ -60,11 +60,7 @@ pub struct InspectOptions {
 /// # Errors
 /// [`Failure`] if a node has the directory open, there is no store, or data is corrupt. The report about the
 /// intact data is printed all the same.
-pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Failure> {
-    run_on(options, &StoreSettings::default(), describe)
-}
-
-pub(super) fn run_on(
+pub(super) fn run(
     options: &InspectOptions,
     settings: &StoreSettings,
     describe: DescribeCommand,

@@ -58,11 +58,7 @@ struct Report {
 ///
 /// # Errors
 /// [`Failure`], with the remedy. It is always safe to repeat the move.
-pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
-    run_on(options, &StoreSettings::default())
-}
-
-pub(super) fn run_on(options: &MigrateOptions, settings: &StoreSettings) -> Result<(), Failure> {
+pub(super) fn run(options: &MigrateOptions, settings: &StoreSettings) -> Result<(), Failure> {
     let absolute = |path: &Path| {
         let named = || format!("cannot use {}", path.display());
         std::path::absolute(path).or_fail(named)

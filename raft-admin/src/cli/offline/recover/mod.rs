@@ -102,11 +102,7 @@ pub struct RecoverOptions {
 ///
 /// # Errors
 /// [`Failure`] if the stores or the files cannot be used, or do not belong together.
-pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
-    run_on(options, &StoreSettings::default())
-}
-
-pub(super) fn run_on(options: &RecoverOptions, settings: &StoreSettings) -> Result<(), Failure> {
+pub(super) fn run(options: &RecoverOptions, settings: &StoreSettings) -> Result<(), Failure> {
     if Remains::is_set_aside(&options.directory) {
         return Err(Failure::new(format!(
             "{} was set aside by a rebuild: name the node's directory around it, and it is read too",
