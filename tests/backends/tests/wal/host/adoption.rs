@@ -1,7 +1,5 @@
 //! A host adopts the directory of lone nodes, and they no longer open it.
 
-#![expect(deprecated, reason = "`open_groups` must keep working")]
-
 use std::collections::BTreeMap;
 use std::fs;
 
@@ -10,9 +8,10 @@ use raft_conformance::{directory, entries_after};
 use raft_core::Identity;
 use raft_core::id::{ChainLink, GroupId, Incarnation, NodeId};
 use raft_core::store::{DirectoryPerGroup, StableKey, StableRecord, StoreError, Stores};
-use raft_store_wal::{open_groups, open_host, open_or_rebuild, open_read_only, rebuild};
+use raft_store_wal::{open_host, open_or_rebuild, open_read_only, rebuild};
 
 use super::model::{Contents, Model, contents, write_snapshot};
+use super::shared_log::copy_of;
 use crate::used::{SMALL, Used, VOTE, append, change, open_small, segments, small};
 
 pub(super) fn identity(group: u64) -> Identity {
@@ -25,7 +24,7 @@ pub(super) fn identity(group: u64) -> Identity {
     }
 }
 
-fn fill(mut stores: Stores, group: u64) -> Contents {
+pub(super) fn fill(mut stores: Stores, group: u64) -> Contents {
     identity(group).save(stores.stable.as_mut()).expect("save");
     stores.stable.set(StableKey::HardState, VOTE).expect("set");
     let entries = entries_after(ChainLink::ORIGIN, group + 1, 9);
@@ -63,33 +62,18 @@ fn an_adoption_that_has_moved_the_snapshots_is_repeated() {
 }
 
 #[test]
-fn all_groups_of_a_shared_log_are_adopted_except_empty_ones() {
-    let directory = directory();
-    let groups = open_groups(directory.path(), &small()).expect("open");
-    let open = |group| groups.open(GroupId::new(group)).expect("open");
-    let filled = BTreeMap::from([1, 257].map(|group| (group, fill(open(group), group))));
-    drop((open(0), open(5)));
-    let in_use = open_host(directory.path(), &small());
+fn the_directory_of_a_running_lone_node_is_not_adopted() {
+    let used = Used::new(3);
+    let _stores = used.open();
+    let in_use = open_host(used.path(), &small());
     assert!(matches!(in_use, Err(StoreError::InUse { .. })));
-    drop(groups);
-    assert_eq!(
-        contents(&mut open_host(directory.path(), &small()).expect("open")),
-        filled
-    );
 }
 
 #[test]
 fn a_directory_that_cannot_be_adopted_is_unchanged() {
-    let twice = directory();
-    let groups = open_groups(twice.path(), &small()).expect("open");
-    for key in [0, 7] {
-        fill(groups.open(GroupId::new(key)).expect("open"), 7);
-    }
+    let twice = copy_of("shared-twice");
     let per_group = directory();
-    drop((
-        groups,
-        DirectoryPerGroup::new(per_group.path(), open_small).expect("open"),
-    ));
+    drop(DirectoryPerGroup::new(per_group.path(), open_small).expect("open"));
     let corrupt = Used::new(3);
     change(&corrupt.newest(), |bytes| bytes[4096 + 50] ^= 1);
     let held = Used::new(3);
@@ -170,7 +154,7 @@ fn lone_nodes_reject_the_directory_of_a_host_and_leave_it_alone() {
     model.close();
     let before = read_files(&path).expect("the files");
     for result in [
-        open_groups(&path, &config).map(drop),
+        open_small(&path).map(drop),
         open_or_rebuild(&path, &config).map(drop),
         open_read_only(&path).map(drop),
         rebuild(&path, &config, "a test").map(drop),
@@ -182,7 +166,7 @@ fn lone_nodes_reject_the_directory_of_a_host_and_leave_it_alone() {
         );
     }
     assert!(read_files(&path).expect("the files") == before);
-    // The first releases do not look at that file.
+    // The segments show the format too.
     fs::remove_file(path.join("raft-format-3")).expect("remove");
     assert!(matches!(
         open_or_rebuild(&path, &config),

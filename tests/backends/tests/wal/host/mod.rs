@@ -7,3 +7,5 @@ mod hosts;
 mod model;
 mod scale;
 mod segments;
+mod shared_log;
+mod shared_writer;
