@@ -8,7 +8,7 @@ use raft_core::id::{LogId, LogIndex, Term};
 use raft_core::internal::sim::Groups;
 use raft_core::memory::MemoryHostStores;
 use raft_core::transport::Inbound;
-use raft_test_support::{group, id, members};
+use raft_test_support::{cluster_test, group, id, members};
 
 use crate::fuzzing::host::{Io, pass, start};
 use crate::node::load_progress::Log;
@@ -50,8 +50,11 @@ fn invitation() -> Vec<u8> {
     codec::encode("notice", &(2_u64, 3_u32, origin)).unwrap()
 }
 
-#[test]
-fn a_host_of_revision_0_is_reported_once_and_gets_no_link_until_its_upgrade() {
+#[cluster_test(
+    host = "only hosts have links",
+    memory = "it needs only a process with its own log"
+)]
+async fn a_host_of_revision_0_is_reported_once_and_gets_no_link_until_its_upgrade() {
     let log = Log::collect();
     let mut host = waiting_host();
 
