@@ -242,7 +242,11 @@ async fn a_lone_node_and_hosts_of_one_group_find_each_others_apis() {
     let _server = serve(listener, router(lone, options.others([site.url(1)])));
     for url in [url, format!("{}/groups/7", site.url(2))] {
         let url = format!("{url}/cluster");
-        let has_all = |text: &String| text.matches("\"group\":7").count() == 3;
+        let has_all = |text: &String| {
+            let reports = text.matches(r#""group":7,"incarnation""#).count();
+            let hosts = text.matches(r#""group":7,"conditions""#).count();
+            (reports, hosts) == (3, 2)
+        };
         until(async || fetch(&HttpClient::new(), &url).await.1, has_all).await;
     }
 }

@@ -170,7 +170,7 @@ async fn a_host_announces_itself_to_a_lone_node_that_knows_no_url() {
         format!("{url}/cluster"),
         format!("{host_url}/groups/7/cluster"),
     ] {
-        let has_both = |text: &String| text.matches("\"group\":7").count() == 2;
+        let has_both = |text: &String| text.matches(r#""group":7,"incarnation""#).count() == 2;
         until(async || fetch(&HttpClient::new(), &url).await.1, has_both).await;
     }
 }
