@@ -13,7 +13,7 @@ cd "$(dirname "$0")/.."
 slowest=(
   # Long procedures with real processes.
   operating:: deploy:: matrix:: links:: wrong_majority:: tenants:: shards:: sqlite::cluster:: linearizable:: bench:: own_backends::
-  released:: released_data:: releases::
+  contract:: released_data:: releases::
   # Clusters of many hosts.
   whole_cluster:: simulation::cluster:: simulation::large_state::
   # Thousands of repetitions, or minutes of heartbeats on a paused clock.

@@ -19,6 +19,8 @@ mod changes;
 mod cluster;
 mod commands;
 mod common;
+#[cfg(all(feature = "wal", feature = "tls"))]
+mod contract;
 mod demo;
 #[cfg(all(feature = "wal", feature = "tls"))]
 mod deploy;
@@ -60,8 +62,6 @@ mod processes;
 mod proxy;
 mod readme;
 mod recovery;
-#[cfg(all(feature = "wal", feature = "tls"))]
-mod released;
 #[cfg(all(feature = "wal", feature = "redb"))]
 mod released_data;
 mod reload;

@@ -1,4 +1,4 @@
-//! The programs keep everything that a release has offered to scripts and clients.
+//! The programs keep everything that the latest release offers to scripts and clients.
 //!
 //! Each test notes what the real programs offer, one item on a line, and compares it with a list in this folder.
 //! Additions pass. At a release, `RECORD_RELEASE=1` adds them to the lists. `keys.toml` is extended by hand.
@@ -50,7 +50,7 @@ impl Offered {
     /// Fails with every line of this list that is not offered.
     #[track_caller]
     fn includes(mut self, list: &str) {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/e2e/released");
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/e2e/contract");
         let path = folder.join(list);
         let released = fs::read_to_string(&path).unwrap();
         if std::env::var_os("RECORD_RELEASE").is_some() {
