@@ -94,8 +94,8 @@ async fn stop_during_change(mixed: &Mixed<'_>, leader: u64) {
         let _ = nodes
             .send(1, &transfer, Some(&json!({ "to": leader })))
             .await;
-        let cluster = nodes.send(1, &format!("{}/cluster", mixed.routes), None);
-        let found = cluster.await?["leader"].clone();
+        let path = format!("{}/cluster", mixed.routes);
+        let found = nodes.send(1, &path, None).await?["leader"].clone();
         (found == leader).then_some(()).ok_or(found.to_string())
     };
     nodes.repeat(is_led).await;
