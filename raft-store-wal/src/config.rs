@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 pub struct WalConfig {
     /// The approximate size of a segment file. The space of purged entries is reclaimed one file at a
-    /// time, and opening the store reads one file at a time into memory. A file into which an idle group was copied
+    /// time, and opening the store reads one file at a time into memory. A file into which idle entries were copied
     /// can be six times as large. Default: 16 MiB.
     pub segment: ByteSize,
     /// The largest number of purged files that are kept for recycling. A recycled file needs half the writes of a new one.

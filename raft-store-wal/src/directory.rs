@@ -18,7 +18,7 @@ use crate::wal::Wal;
 use crate::writer;
 use crate::writer::synced_file::sync_and_evict;
 
-/// The directories of other groups' snapshots have names that begin with this.
+/// In a shared log, the directories of further groups' snapshots have names that begin with this.
 const PREFIX: &str = "snapshots-";
 
 pub(crate) struct Segments;

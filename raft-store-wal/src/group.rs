@@ -1,4 +1,4 @@
-//! One group's part of the log, on which its log store and its stable store run.
+//! The engine on which the log store and the stable store of a lone node run.
 
 use std::ops::Range;
 use std::sync::{Arc, Weak};
@@ -12,15 +12,14 @@ use raft_core::store::{LogBounds, LogReader, StoreError, WriteBuffer};
 use raft_storage_common::{Engine, StableUpdate, upgrade};
 
 use crate::reader::{SpanReader, read_changing};
-use crate::state::GroupLog;
+use crate::state::{FIRST_GROUP, GroupLog};
 use crate::wal::Wal;
 use crate::writer::draft::Draft;
 
-/// A group of an open log.
+/// The only group of an open log.
 #[derive(Debug)]
 pub(crate) struct Group {
     wal: Arc<Wal>,
-    id: GroupId,
     /// The outline that the opening has made. Empty once it was taken, or the log has changed.
     outline: Mutex<LogOutline>,
 }
@@ -34,10 +33,9 @@ struct GroupReader {
 }
 
 impl Group {
-    /// The group `id`, which is in the log.
-    pub(crate) fn new(wal: Arc<Wal>, id: GroupId) -> Self {
-        let outline = Mutex::new(wal.take_outline(id));
-        Self { wal, id, outline }
+    pub(crate) fn new(wal: Arc<Wal>) -> Self {
+        let outline = Mutex::new(wal.take_outline());
+        Self { wal, outline }
     }
 
     fn take_outline(&self) -> LogOutline {
@@ -47,8 +45,8 @@ impl Group {
     fn group_reader(&self) -> GroupReader {
         GroupReader {
             wal: Arc::downgrade(&self.wal),
-            log: self.wal.look(self.id, |group| Arc::clone(&group.published)),
-            spans: SpanReader::new(self.id),
+            log: self.wal.look(|group| Arc::clone(&group.published)),
+            spans: SpanReader::new(FIRST_GROUP),
         }
     }
 }
@@ -59,13 +57,13 @@ impl Engine for Group {
     }
 
     fn group(&self) -> GroupId {
-        self.id
+        FIRST_GROUP
     }
 
     fn load(&self) -> Result<(LogBounds, StableRecords), StoreError> {
         Ok(self
             .wal
-            .look(self.id, |group| (group.log.bounds, group.stable.clone())))
+            .look(|group| (group.log.bounds, group.stable.clone())))
     }
 
     fn commit(
@@ -74,7 +72,7 @@ impl Engine for Group {
         log: Option<&WriteBuffer>,
         stable: Option<StableUpdate>,
     ) -> Result<(), StoreError> {
-        let mut draft = Draft::new(self.id);
+        let mut draft = Draft::default();
         if let Some(stable) = stable {
             draft.set_stable(self.place(), stable)?;
         }

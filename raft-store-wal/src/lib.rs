@@ -18,7 +18,6 @@ mod config;
 mod directory;
 mod format;
 mod group;
-mod groups;
 mod host;
 mod open;
 mod read_only;
@@ -30,11 +29,6 @@ mod wal;
 mod writer;
 
 pub use config::WalConfig;
-#[expect(
-    deprecated,
-    reason = "released programs import `open_groups` from here"
-)]
-pub use groups::{WalGroups, open_groups};
 pub use host::open::{open_host, open_host_or_rebuild};
 pub use host::read_only::{open_host_read_only, peek_at_host};
 pub use host::store::WalHostStore;

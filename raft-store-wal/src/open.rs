@@ -1,12 +1,15 @@
 //! Opens and rebuilds the stores of a single group.
 
 use std::path::Path;
+use std::sync::Arc;
 
-use raft_core::store::{StoreError, Stores};
+use raft_core::internal::stores::{WriteSize, with_reserve};
+use raft_core::store::{FileSnapshotStore, StoreError, Stores};
+use raft_storage_common::stores;
 
 use crate::config::WalConfig;
-use crate::directory::Segments;
-use crate::groups::open_directory;
+use crate::directory::{Segments, open_log, snapshots_of};
+use crate::group::Group;
 use crate::state::FIRST_GROUP;
 
 /// Opens the stores in `directory` with default settings; creates them if it is new.
@@ -15,7 +18,8 @@ use crate::state::FIRST_GROUP;
 ///
 /// # Errors
 /// [`StoreError::InUse`] if another process has the directory open, [`StoreError::Damaged`] if a file in it
-/// has changed or is missing, [`StoreError::Io`].
+/// has changed or is missing, [`StoreError::Misuse`] for a log that several groups share, which only
+/// [`open_host`](crate::open_host) continues, [`StoreError::Io`].
 pub fn open(directory: impl AsRef<Path>) -> Result<Stores, StoreError> {
     open_with(directory, &WalConfig::default())
 }
@@ -25,11 +29,16 @@ pub fn open(directory: impl AsRef<Path>) -> Result<Stores, StoreError> {
 /// # Errors
 /// As [`open`].
 pub fn open_with(directory: impl AsRef<Path>, config: &WalConfig) -> Result<Stores, StoreError> {
-    open_directory(directory.as_ref(), config)?.open(FIRST_GROUP)
+    let directory = directory.as_ref();
+    let wal = with_reserve(directory, WriteSize::Small, || open_log(directory, config))?;
+    let snapshots = FileSnapshotStore::open(snapshots_of(directory, FIRST_GROUP))?;
+
+    let group = Arc::new(Group::new(Arc::new(wal)));
+    stores(group, Arc::new(snapshots.within(directory)))
 }
 
 raft_storage_common::rebuild_functions!(
-    /// [`StoreError::Misuse`] for a log that [several groups](crate::WalGroups) share.
+    /// [`StoreError::Misuse`] for a log that several groups share.
     WalConfig,
     |_| Segments
 );

@@ -27,7 +27,7 @@ pub fn open_read_only(directory: impl AsRef<Path>) -> Result<ReadOnlyStores, Sto
     open_group_read_only(directory, FIRST_GROUP)
 }
 
-/// As [`open_read_only`], for one of the [groups](crate::WalGroups) that share the log.
+/// As [`open_read_only`], for one group of a log that several lone nodes have shared.
 ///
 /// # Errors
 /// As [`open_read_only`], and [`StoreError::Misuse`] if the group is not in the log. The error names those that are.
@@ -44,16 +44,11 @@ pub fn open_group_read_only(
     check(&paths.main, &found.state)?;
     paths.check_watermark(mark_of(&found))?;
     if !found.state.holds(group) {
-        let groups: Vec<String> = found
-            .state
-            .groups()
-            .map(|(group, _)| group.to_string())
-            .collect();
         return Err(StoreError::Misuse {
             place: paths.place(),
             detail: format!(
                 "group {group} is not in this log, which holds the groups {}",
-                groups.join(", ")
+                found.state.list_groups()
             ),
         });
     }

@@ -119,11 +119,14 @@ fn keys_by_group(place: &str, state: &State) -> Result<BTreeMap<GroupId, GroupId
             .or(former.and_then(|it| it.identity))
             .map_or(key, |it| it.group);
         if let Some(other) = keys.insert(group, key) {
+            // The keys ascend, so `key` is never zero, which cannot be removed.
             return Err(StoreError::Misuse {
                 place: place.to_owned(),
                 detail: format!(
                     "the stores {other} and {key} both belong to group {group}, and a host has one replica of a group. \
-                     Remove one of them with `WalGroups::remove`, or keep using `open_groups`; the data is unchanged"
+                     Separate them with release 0.1.8, the last that writes a shared log: open the stores {key} with `open_groups`, \
+                     move them to an empty directory with `raft_core::migrate::migrate`, and then call `WalGroups::remove` \
+                     for {key}; the data is unchanged"
                 ),
             });
         }

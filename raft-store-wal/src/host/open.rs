@@ -32,9 +32,9 @@ use crate::writer::Writer;
 /// # Ok::<(), raft_core::store::StoreError>(())
 /// ```
 ///
-/// Reads and verifies the whole log. A directory of [`open`](crate::open) or [`open_groups`](crate::open_groups) is adopted
-/// with all its groups, which needs disk space for a copy of their entries. **That cannot be undone:** those functions and
-/// earlier releases reject the directory of a host.
+/// Reads and verifies the whole log. A directory of [`open`](crate::open), or one that several lone nodes have shared, is
+/// adopted with all its groups, which needs disk space for a copy of their entries. **That cannot be undone:** `open` rejects
+/// the directory of a host.
 ///
 /// # Errors
 /// [`StoreError::InUse`] if another process has the directory open, [`StoreError::Damaged`] if a file in it has changed or is

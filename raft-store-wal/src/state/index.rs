@@ -31,7 +31,7 @@ pub(crate) struct Span {
     pub(crate) offset: u64,
     /// The length, through the end of the last frame.
     pub(crate) length: u64,
-    /// The size of those frames without the frames of other groups between them.
+    /// The size of those frames without the padding or other frames between them.
     pub(crate) own_bytes: u64,
 }
 

@@ -19,7 +19,7 @@ use crate::state::index::{Index, Span};
 /// The group whose stores [`crate::open`] gives. It is in every log, also if others are.
 pub(crate) const FIRST_GROUP: GroupId = GroupId::new(0);
 
-/// The whole state except the entries themselves.
+/// The whole state except the entries themselves. Further groups occur only in a shared log, which is only read.
 #[derive(Debug)]
 pub(crate) struct State {
     groups: BTreeMap<GroupId, GroupState>,
@@ -71,6 +71,12 @@ impl State {
         self.groups.iter().map(|(group, state)| (*group, state))
     }
 
+    /// The IDs of all groups, for errors.
+    pub(crate) fn list_groups(&self) -> String {
+        let groups: Vec<String> = self.groups.keys().map(GroupId::to_string).collect();
+        groups.join(", ")
+    }
+
     /// Whether a group is here.
     pub(crate) fn holds(&self, group: GroupId) -> bool {
         self.groups.contains_key(&group)
@@ -86,26 +92,6 @@ impl State {
 
     pub(crate) fn group_mut(&mut self, group: GroupId) -> &mut GroupState {
         self.groups.entry(group).or_default()
-    }
-
-    /// Forgets a group. Its readers see an empty log.
-    pub(crate) fn remove(&mut self, group: GroupId) {
-        if let Some(mut removed) = self.groups.remove(&group) {
-            removed.log = GroupLog {
-                truncations: removed.log.truncations + 1,
-                ..GroupLog::default()
-            };
-            removed.publish();
-        }
-    }
-
-    /// The first segment that holds an entry.
-    pub(crate) fn first_segment(&self) -> Option<u64> {
-        let firsts = self
-            .groups
-            .values()
-            .map(|group| group.log.index.first_segment());
-        firsts.flatten().min()
     }
 
     /// Whether both have the same logs and stable records.
@@ -173,7 +159,7 @@ impl State {
             }
 
             match records.first() {
-                Some(record) if is_removed => self.remove(record.group),
+                Some(record) if is_removed => drop(self.groups.remove(&record.group)),
                 Some(record) => self.group_mut(record.group).log.locate(first, place),
                 None => {}
             }

@@ -1,4 +1,4 @@
-//! The changes of one group in a commit.
+//! The changes of a lone node in a commit.
 
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, GroupId, LogIndex};
@@ -8,12 +8,11 @@ use raft_core::store::{LogBounds, StoreError};
 
 use crate::format::blocks::Blocks;
 use crate::format::frame::{self, Kind};
+use crate::state::FIRST_GROUP;
 
-/// The changes of one group as frames that are not sealed yet. Its own thread makes them, while another group
-/// may be writing.
-#[derive(Debug)]
+/// The changes of a commit, as frames that are not sealed yet.
+#[derive(Debug, Default)]
 pub(crate) struct Draft {
-    pub(crate) group: GroupId,
     pub(crate) frames: Blocks,
     /// One for each frame, in order.
     pub(crate) parts: Vec<Part>,
@@ -21,8 +20,6 @@ pub(crate) struct Draft {
     pub(crate) stable: Option<StableRecords>,
     /// Whether entries at the beginning of the log are removed.
     pub(crate) purges: bool,
-    /// Whether the group is removed.
-    pub(crate) removes: bool,
 }
 
 /// The content of one frame.
@@ -42,18 +39,6 @@ const FRAME_BYTES: usize = 128 << 10;
 const OVERHEAD_BYTES: usize = 256;
 
 impl Draft {
-    /// A change of nothing.
-    pub(crate) fn new(group: GroupId) -> Self {
-        Self {
-            group,
-            frames: Blocks::default(),
-            parts: Vec::new(),
-            stable: None,
-            purges: false,
-            removes: false,
-        }
-    }
-
     /// Adds new stable records, with their encoded form.
     pub(crate) fn set_stable(
         &mut self,
@@ -61,18 +46,9 @@ impl Draft {
         (stable, sealed): (StableRecords, Vec<u8>),
     ) -> Result<(), StoreError> {
         let length = frame::put(self.frames.end(), |out| {
-            frame::put_record(out, Kind::Stable, self.group, |out| out.extend(sealed));
+            frame::put_record(out, Kind::Stable, FIRST_GROUP, |out| out.extend(sealed));
         });
         self.stable = Some(stable);
-        self.add(place, length, (None, None))
-    }
-
-    /// Removes the group.
-    pub(crate) fn remove(&mut self, place: &str) -> Result<(), StoreError> {
-        let length = frame::put(self.frames.end(), |out| {
-            frame::put_record(out, Kind::Removal, self.group, |_| {});
-        });
-        (self.removes, self.purges) = (true, true);
         self.add(place, length, (None, None))
     }
 
@@ -92,10 +68,9 @@ impl Draft {
                 last: now.last().map_or(bounds.last, |last| last.link()),
                 ..bounds
             };
-            let group = self.group;
             let length = frame::put(self.frames.end(), |out| {
-                put_log(out, group, bounds);
-                put_entries(out, group, now);
+                put_log(out, FIRST_GROUP, bounds);
+                put_entries(out, FIRST_GROUP, now);
             });
             let first = now.first().map(|first| first.index());
             self.add(place, length, (Some(bounds), first))?;

@@ -10,7 +10,6 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use raft_core::id::GroupId;
 use raft_core::internal::stores::{WriteSize, private_directory, with_reserve};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{StoreError, file_bytes, free_bytes, sync_directory};
@@ -20,7 +19,7 @@ use crate::format::blocks::{BLOCK_BYTES, Blocks};
 use crate::format::frame::{self, Mark};
 use crate::format::segment::{self, Head, next_salt};
 use crate::state::{Place, State};
-use crate::writer::draft::{Draft, Part};
+use crate::writer::draft::Draft;
 use crate::writer::room::Room;
 use crate::writer::spares::data_directory;
 use crate::writer::synced_file::SyncedFile;
@@ -52,14 +51,6 @@ pub(crate) struct Tail {
     pub(crate) end: u64,
     /// The [`frame::Header::check`] of the last frame.
     pub(crate) check: u32,
-}
-
-/// A frame that was written, for the index.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Written {
-    pub(crate) group: GroupId,
-    pub(crate) part: Part,
-    pub(crate) place: Place,
 }
 
 /// Room for 128 votes, each in a block of its own. A smaller segment has less.
@@ -114,23 +105,18 @@ impl Writer {
             .unwrap_or(bytes)
     }
 
-    /// Writes a commit durably. `state` is the state before it.
+    /// Writes a commit durably, and returns the places of its frames. `state` is the state before it.
     pub(crate) fn write(
         &mut self,
         commit: u64,
-        drafts: &mut [Draft],
+        draft: &mut Draft,
         state: &State,
-    ) -> Result<Vec<Written>, StoreError> {
-        let has_entries = drafts.iter().any(Draft::has_entries);
-        let parts: Vec<(GroupId, Part)> = drafts
-            .iter()
-            .flat_map(|draft| draft.parts.iter().map(|part| (draft.group, *part)))
-            .collect();
-        let lengths: Vec<usize> = parts.iter().map(|(_, part)| part.length).collect();
-        let mut frames = joined(drafts);
-        let places = self.write_frames(commit, &mut frames, &lengths, has_entries, Some(state))?;
-        let written = |((group, part), place)| Written { group, part, place };
-        Ok(parts.into_iter().zip(places).map(written).collect())
+    ) -> Result<Vec<Place>, StoreError> {
+        let has_entries = draft.has_entries();
+        let lengths: Vec<usize> = draft.parts.iter().map(|part| part.length).collect();
+        let mut frames = std::mem::take(&mut draft.frames);
+        frames.fill_block();
+        self.write_frames(commit, &mut frames, &lengths, has_entries, Some(state))
     }
 
     /// Writes frames of these lengths as one commit, durably, and returns their places. `frames` is whole blocks. A new
@@ -148,7 +134,7 @@ impl Writer {
         let is_full = end > self.limit && !uses_reserve;
         let alignment = BLOCK_BYTES as u64;
 
-        // A segment of an earlier version may end within a sector that holds acknowledged commits.
+        // A segment of version 1 or 2 may end within a sector that holds acknowledged commits.
         if is_full || self.head.alignment != alignment {
             let head = Head {
                 number: self.next_number()?,
@@ -202,7 +188,7 @@ impl Writer {
         let start = content.len();
         let put = frame::put(&mut content, |out| out.extend(records));
         if put.is_none() {
-            let detail = "the stable records of all groups exceed 4 GiB".to_owned();
+            let detail = "the stable records exceed 4 GiB".to_owned();
             return Err(StoreError::Misuse { place, detail });
         }
         self.previous = frame::seal(content.get_mut(start..).unwrap_or_default(), known);
@@ -417,20 +403,6 @@ fn failed(
 fn is_lack_of_space(error: &io::Error) -> bool {
     use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
     matches!(error.kind(), FileTooLarge | QuotaExceeded | StorageFull)
-}
-
-/// The frames of all drafts, one after the other, in whole blocks.
-fn joined(drafts: &mut [Draft]) -> Blocks {
-    let Some((first, others)) = drafts.split_first_mut() else {
-        return Blocks::default();
-    };
-    let mut joined = std::mem::take(&mut first.frames);
-    joined.reserve(others.iter().map(|draft| draft.frames.len()).sum());
-    for draft in others {
-        joined.end().extend_from_slice(&draft.frames);
-    }
-    joined.fill_block();
-    joined
 }
 
 /// Creates a new store with one segment. The directory is complete when this returns.

@@ -196,6 +196,28 @@ fn votes_alone_take_no_more_of_the_disk_however_many_there_are() {
     assert_eq!(vote.as_deref(), Some(VOTE));
 }
 
+/// No snapshot replaces the entries of a node that only votes. The second log is larger than a segment.
+#[test]
+fn idle_entries_do_not_keep_the_segments_that_votes_fill() {
+    for (count, segments_max) in [(1, 5), (100, 9)] {
+        let mut used = Used::new(3);
+        let mut stores = used.open();
+        used.append(&mut stores, 1, count, 1_000);
+
+        for term in 0..300 {
+            let vote = format!("term {term}");
+            let set = stores.stable.set(StableKey::HardState, vote.as_bytes());
+            set.expect("set");
+            let segments = used.segments().len();
+            assert!(segments <= segments_max, "{segments} after {term} votes");
+        }
+
+        stores.stable.set(StableKey::HardState, VOTE).expect("set");
+        drop(stores);
+        used.verify().expect("it opens");
+    }
+}
+
 /// A commit that is larger than a segment gets a file as large as it needs, once.
 #[test]
 fn the_file_of_a_large_commit_is_not_kept() {

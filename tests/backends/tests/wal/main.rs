@@ -6,7 +6,6 @@ mod conformance;
 mod crashes;
 mod damage;
 mod fuzzing;
-mod groups;
 mod growth;
 mod host;
 #[cfg(target_os = "linux")]
@@ -18,7 +17,6 @@ mod reading;
 mod refusals;
 #[path = "../shared/mod.rs"]
 mod shared;
-mod shared_log;
 mod small_segments;
 mod store;
 mod used;

@@ -1,6 +1,5 @@
 //! The bodies of the fuzz targets `wal` and `host_wal` in `fuzz/`, their seeds, and the replay of their inputs.
 
-#![expect(deprecated, reason = "`open_groups` must keep working")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
 #[path = "../../../../../raft-core/tests/it/fuzzing/harness.rs"]
@@ -19,17 +18,15 @@ use raft_core::entry::{Entry, Proposal};
 use raft_core::id::{ChainLink, GroupId, Term};
 use raft_core::store::{HostStore, StableKey, StableRecord, Stores};
 use raft_core::time::ClusterTime;
-use raft_store_wal::{WalGroups, open_groups, open_host};
+use raft_store_wal::{open_host, open_with};
 
 #[test]
 fn the_inputs_of_segments_find_no_fault() {
-    let entries = seed(|groups| {
-        let mut stores = groups.open(GroupId::new(0)).unwrap();
+    let entries = seed(|mut stores| {
         stores.stable.set(StableKey::HardState, b"vote").unwrap();
         append(&mut stores, 1);
     });
-    let cut = seed(|groups| {
-        let mut stores = groups.open(GroupId::new(0)).unwrap();
+    let cut = seed(|mut stores| {
         let first = append(&mut stores, 1);
         let second = append(&mut stores, 1);
         stores.log.truncate_suffix(second.id.index).unwrap();
@@ -37,16 +34,10 @@ fn the_inputs_of_segments_find_no_fault() {
         stores.log.purge_prefix(first).unwrap();
         append(&mut stores, 2);
     });
-    let groups = seed(|groups| {
-        for group in [0, 1, 2] {
-            append(&mut groups.open(GroupId::new(group)).unwrap(), 1);
-        }
-        groups.remove(GroupId::new(1)).unwrap();
-    });
+    // `seed-groups` is a shared log with a removed group. Nothing writes one, so only its file is replayed.
     let seeds = vec![
         ("entries".to_owned(), entries),
         ("truncated-and-purged".to_owned(), cut),
-        ("groups".to_owned(), groups),
     ];
     inputs::replay("wal", segments::run, &seeds);
 }
@@ -89,9 +80,9 @@ fn append(stores: &mut Stores, term: u64) -> ChainLink {
 }
 
 /// The input that stands for the segments that `fill` writes.
-fn seed(fill: impl FnOnce(&WalGroups)) -> Vec<u8> {
+fn seed(fill: impl FnOnce(Stores)) -> Vec<u8> {
     let directory = tempfile::tempdir().unwrap();
-    fill(&open_groups(directory.path(), &segments::config()).unwrap());
+    fill(open_with(directory.path(), &segments::config()).unwrap());
     input_of(directory.path())
 }
 

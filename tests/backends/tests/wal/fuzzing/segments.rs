@@ -6,8 +6,6 @@
 //!
 //! All checksums are repaired. Then the bits are flipped at the position, as a crash or a disk would do.
 
-#![expect(deprecated, reason = "`open_groups` must keep working")]
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -15,11 +13,11 @@ use std::path::Path;
 use raft_core::entry::{Entry, Proposal};
 use raft_core::id::GroupId;
 use raft_core::store::{
-    DirectoryLock, LogBounds, StableKey, StoreError, Stores, Watermark, records,
+    DirectoryLock, HostStore as _, LogBounds, StableKey, StoreError, Stores, Watermark, records,
 };
 use raft_core::time::ClusterTime;
 use raft_core::units::ByteSize;
-use raft_store_wal::{WalConfig, open_group_read_only, open_groups};
+use raft_store_wal::{WalConfig, open_host, open_read_only, open_with};
 use tempfile::TempDir;
 
 use super::harness::{fit_length, number, put_checksum, repair_entries};
@@ -72,35 +70,61 @@ pub(crate) fn config() -> WalConfig {
 }
 
 fn check(directory: &Path) -> bool {
-    let looked = open_group_read_only(directory, GroupId::new(0)).map(|stores| stores.bounds());
-    let groups = match open_groups(directory, &config()) {
-        Ok(groups) => groups,
+    let looked = open_read_only(directory).map(|stores| stores.bounds());
+    let mut stores = match open_with(directory, &config()) {
+        Ok(stores) => stores,
+        Err(StoreError::Misuse { .. }) => return check_shared(directory, looked.unwrap()),
         Err(error) => {
             let is_named = error.is_damage() || matches!(error, StoreError::Format { .. });
             assert!(is_named && looked.is_err(), "{error}");
             return false;
         }
     };
-    let (mut expected, mut is_whole) = (Vec::new(), true);
-    for group in groups.groups() {
-        let mut stores = groups.open(group).unwrap();
-        let mut found = contents(&stores);
-        if group.get() == 0 {
-            assert_eq!(found.bounds, *looked.as_ref().unwrap());
+
+    let mut expected = contents(&stores);
+    assert_eq!(expected.bounds, looked.unwrap());
+    if let Err(error) = write_more(&mut stores, &mut expected) {
+        assert!(error.is_damage(), "{error}");
+        return false;
+    }
+    drop(stores);
+
+    let stores = open_with(directory, &config()).unwrap();
+    assert_eq!(contents(&stores), expected);
+    expected.entries.is_some()
+}
+
+/// Only a host continues a log that several groups share. `first` are the bounds of its group zero.
+fn check_shared(directory: &Path, first: LogBounds) -> bool {
+    let mut host = match open_host(directory, &config()) {
+        Ok(host) => host,
+        Err(error) => {
+            // The adoption reads every entry and every identity, so it can reject more than a reader does.
+            assert!(!matches!(error, StoreError::Io { .. }), "{error}");
+            return false;
         }
+    };
+
+    let mut expected = Vec::new();
+    let mut has_first = first == LogBounds::default();
+    for (group, _) in host.catalog().unwrap() {
+        let mut stores = host.open(group).unwrap();
+        let mut found = contents(&stores);
+        has_first |= found.bounds == first;
         if let Err(error) = write_more(&mut stores, &mut found) {
             assert!(error.is_damage(), "{error}");
             return false;
         }
-        is_whole &= found.entries.is_some();
         expected.push((group, found));
     }
-    drop(groups);
-    let groups = open_groups(directory, &config()).unwrap();
-    let read = |group| (group, contents(&groups.open(group).unwrap()));
-    let found: Vec<_> = groups.groups().into_iter().map(read).collect();
-    assert_eq!(found, expected);
-    is_whole
+    assert!(has_first);
+    drop(host);
+
+    let mut host = open_host(directory, &config()).unwrap();
+    for (group, expected) in &expected {
+        assert_eq!(&contents(&host.open(*group).unwrap()), expected);
+    }
+    expected.iter().all(|(_, found)| found.entries.is_some())
 }
 
 pub(crate) fn contents(stores: &Stores) -> Contents {

@@ -24,7 +24,7 @@ pub(super) fn identity(group: u64) -> Identity {
     }
 }
 
-pub(super) fn fill(mut stores: Stores, group: u64) -> Contents {
+fn fill(mut stores: Stores, group: u64) -> Contents {
     identity(group).save(stores.stable.as_mut()).expect("save");
     stores.stable.set(StableKey::HardState, VOTE).expect("set");
     let entries = entries_after(ChainLink::ORIGIN, group + 1, 9);
@@ -81,6 +81,7 @@ fn a_directory_that_cannot_be_adopted_is_unchanged() {
     let cases = [
         (held.path(), "snapshots"),
         (twice.path(), "both belong to group 7"),
+        (twice.path(), "open the stores 7 with"),
         (per_group.path(), "DirectoryPerGroup"),
         (corrupt.path(), "corrupt"),
     ];

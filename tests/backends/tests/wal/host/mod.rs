@@ -8,4 +8,3 @@ mod model;
 mod scale;
 mod segments;
 mod shared_log;
-mod shared_writer;

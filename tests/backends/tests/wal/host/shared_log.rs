@@ -9,7 +9,7 @@ use raft_conformance::medium::Files;
 use raft_conformance::{directory, entries_after};
 use raft_core::Identity;
 use raft_core::id::{ChainLink, GroupId};
-use raft_core::store::{HostStore as _, StableRecord as _};
+use raft_core::store::{HostStore as _, StableRecord as _, StoreError};
 use raft_store_wal::{open_group_read_only, open_host, open_or_rebuild};
 use tempfile::TempDir;
 
@@ -113,6 +113,23 @@ fn each_group_of_a_shared_log_can_be_read() {
     let error = open(6).expect_err("it was removed").to_string();
     assert!(error.contains("the groups 0, 1, 4, 5, 257"), "{error}");
     assert!(read_files(copy.path()).expect("the files") == stored_files("shared"));
+}
+
+#[test]
+fn a_lone_node_rejects_a_shared_log_and_leaves_it_unchanged() {
+    for name in ["shared", "shared-twice"] {
+        let copy = copy_of(name);
+
+        for opened in [
+            open_small(copy.path()),
+            open_or_rebuild(copy.path(), &small()),
+        ] {
+            let error = opened.expect_err("rejected");
+            assert!(matches!(error, StoreError::Misuse { .. }), "{error}");
+            assert!(error.to_string().contains("open_host"), "{error}");
+        }
+        assert!(read_files(copy.path()).expect("the files") == stored_files(name));
+    }
 }
 
 #[test]
