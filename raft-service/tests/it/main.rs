@@ -10,6 +10,7 @@ mod async_machines;
 mod dev;
 mod edits;
 mod held_back;
+mod large_commands;
 mod outside_database;
 mod overload;
 mod plain_command;
