@@ -79,7 +79,7 @@ impl Listed {
             };
 
             self.numbers.insert(script.number);
-            if have_names(script, migration) {
+            if has_title(migration) {
                 self.named.insert(script.number);
             }
             if tool.rows == Rows::Last {
@@ -113,14 +113,13 @@ impl Tool {
         let Some(script) = scripts.iter().find(|script| Some(script.number) == number) else {
             return scripts.iter().find(|it| is_diesel_version(migration, it));
         };
-        let is_renamed =
-            have_names(script, migration) && title_of(&script.name) != title_of(migration);
+        let is_renamed = has_title(migration) && title_of(&script.name) != title_of(migration);
         (!is_renamed).then_some(script)
     }
 }
 
-fn have_names(script: &Script, migration: &str) -> bool {
-    !script.name.is_empty() && !title_of(migration).is_empty()
+fn has_title(migration: &str) -> bool {
+    !title_of(migration).is_empty()
 }
 
 /// Diesel takes all digits before the first underscore, which may be more or fewer than those of the timestamp.

@@ -16,7 +16,7 @@ const SCRIPTS: [&str; 4] = [
 const HISTORY: &str = "SELECT group_concat(has_run) FROM _raft_migrations";
 
 fn with_baseline(number: i64) -> Options {
-    let mut options = program(&SCRIPTS);
+    let mut options = with_names(&["1_bills.sql", "2_paid.sql", "3_cents.sql", "4_unpaid.sql"]);
     options.migrations = options.migrations.baseline(number);
     options
 }
@@ -196,7 +196,7 @@ fn an_import_records_the_list_of_its_tool_and_the_script_in_a_gap_runs() {
         (
             "refinery_schema_history",
             "version, name",
-            "(1, 'a'), (2, 'b'), (4, 'd')",
+            "(1, 'bills'), (2, 'paid'), (4, 'unpaid')",
             "0,0,1,0",
         ),
         (

@@ -24,8 +24,6 @@ impl Shop {
     /// The log and the history have these scripts without names.
     fn with_nameless(scripts: [&str; 2]) -> Self {
         const NAMES: [&str; 2] = ["1_erased", "2_erased"];
-        // MessagePack begins a short text with this byte plus its length.
-        const EMPTY_TEXT: u8 = 0xa0;
 
         let named = Migrations::from_named(NAMES.into_iter().zip(scripts)).unwrap();
         let mut member = start(declaring(options(), |_| named));
@@ -35,7 +33,8 @@ impl Shop {
         for name in NAMES {
             let mut parts = entry.windows(name.len());
             let at = parts.position(|part| part == name.as_bytes()).unwrap();
-            entry.splice(at - 1..at + name.len(), [EMPTY_TEXT]);
+            // The length of a text precedes it.
+            entry.splice(at - size_of::<u64>()..at + name.len(), 0_u64.to_le_bytes());
         }
         log.append(&mut member, entry);
 
