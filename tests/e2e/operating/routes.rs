@@ -50,6 +50,22 @@ fn the_openapi_documents_have_the_paths_of_the_admin_api() {
     assert_eq!(described, paths_in(&["raft-admin", "raft-service"]));
 }
 
+/// A host merges both documents, so a component of its own would replace that of a node.
+#[test]
+fn the_openapi_documents_give_no_name_to_two_components() {
+    let mut names = BTreeSet::new();
+    for file in ["openapi.json", "openapi-host.json"] {
+        let text = page(&format!("../raft-admin/src/server/routes/{file}"));
+        let document: Value = serde_json::from_str(&text).unwrap();
+
+        for (kind, components) in document["components"].as_object().unwrap() {
+            for name in components.as_object().unwrap().keys() {
+                assert!(names.insert(format!("{kind}/{name}")), "{kind}/{name}");
+            }
+        }
+    }
+}
+
 #[test]
 fn the_pages_of_the_examples_have_their_paths() {
     let pages = ["../raft-kv/http-api.md", "../examples/http-apis.md"].map(page);
