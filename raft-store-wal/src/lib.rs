@@ -22,6 +22,7 @@ mod host;
 mod open;
 mod read_only;
 mod reader;
+mod separate;
 #[doc(hidden)]
 pub mod simulated;
 mod state;
@@ -34,3 +35,4 @@ pub use host::read_only::{open_host_read_only, peek_at_host};
 pub use host::store::WalHostStore;
 pub use open::{open, open_or_rebuild, open_with, rebuild};
 pub use read_only::{open_group_read_only, open_read_only};
+pub use separate::separate;

@@ -103,7 +103,10 @@ pub(super) fn adopt(
 
 /// The key under which each group with data is in the old log. [`crate::open`] uses key zero for any group, so the identity
 /// decides.
-fn keys_by_group(place: &str, state: &State) -> Result<BTreeMap<GroupId, GroupId>, StoreError> {
+pub(crate) fn keys_by_group(
+    place: &str,
+    state: &State,
+) -> Result<BTreeMap<GroupId, GroupId>, StoreError> {
     let mut keys = BTreeMap::new();
     for (key, found) in state.groups() {
         if found.stable.is_empty() && found.log.bounds == LogBounds::default() {
@@ -119,14 +122,12 @@ fn keys_by_group(place: &str, state: &State) -> Result<BTreeMap<GroupId, GroupId
             .or(former.and_then(|it| it.identity))
             .map_or(key, |it| it.group);
         if let Some(other) = keys.insert(group, key) {
-            // The keys ascend, so `key` is never zero, which cannot be removed.
             return Err(StoreError::Misuse {
                 place: place.to_owned(),
                 detail: format!(
                     "the stores {other} and {key} both belong to group {group}, and a host has one replica of a group. \
-                     Separate them with release 0.1.8, the last that writes a shared log: open the stores {key} with `open_groups`, \
-                     move them to an empty directory with `raft_core::migrate::migrate`, and then call `WalGroups::remove` \
-                     for {key}; the data is unchanged"
+                     Copy each of the stores {} to a directory of its own with `raft_store_wal::separate`; the data is unchanged",
+                    state.list_groups()
                 ),
             });
         }

@@ -2,7 +2,7 @@
 //!
 //! It has the frames and the writer of the other logs, and its own state. Each frame belongs to one group.
 
-mod adopt;
+pub(crate) mod adopt;
 mod extents;
 mod files;
 mod frames;

@@ -81,7 +81,7 @@ fn a_directory_that_cannot_be_adopted_is_unchanged() {
     let cases = [
         (held.path(), "snapshots"),
         (twice.path(), "both belong to group 7"),
-        (twice.path(), "open the stores 7 with"),
+        (twice.path(), "raft_store_wal::separate"),
         (per_group.path(), "DirectoryPerGroup"),
         (corrupt.path(), "corrupt"),
     ];

@@ -10,7 +10,7 @@ use raft_conformance::{directory, entries_after};
 use raft_core::Identity;
 use raft_core::id::{ChainLink, GroupId};
 use raft_core::store::{HostStore as _, StableRecord as _, StoreError};
-use raft_store_wal::{open_group_read_only, open_host, open_or_rebuild};
+use raft_store_wal::{open_group_read_only, open_host, open_or_rebuild, separate};
 use tempfile::TempDir;
 
 use super::adoption::identity;
@@ -113,6 +113,32 @@ fn each_group_of_a_shared_log_can_be_read() {
     let error = open(6).expect_err("it was removed").to_string();
     assert!(error.contains("the groups 0, 1, 4, 5, 257"), "{error}");
     assert!(read_files(copy.path()).expect("the files") == stored_files("shared"));
+}
+
+#[test]
+fn two_stores_of_one_group_are_separated_into_those_of_lone_nodes() {
+    let copy = copy_of("shared-twice");
+
+    for key in [0, 7] {
+        let to = directory();
+        separate(copy.path(), GroupId::new(key), to.path()).expect("separate");
+
+        let stores = open_small(to.path()).expect("open");
+        assert_eq!(Contents::of(&stores).expect("read"), with_snapshot(7));
+        let found = Identity::load(stores.stable.as_ref()).expect("load");
+        assert_eq!(found, Some(identity(7)));
+    }
+    assert!(read_files(copy.path()).expect("the files") == stored_files("shared-twice"));
+}
+
+#[test]
+fn a_log_that_can_be_adopted_is_not_separated() {
+    let (copy, to) = (copy_of("shared"), directory());
+
+    let error = separate(copy.path(), GroupId::new(1), to.path()).expect_err("rejected");
+
+    assert!(error.to_string().contains("open_host"), "{error}");
+    assert!(read_files(to.path()).expect("the files").is_empty());
 }
 
 #[test]
