@@ -54,7 +54,8 @@ fn a_deprecated_item_is_found() {
         assert_found(path, text, &["only for old programs"]);
     }
 
-    let of_a_dependency = r#"#[expect(deprecated, reason = "the crate has no other way")]"#;
+    let of_a_dependency =
+        "#[expect(\n    deprecated,\n    reason = \"the crate has no other way\"\n)]";
     assert_found(path, of_a_dependency, &[]);
 }
 

@@ -85,13 +85,14 @@ fn confirms_command(line: &Line) -> bool {
     !line.is_test && befores.any(|before| !is_in_sentence(before))
 }
 
-/// Whether this is the attribute `deprecated`, also within `cfg_attr`, where it may have a line of its own.
+/// Whether this is the attribute `deprecated`, also within `cfg_attr`, where it may have a line of its own. With a comma and
+/// nothing else, that line is the lint's name within `expect`.
 fn is_deprecation(code: &str) -> bool {
     let code = code.trim();
     let is_conditional = code.contains("cfg_attr(") && code.contains(", deprecated");
-    let is_continued = code.strip_prefix("deprecated").is_some_and(|rest| {
-        ["", ","].contains(&rest) || rest.starts_with('(') || rest.starts_with(" =")
-    });
+    let is_continued = code
+        .strip_prefix("deprecated")
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('(') || rest.starts_with(" ="));
 
     code.contains("[deprecated") || is_conditional || is_continued
 }
