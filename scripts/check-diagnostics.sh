@@ -20,4 +20,4 @@ expect_error() {
 expect_error "the trait \`TypedStateMachine\` is not implemented" \
   'struct Own; fn machine() -> impl raft_core::StateMachine { raft_core::TypedAdapter(Own) }'
 expect_error 'TypedNode<TypedAdapter<Own>>' \
-  'struct Own; fn typed(node: raft_core::Node) -> raft_core::TypedNode<Own> { raft_core::TypedNode::new(node) }'
+  'struct Own; fn typed<M: raft_core::typed::TypedCommands>() {} fn own() { typed::<Own>() }'
