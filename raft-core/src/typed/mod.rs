@@ -23,10 +23,9 @@
 //! use std::io::Read;
 //! use std::time::Duration;
 //!
-//! use raft_core::codec;
 //! use raft_core::membership::Membership;
 //! use raft_core::memory::{MemoryStores, Network};
-//! use raft_core::sessions::{SessionClient, SessionLimits, Sessions};
+//! use raft_core::sessions::{SessionLimits, Sessions};
 //! use raft_core::state_machine::{SnapshotView, StateMachineError};
 //! use raft_core::typed::{EntryMeta, TypedAdapter, TypedNode, TypedStateMachine};
 //!
@@ -75,9 +74,8 @@
 //! node.found().await?; // A single-node group is bootstrapped explicitly.
 //!
 //! let within = Duration::from_secs(10);
-//! let session = SessionClient::open((*node).clone(), SessionLimits::default(), within).await?;
-//! let response = session.execute(codec::encode("command", &Command::PayIn(30))?, within).await?;
-//! let Response::Total(held) = codec::decode("response", &response)?;
+//! let session = node.open_session(SessionLimits::default(), within).await?;
+//! let Response::Total(held) = session.execute(&Command::PayIn(30), within).await?;
 //! assert_eq!(held, 30); // Paid in once, even if it was proposed again.
 //! session.close(within).await?;
 //!
@@ -93,11 +91,13 @@ pub(crate) mod node;
 pub(crate) mod panic;
 mod records;
 mod response;
+mod session;
 
 pub use asynchronous::{Async, AsyncBatch, AsyncDurableStateMachine, AsyncStateMachine, block_on};
 pub use durable::{Batch, Durable, DurableError, DurableStateMachine};
 pub use node::{TypedCommands, TypedError, TypedNode};
 pub use records::Records;
+pub use session::TypedSession;
 
 use std::io::Read;
 

@@ -184,7 +184,7 @@ impl TypedError {
 const _: () = assert!(codec::LARGE_BYTES_MAX == crate::config::ENTRY_BYTES_LIMIT);
 
 /// The bytes to propose for a command of the machine `S`.
-fn proposal<S: TypedCommands>(command: &S::Command) -> Result<Bytes, CodecError> {
+pub(super) fn proposal<S: TypedCommands>(command: &S::Command) -> Result<Bytes, CodecError> {
     let bytes = codec::encode_command(command)?;
     Ok(S::proposal(bytes.into()))
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use raft_core::node::NodeEvent;
-use raft_core::sessions::{SessionClient, SessionLimits, Sessions, execute_named};
+use raft_core::sessions::{SessionLimits, Sessions, execute_named};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::time::ClusterTime;
 use raft_core::typed::{Batch, Durable, DurableError, DurableStateMachine, Records, TypedNode};
@@ -164,11 +164,9 @@ async fn a_write_changes_only_the_position_and_its_own_session() {
         pay_once(&node, name, 1).await;
         assert_eq!(till.disk().changed, 2);
     }
-    let session = SessionClient::open((*node).clone(), SessionLimits::default(), WITHIN);
+    let session = node.open_session(SessionLimits::default(), WITHIN);
     let session = soon(session).await.unwrap();
-    let command = codec::encode("command", &1_u64).unwrap();
-    let response = soon(session.execute(command, WITHIN)).await.unwrap();
-    assert_eq!(codec::decode::<u64>("response", &response).unwrap(), 21);
+    assert_eq!(soon(session.execute(&1, WITHIN)).await.unwrap(), 21);
     let sizes = |disk: &Disk| (disk.changed, disk.records.len());
     assert_eq!(sizes(&till.disk()), (2, 22));
     soon(session.close(WITHIN)).await.unwrap();

@@ -5,7 +5,7 @@ use std::io::Read;
 
 use raft_core::codec;
 use raft_core::node::{Outcome, ProposeError, StopReason};
-use raft_core::sessions::{SessionClient, SessionLimits, Sessions};
+use raft_core::sessions::{SessionLimits, Sessions};
 use raft_core::state_machine::{SnapshotView, StateMachine as _, StateMachineError};
 use raft_core::typed::{EntryMeta, TypedAdapter, TypedCommands, TypedNode, TypedStateMachine};
 use raft_test_support::{
@@ -69,10 +69,6 @@ fn deposit(amount: i64) -> Command {
     }
 }
 
-fn encoded_deposit(amount: i64) -> Vec<u8> {
-    codec::encode("command", &deposit(amount)).unwrap()
-}
-
 async fn start<S: TypedCommands>(cluster: &Cluster, machine: S) -> TypedNode<S> {
     let node = cluster.start_typed(1, machine).await;
     found_if_new(&node).await;
@@ -119,10 +115,9 @@ async fn a_command_that_cannot_be_decoded_is_not_proposed_and_stops_the_node() {
 async fn a_typed_machine_in_sessions_takes_commands_with_and_without_one() {
     let cluster = Cluster::stopped(1).await;
     let node = start(&cluster, Sessions::new(TypedAdapter(Accounts::default()))).await;
-    let session = SessionClient::open((*node).clone(), SessionLimits::default(), PATIENCE);
+    let session = node.open_session(SessionLimits::default(), PATIENCE);
     let session = succeeds(session).await;
-    let response = succeeds(session.execute(encoded_deposit(3), PATIENCE)).await;
-    let response: Response = codec::decode("response", &response).unwrap();
+    let response = succeeds(session.execute(&deposit(3), PATIENCE)).await;
     assert_eq!(response, Response::Balance(Some(3)));
     let (_, response) = succeeds(node.propose(&deposit(4))).await;
     assert_eq!(response, Response::Balance(Some(7)));
@@ -136,9 +131,9 @@ async fn a_typed_machine_without_sessions_refuses_theirs_and_names_the_remedy() 
     for has_snapshot in [false, true] {
         let cluster = Cluster::stopped(1).await;
         let node = start(&cluster, Sessions::new(TypedAdapter(Accounts::default()))).await;
-        let session = SessionClient::open((*node).clone(), SessionLimits::default(), PATIENCE);
+        let session = node.open_session(SessionLimits::default(), PATIENCE);
         let session = succeeds(session).await;
-        succeeds(session.execute(encoded_deposit(3), PATIENCE)).await;
+        succeeds(session.execute(&deposit(3), PATIENCE)).await;
         if has_snapshot {
             succeeds(node.snapshot()).await;
         }
