@@ -23,9 +23,9 @@ use crate::state::replay::replay;
 
 /// Copies the stores with the number `key` from the shared log in `directory` to `to`, where a lone node can start on them.
 ///
-/// It is for a log that [`open_host`](crate::open_host) rejects, because two of its stores belong to the same group. The copy is
-/// durable and verified on return, and `directory` is unchanged. Make one copy of each: two would let a node vote twice in a term.
-/// After a crash, repeat the call.
+/// It is for a log that [`open_host`](crate::open_host) rejects, because its stores belong to different nodes or clusters, or two
+/// to the same group. The copy is durable and verified on return, and `directory` is unchanged. Make one copy of each: two would let a
+/// node vote twice in a term. After a crash, repeat the call.
 ///
 /// # Errors
 /// [`MigrateError`]. It has [`StoreError::Misuse`] for a log that can be opened, because its node could then run twice.
@@ -41,7 +41,7 @@ pub fn separate(
     let place = paths.place();
     let state = replay(&paths.main)?.state;
     if keys_by_group(&place, &state).is_ok() {
-        let detail = "each of its groups has one store: open it with `open_host`".to_owned();
+        let detail = "a host can run all its stores: open it with `open_host`".to_owned();
         return Err(StoreError::Misuse { place, detail }.into());
     }
 

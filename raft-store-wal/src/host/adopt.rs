@@ -102,12 +102,22 @@ pub(super) fn adopt(
 }
 
 /// The key under which each group with data is in the old log. [`crate::open`] uses key zero for any group, so the identity
-/// decides.
+/// decides. Fails for stores that no single host can run.
 pub(crate) fn keys_by_group(
     place: &str,
     state: &State,
 ) -> Result<BTreeMap<GroupId, GroupId>, StoreError> {
+    let rejected = |conflict: String| StoreError::Misuse {
+        place: place.to_owned(),
+        detail: format!(
+            "{conflict}. Copy each of the stores {} to a directory of its own with `raft_store_wal::separate`; \
+             the data is unchanged",
+            state.list_groups()
+        ),
+    };
+
     let mut keys = BTreeMap::new();
+    let mut first_owner = None;
     for (key, found) in state.groups() {
         if found.stable.is_empty() && found.log.bounds == LogBounds::default() {
             continue;
@@ -118,18 +128,23 @@ pub(crate) fn keys_by_group(
         let former = found.stable.get(StableKey::FormerIncarnations.name());
         let former =
             former.and_then(|bytes| raft_core::FormerIncarnations::from_record(bytes).ok());
-        let group = identity
-            .or(former.and_then(|it| it.identity))
-            .map_or(key, |it| it.group);
+        let identity = identity.or(former.and_then(|former| former.identity));
+
+        if let Some(identity) = identity {
+            let owner = (identity.cluster, identity.node);
+            let (other, other_owner) = *first_owner.get_or_insert((key, owner));
+            if owner != other_owner {
+                return Err(rejected(format!(
+                    "the stores {other} and {key} belong to different nodes or clusters, and a host is one node of one cluster"
+                )));
+            }
+        }
+
+        let group = identity.map_or(key, |identity| identity.group);
         if let Some(other) = keys.insert(group, key) {
-            return Err(StoreError::Misuse {
-                place: place.to_owned(),
-                detail: format!(
-                    "the stores {other} and {key} both belong to group {group}, and a host has one replica of a group. \
-                     Copy each of the stores {} to a directory of its own with `raft_store_wal::separate`; the data is unchanged",
-                    state.list_groups()
-                ),
-            });
+            return Err(rejected(format!(
+                "the stores {other} and {key} both belong to group {group}, and a host has one replica of a group"
+            )));
         }
     }
     Ok(keys)

@@ -132,6 +132,24 @@ fn two_stores_of_one_group_are_separated_into_those_of_lone_nodes() {
 }
 
 #[test]
+fn stores_of_different_nodes_are_separated_and_not_adopted() {
+    for name in ["shared-by-nodes", "shared-by-clusters"] {
+        let copy = copy_of(name);
+        let error = open_host(copy.path(), &small()).expect_err("rejected");
+        assert!(error.to_string().contains("separate"), "{error}");
+
+        for key in [1, 2] {
+            let to = directory();
+            separate(copy.path(), GroupId::new(key), to.path()).expect("separate");
+
+            let found = Contents::of(&open_small(to.path()).expect("open")).expect("read");
+            assert_eq!(found.entries, entries_after(ChainLink::ORIGIN, key, 3));
+        }
+        assert!(read_files(copy.path()).expect("the files") == stored_files(name));
+    }
+}
+
+#[test]
 fn a_log_that_can_be_adopted_is_not_separated() {
     let (copy, to) = (copy_of("shared"), directory());
 
