@@ -166,14 +166,19 @@ pub(crate) fn local_authorization(address: &str, method: &str, path: &str) -> St
     format!("authorization: Bearer {}\r\n", token.trim())
 }
 
-/// Sends a request to an URL with these headers (`Name: value`), as a local operator. Returns the status, the headers and the body.
+/// Sends a request to an URL with these headers (`Name: value`), as a local operator unless they have credentials. Returns the status, the headers and the body.
 pub(crate) fn http(
     (method, url): (&str, &str),
     headers: &[&str],
     body: &str,
 ) -> (u16, String, String) {
     let (address, path) = url.trim_start_matches("http://").split_once('/').unwrap();
-    let token = local_authorization(address, method, path);
+    let has_credentials = headers.iter().any(|line| line.starts_with("authorization"));
+    let token = if has_credentials {
+        String::new()
+    } else {
+        local_authorization(address, method, path)
+    };
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let length = format!("content-length: {}", body.len());
