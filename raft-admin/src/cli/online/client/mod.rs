@@ -865,10 +865,12 @@ fn encode(request: &impl Serialize) -> Result<Bytes, Failure> {
 /// Reads the body of an error response, which may also come from a proxy or from a different program.
 async fn read_problem(node: &str, answer: Response) -> Problem {
     let status = answer.status();
+    let is_usual_url = node.ends_with("/raft") || node.contains("/raft/");
+
     let text = body(node, answer).await;
     match text.and_then(|text| parse::<Problem>(node, &text)) {
-        // A service gives this code for a path that it does not have.
-        Ok(body) if status == StatusCode::NOT_FOUND && body.code == "refused" => {
+        // A service gives this code for a path that it does not have, but so does the admin API for an unknown copy or node.
+        Ok(body) if status == StatusCode::NOT_FOUND && body.code == "refused" && !is_usual_url => {
             let text = format!("{node} answers: {}. {WRONG_URL} {PATH_HINT}", body.message);
             Problem::new(status, "refused", &text)
         }
@@ -893,6 +895,27 @@ async fn read_problem(node: &str, answer: Response) -> Problem {
             };
             let text = format!("{node} answers with {status}. {WRONG_URL} {hint}");
             Problem::new(status, "refused", &text)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::response::IntoResponse as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_an_unusual_url_is_blamed_for_something_that_is_not_found() {
+        for (url, is_blamed) in [
+            ("http://a", true),
+            ("http://a/raft", false),
+            ("http://a/raft/groups/7", false),
+        ] {
+            let answer = Problem::new(StatusCode::NOT_FOUND, "refused", &"no such copy");
+            let problem = read_problem(url, answer.into_response()).await;
+
+            assert_eq!(problem.message.contains(WRONG_URL), is_blamed, "{url}");
         }
     }
 }
