@@ -14,7 +14,9 @@ const MOVES_SHOWN = 10;
  */
 export function headline(health) {
   const first = health.troubles.slice(0, 1).map((trouble) => trouble.split(/: | \(|, (?:such as|because|so|with) /)[0]);
-  const cause = [...new Set([...first, ...health.down_zones.map((zone) => `zone ${zone} is down`)])].join(", ");
+  // A host of 0.1.8 lacks the field.
+  const zones = health.down_zones ?? [];
+  const cause = [...new Set([...first, ...zones.map((zone) => `zone ${zone} is down`)])].join(", ");
   return cause ? `${cause} · ${verdict(health)}` : verdict(health);
 }
 

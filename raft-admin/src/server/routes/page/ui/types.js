@@ -68,7 +68,7 @@
  * @property {number | null} tolerance
  * @property {boolean | null} can_lose_zone
  * @property {string[]} needed_zones
- * @property {string[]} down_zones
+ * @property {string[]} [down_zones]
  * @property {number} unavailable_groups
  * @property {number} under_replicated_groups
  * @property {string[]} troubles
