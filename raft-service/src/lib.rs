@@ -107,7 +107,6 @@ mod checked_file;
 mod cli;
 pub mod config;
 mod dev;
-mod executable;
 mod group;
 mod host_app;
 pub mod logging;

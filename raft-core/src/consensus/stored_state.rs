@@ -39,6 +39,8 @@ pub struct Recovery {
     pub(super) former: Option<FormerIncarnations>,
     pub(super) epoch: RecoveryEpoch,
     pub(super) findings: Option<Box<Findings>>,
+    /// The last entry in the log that changes the state, or zero.
+    changed_at: LogIndex,
     pub(crate) integrity: Integrity,
     /// No entry of a log above this size stays in memory.
     cached_log_bytes_max: u64,
@@ -114,6 +116,7 @@ impl Recovery {
             restored_at: LogIndex::ZERO,
             former: None,
             findings: None,
+            changed_at: LogIndex::ZERO,
             integrity: Integrity::Intact,
             epoch: RecoveryEpoch::default(),
             cached_log_bytes_max: u64::MAX,
@@ -174,11 +177,16 @@ impl Recovery {
         if let Some(Restoration::End { .. }) = entry.payload().as_restoration() {
             self.restored_at = entry.index();
         }
-        // Findings concern a committed entry, so they are true even if their own entry is never committed.
-        if let EntryKind::Verification(VerificationEntry::Findings(findings)) =
-            EntryKind::of(&entry)
-        {
-            findings.update(&mut self.findings);
+        match EntryKind::of(&entry) {
+            // Findings concern a committed entry, so they are true even if their own entry is never committed.
+            EntryKind::Verification(VerificationEntry::Findings(findings)) => {
+                findings.update(&mut self.findings);
+            }
+            EntryKind::Command(_) | EntryKind::Restore(_) => self.changed_at = entry.index(),
+            EntryKind::Blank
+            | EntryKind::Membership(_)
+            | EntryKind::Verification(VerificationEntry::Digest { .. })
+            | EntryKind::Unknown => {} // They change no state.
         }
 
         let through = entry.index();
@@ -199,6 +207,19 @@ impl Recovery {
     /// them must be: its checksum chain proves that the outline belongs to this log.
     pub(crate) fn skip(&mut self, entries: &[OutlinedEntry]) {
         self.log.append_outlined(entries);
+        if !entries.is_empty() {
+            self.changed_at = self.log.last().id.index;
+        }
+    }
+
+    /// The last entry that changes the state, if no complete comparison of the members follows it in the log.
+    pub(crate) fn uncompared_change(&self) -> Option<LogIndex> {
+        let complete = self
+            .findings
+            .as_deref()
+            .filter(|findings| findings.is_complete());
+        let compared_at = complete.map_or(LogIndex::ZERO, |findings| findings.at);
+        (self.changed_at > compared_at).then_some(self.changed_at)
     }
 
     /// The index through which everything is known to be committed. Each entry contains the commit index of

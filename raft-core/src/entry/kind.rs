@@ -48,6 +48,7 @@ pub enum VerificationEntry {
 const DIGEST: u64 = 1;
 const FINDINGS: u64 = 2;
 const DIGEST_OF_BUILD: u64 = 3;
+const CONCLUDED_FINDINGS: u64 = 4;
 
 impl<'a> EntryKind<'a> {
     /// Classifies `entry`.
@@ -80,6 +81,13 @@ impl<'a> EntryKind<'a> {
             DIGEST_OF_BUILD => codec::decode("build", data)
                 .map(|build| VerificationEntry::Digest { build: Some(build) })
                 .map_or(Self::Unknown, Self::Verification),
+            CONCLUDED_FINDINGS => codec::decode("findings", data)
+                .map(|(findings, conclusion)| Findings {
+                    conclusion: Some(conclusion),
+                    ..findings
+                })
+                .map(VerificationEntry::Findings)
+                .map_or(Self::Unknown, Self::Verification),
             _ => Self::Unknown,
         }
     }
@@ -94,9 +102,20 @@ impl VerificationEntry {
                 skippable_payload(DIGEST_OF_BUILD, data.into())
             }
             Self::Findings(findings) => {
-                let data = codec::encode_within("findings", findings, usize::MAX)
-                    .expect("numbers can be encoded");
-                skippable_payload(FINDINGS, data.into())
+                let (number, data) = match &findings.conclusion {
+                    Some(conclusion) => (
+                        CONCLUDED_FINDINGS,
+                        codec::encode_within("findings", &(findings, conclusion), usize::MAX),
+                    ),
+                    None => (
+                        FINDINGS,
+                        codec::encode_within("findings", findings, usize::MAX),
+                    ),
+                };
+                skippable_payload(
+                    number,
+                    data.expect("numbers and texts can be encoded").into(),
+                )
             }
         }
     }
@@ -113,7 +132,7 @@ fn skippable_payload(number: u64, data: Bytes) -> Payload {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::{Proposal, Suspect};
+    use crate::entry::{Conclusion, Healed, Proposal, Suspect};
     use crate::id::{ChainLink, Incarnation, NodeId, Term};
     use crate::time::ClusterTime;
 
@@ -176,11 +195,54 @@ mod tests {
                 incarnation: Incarnation::new(7),
                 has_diverged: true,
             }],
+            conclusion: None,
         });
         let numbers = [9, 1, 3, 7].map(u64::to_le_bytes);
         assert_eq!(
             findings.payload().bytes(),
             [&chunk(2), numbers.as_flattened(), &[1]].concat()
         );
+    }
+
+    #[test]
+    fn the_format_of_a_conclusion_is_pinned() {
+        let healed = Healed {
+            index: LogIndex::new(8),
+            node: NodeId::new(3),
+            copy: "/c".into(),
+            copied_at: LogIndex::new(11),
+        };
+        let findings = VerificationEntry::Findings(Findings {
+            at: LogIndex::new(9),
+            suspects: Vec::new(),
+            conclusion: Some(Conclusion {
+                revision: 5,
+                is_complete: true,
+                reference: vec![NodeId::new(2)],
+                to_heal: vec![NodeId::new(3)],
+                build: Some(BuildId::of(b"")),
+                healed: vec![healed],
+                has_faulty_digest: false,
+            }),
+        });
+
+        let numbers = |numbers: &[u64]| {
+            Vec::from_iter(numbers.iter().flat_map(|number| number.to_le_bytes()))
+        };
+        let expected = [
+            vec![1],
+            numbers(&[0, 4, 9, 0]),
+            vec![5, 0, 0, 0, 1],
+            numbers(&[1, 2, 1, 3]),
+            vec![1],
+            numbers(&[0x2d06_8005_38d3_94c2, 1, 8, 3, 2]),
+            b"/c".to_vec(),
+            numbers(&[11]),
+            vec![0],
+        ];
+        assert_eq!(findings.payload().bytes(), expected.concat());
+
+        let stored = entry(findings.payload());
+        assert_eq!(EntryKind::of(&stored), EntryKind::Verification(findings));
     }
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::id::LogId;
-use crate::node::{BackupDescription, Node, SnapshotError, Verification};
+use crate::node::{BackupDescription, Node, SnapshotError};
 use crate::store::{SnapshotRead, SnapshotStore as _};
 
 pub use crate::build_id::BuildId;
@@ -19,6 +19,7 @@ pub use crate::host::layer::HostLayer;
 pub use crate::host::lone::node_with_ledger;
 pub use crate::host::machines::INTERNAL_LABEL;
 pub use crate::machine_error::corrupt_paths;
+pub use crate::node::builds::executable::fingerprint;
 pub use crate::node::builds::ledger::{BuildLedger, UnreadableLedger};
 pub use crate::node::requests::loss_hook::{LOSS_HOOK_WITHIN, LossHook, StateLoss};
 pub use crate::node::startup::state_repair::{BadState, REPAIRS_MAX, StateRepair};
@@ -51,13 +52,7 @@ pub fn data_directory(node: &Node) -> Option<PathBuf> {
         .ok()?
 }
 
-/// Runs the verification that [`BuildLedger::next_to_verify`] has named. `None` if it has failed or is needless. The replica
-/// queues it again if necessary.
-pub async fn verify_build(node: &Node) -> Option<Verification> {
-    node.verify_build().await
-}
-
-/// Lets [`BuildLedger::next_to_verify`] name this group again, at its leader, when all members run the same build.
+/// Lets the group's schedule compare its states soon, also if no command has changed them.
 pub fn require_verification(node: &Node) {
     node.require_verification();
 }

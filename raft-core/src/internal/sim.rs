@@ -43,6 +43,7 @@ pub use crate::node::verification::first_state::Database;
 pub use crate::node::verification::round::VerifyResult;
 pub use crate::node::workers::applier::{Applier, Position};
 pub use crate::node::workers::completion::Completion;
+pub use crate::node::workers::copying::CopyOrder;
 pub use crate::node::workers::jobs::{Delivery, Frozen, Job, OpenRestore, Progress, Replaced};
 pub use crate::node::workers::log_reader::{Fetch, LogRead};
 pub use crate::node::workers::log_writer::{LogWriter, Persisted};

@@ -10,6 +10,7 @@ use super::verification::report::Verification;
 use super::watched::Watched;
 use crate::config::SettingChange;
 use crate::consensus::{InvalidMessage, Leadership, LeadershipReason, Obstacle};
+use crate::entry::Healed;
 use crate::id::{Incarnation, LogId, LogIndex, NodeId};
 use crate::membership::Membership;
 use crate::snapshot::SnapshotMeta;
@@ -159,6 +160,10 @@ pub enum NodeEvent {
     PeerResumed(NodeId),
     /// This leader has compared the members' states, on request or on its schedule.
     Verified(Verification),
+    /// A member whose state differs has kept a copy of it, and this leader replaces it.
+    Healed(Healed),
+    /// This leader has found that the state machine's digest is [faulty](super::Status::has_faulty_digest).
+    FaultyDigest,
 }
 
 /// The events of one node since [`super::Node::events`] was called, or those of a [host](crate::host::Host::events).

@@ -51,3 +51,5 @@ pub use requests::restore_order::Restored;
 pub use results::{Applied, ReadMode, ReadPoint};
 pub use status::{Counters, RestorePhase, RestoreStatus, Status};
 pub use verification::report::{Agreement, Verification, VerifiedMember};
+
+pub use crate::entry::Healed;

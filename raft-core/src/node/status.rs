@@ -45,6 +45,16 @@ pub struct Status {
     pub diverged: Vec<NodeId>,
     /// As [`Status::diverged`], for the members whose state is [disputed](super::Agreement::Disputed).
     pub disputed: Vec<NodeId>,
+    /// The first and the latest healing of each member. Healing hides a fault of the program, so they are reported until its build
+    /// changes, or until they are [dismissed](super::Node::dismiss_healings).
+    pub healed: Vec<super::Healed>,
+    /// Whether this node's state is being replaced, because it differs. Its callers wait meanwhile.
+    pub is_healing: bool,
+    /// The reason why this node, whose state differs, cannot keep the copy that healing needs. For people.
+    pub healing_obstacle: Option<String>,
+    /// Whether a healed member has had a different digest than its leader, with no command in between. So the digest or the
+    /// snapshot is faulty. Until the build changes, nothing is healed, and every member serves.
+    pub has_faulty_digest: bool,
     /// The members whose state has failed a check or is being replaced. Only a leader knows that of other members.
     pub corrupt: Vec<NodeId>,
     /// Whether this node has no state at present, and so answers no client.

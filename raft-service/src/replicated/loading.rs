@@ -6,11 +6,10 @@ use std::hash::{BuildHasher as _, RandomState};
 use parking_lot::Mutex;
 use raft_core::codec;
 use raft_core::id::GroupId;
-use raft_core::internal::cluster::BuildId;
+use raft_core::internal::cluster::{BuildId, fingerprint};
 use raft_core::internal::states::{Nil, Outline, Spellings};
 
 use super::state_type::Paths;
-use crate::executable;
 
 /// All replicas of a host share it.
 #[derive(Debug)]
@@ -118,7 +117,7 @@ impl Loading {
     }
 
     pub(super) fn build(&self) -> BuildId {
-        let of_executable = || match executable::fingerprint() {
+        let of_executable = || match fingerprint() {
             Ok(fingerprint) => self.build_of(fingerprint.as_bytes()),
             // Then no earlier process counts as this build.
             Err(_) => self.build_of(&RandomState::new().hash_one(()).to_le_bytes()),

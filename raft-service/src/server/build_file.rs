@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft_cluster::internal::erased::spawn_blocking;
-use raft_core::internal::cluster::{BuildId, BuildLedger};
+use raft_core::internal::cluster::{BuildId, BuildLedger, fingerprint};
 use raft_core::store::publish;
 
-use crate::executable;
 use crate::service::Parts;
 
 /// A ledger with its file. No failure of the file stops a node: without it, all stored commands count as those of a
@@ -131,7 +130,7 @@ pub(super) fn identify(parts: &Parts) -> BuildId {
         return named;
     }
 
-    let code = match executable::fingerprint() {
+    let code = match fingerprint() {
         Ok(executable) => executable.as_str(),
         Err(error) => {
             tracing::warn!(%error, "cannot read the executable, so only its version identifies the build: set Service::build_id");

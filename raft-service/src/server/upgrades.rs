@@ -8,7 +8,7 @@ use std::time::Duration;
 use raft_cluster::internal::erased::boxed;
 use raft_core::Config;
 use raft_core::id::GroupId;
-use raft_core::internal::cluster::{BuildLedger, require_verification, verify_build};
+use raft_core::internal::cluster::{BuildLedger, require_verification};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -17,8 +17,6 @@ use super::build_file::BuildFile;
 use super::instance::Instance;
 use crate::replicated::Loading;
 
-/// A verification that takes longer continues, but no longer holds up those of other groups.
-const VERIFICATION_TURN: Duration = Duration::from_secs(60);
 /// The time in which a new command is applied after its first use was recorded, and further ones may join it.
 const FIRST_USE_SETTLES: Duration = Duration::from_secs(5);
 /// The time for the snapshots at a stop. Docker kills a process 10 s after it has told it to stop.
@@ -30,7 +28,7 @@ const CONCURRENT_SNAPSHOTS_MAX: usize = 16;
 const OUTDATED_PAUSE_MIN: Duration = Duration::from_secs(10);
 const OUTDATED_PAUSE_MAX: Duration = Duration::from_secs(3600);
 
-/// Saves the ledger, runs the verifications that it names, and replaces outdated snapshots. Never ends.
+/// Saves the ledger, has new commands compared, and replaces outdated snapshots. Never ends.
 pub(super) async fn watch_builds(
     instance: &Instance,
     file: &Arc<BuildFile>,
@@ -40,12 +38,11 @@ pub(super) async fn watch_builds(
     tokio::join!(
         file.keep_saved(),
         verify_new_commands(instance, first_uses),
-        verify_in_turn(instance, &file.ledger),
         replace_outdated(instance, loading)
     );
 }
 
-/// A new snapshot needs a new entry. An idle group gets one at the latest from its verification, after the rollout.
+/// A new snapshot needs a new entry. An idle group gets one from a comparison, which the next attempt finds.
 async fn replace_outdated(instance: &Instance, loading: Option<&Loading>) {
     let Some(loading) = loading else {
         return;
@@ -62,24 +59,15 @@ async fn replace_outdated(instance: &Instance, loading: Option<&Loading>) {
                 let _ = node.snapshot().await;
             }
         }
+        for group in loading.outdated_groups() {
+            if let Some(node) = instance.node(group).filter(|_| !loading.has_rejected()) {
+                require_verification(&node);
+            }
+        }
     }
 }
 
-/// Verifies one group at a time, during at most half of the time.
-async fn verify_in_turn(instance: &Instance, ledger: &BuildLedger) {
-    loop {
-        let Some(node) = instance.node(ledger.next_to_verify().await) else {
-            continue;
-        };
-
-        let began = Instant::now();
-        // The replica reports the result, and queues the group again after a failure.
-        let _ = timeout(VERIFICATION_TURN, verify_build(&node)).await;
-        sleep(began.elapsed()).await;
-    }
-}
-
-/// The verification of a new build runs before its new commands can be used, so each of these needs a further one.
+/// A new command may first be used when the pauses of the schedule have grown long, so it restarts them.
 ///
 /// Hosts do without, because they record a first use for all groups together, and the comparison would open every database.
 async fn verify_new_commands(instance: &Instance, first_uses: Option<Arc<Notify>>) {

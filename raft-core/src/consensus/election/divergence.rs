@@ -79,6 +79,11 @@ impl Raft {
         self.set_integrity(Integrity::Intact);
     }
 
+    /// Begins, continues or gives up the replacement of a state that differs. It gets entries again when it next reports progress.
+    pub(crate) fn set_healing(&mut self, integrity: Integrity) {
+        self.set_integrity(integrity);
+    }
+
     fn set_integrity(&mut self, integrity: Integrity) {
         self.state.apply.integrity = integrity;
         // A leader learns of it by the reply to a heartbeat, and hands over with one of its own.
@@ -109,6 +114,11 @@ impl Raft {
         let mut findings = self.state.findings.as_deref()?.clone();
         findings.suspects.retain(|it| self.state.is_current(it));
         Some(findings)
+    }
+
+    /// As [`Self::findings`], with those against former members.
+    pub(crate) fn last_findings(&self) -> Option<&Findings> {
+        self.state.findings.as_deref()
     }
 
     /// These findings were applied. They take effect with the next step.

@@ -63,7 +63,13 @@ impl ApplyQueue {
 
     /// Whether it needs a snapshot even if the log has that snapshot's entries.
     pub(crate) fn awaits_snapshot(&self) -> bool {
-        (self.lacks_state() || self.is_new()) && !self.is_restoring()
+        let may_be_healed = self.integrity == Integrity::Healing { has_copy: true };
+        (self.lacks_state() || self.is_new() || may_be_healed) && !self.is_restoring()
+    }
+
+    /// Whether the state machine gets no entries for the moment, so that its callers wait.
+    pub(crate) fn is_paused(&self) -> bool {
+        matches!(self.integrity, Integrity::New | Integrity::Healing { .. })
     }
 
     pub(crate) fn is_outdated(&self) -> bool {
@@ -117,7 +123,7 @@ impl NodeState {
     pub(crate) fn pump_apply(&mut self, out: &mut Effects) {
         let through = self.until_jump(self.committed.min(self.log.durable()));
         while !self.apply.is_restoring() && self.apply.handed < through {
-            if self.apply.is_halted() || self.apply.is_new() {
+            if self.apply.is_halted() || self.apply.is_paused() {
                 return;
             }
 

@@ -25,7 +25,7 @@ impl NodeState {
         let backlog = self.apply.backlog.0.as_deref();
         let is_behind = backlog.is_some_and(|it| it.rounds < ROUNDS_MAX)
             && self.apply.applied < self.heard_commit();
-        self.apply.is_new() || (is_behind && !self.apply.is_halted())
+        self.apply.is_paused() || (is_behind && !self.apply.is_halted())
     }
 
     /// The index through which everything is committed, also if this log lacks some of it.

@@ -190,6 +190,11 @@ pub(crate) enum Integrity {
     /// The state machine has a database, and no state of this group yet. It gets no entries until it has restored a snapshot, or its
     /// database was adopted. That is no fault: it counts as a backlog.
     New,
+    /// The state differs from that of other members, and gets no entries while it is replaced. That counts as a backlog too.
+    Healing {
+        /// Whether a copy of it is durable. Only then may a snapshot from within the log replace it.
+        has_copy: bool,
+    },
 }
 
 /// The newest snapshot, and whether another is being taken (`snapshot`).

@@ -31,6 +31,7 @@
 
 mod agenda;
 mod budget;
+mod comparisons;
 mod copy_index;
 mod delegation;
 mod deletion;

@@ -9,6 +9,7 @@ use rand_pcg::Pcg64Mcg;
 use tokio::sync::Notify;
 
 use super::agenda::Agenda;
+use super::comparisons::Comparisons;
 use super::copy_index::CopyIndex;
 use super::driver::Driver;
 use super::neighbor::Neighbor;
@@ -47,6 +48,7 @@ pub struct Groups<D: Driver> {
     pub(super) tombstones: BTreeMap<GroupId, Tombstone>,
     pub(super) copies: CopyIndex,
     pub(super) agenda: Agenda,
+    pub(super) comparisons: Comparisons,
     /// The number of stored replicas that the start still waits for. Until it is zero the host has no links.
     pub(super) opening: usize,
 
@@ -258,6 +260,7 @@ impl<D: Driver> Groups<D> {
             tombstones: BTreeMap::new(),
             copies: CopyIndex::default(),
             agenda: Agenda::default(),
+            comparisons: Comparisons::default(),
             opening: 0,
             unsettled: VecDeque::new(),
             touched: Vec::new(),

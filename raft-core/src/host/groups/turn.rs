@@ -65,6 +65,7 @@ impl<D: Driver> Groups<D> {
             self.deadlines.pop_first();
             self.visit(key, |_, hosted| hosted.due = None);
         }
+        self.wake_comparisons();
         if self.lone.is_none() {
             self.serve_queues();
             self.continue_catch_ups();
@@ -144,6 +145,7 @@ impl<D: Driver> Groups<D> {
         }
 
         let replicas = self.deadlines.first().map(|(at, _)| *at);
+        let replicas = earliest([replicas, self.comparisons.deadline()]);
         let sweep = self.sweep_deadline();
         if self.lone.is_some() {
             let due = sweep.or(replicas);
@@ -348,6 +350,7 @@ impl<D: Driver> Groups<D> {
             self.review_identity(hosted);
         }
 
+        self.review_comparison(hosted);
         hosted.replica.end_turn();
         self.advance(hosted);
         // Held proposals may have expired just now.
@@ -368,7 +371,8 @@ impl<D: Driver> Groups<D> {
         let due = [hosted.replica.deadline(), hosted.pace.invites_at, slow_at];
         self.set_deadline(hosted, earliest(due));
 
-        if self.lone.is_none() && hosted.due == hosted.replica.verification_scheduled() {
+        let is_idle = earliest(due) == hosted.replica.verification_scheduled();
+        if self.lone.is_none() && is_idle {
             hosted.replica.shrink();
         }
     }

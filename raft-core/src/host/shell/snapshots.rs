@@ -1,6 +1,7 @@
 //! A replica's work on snapshots, all of which may block.
 
 use std::io::{self, Write as _};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::mailbox::{Context, Worker};
@@ -10,13 +11,14 @@ use crate::host::work::Report;
 use crate::id::LogIndex;
 use crate::node::verification::digesting::DigestJob;
 use crate::node::workers::completion::Completion;
+use crate::node::workers::copying::CopyOrder;
 use crate::node::workers::jobs::{Delivery, Frozen, UnstoredState};
 use crate::node::workers::replay_start::ReplayStart;
 use crate::node::workers::snapshot_worker::SnapshotKeeper;
 use crate::node::workers::trial::Trial;
 use crate::node::{NodeEvent, StopReason};
 use crate::snapshot::ContentDigest;
-use crate::store::SnapshotRead;
+use crate::store::{SnapshotRead, SnapshotStore as _};
 use crate::transport::{Envelope, OutboundSnapshot, Transport};
 
 /// The space that stays free beside the scratch file of a state that is sent without a snapshot.
@@ -24,11 +26,15 @@ const SCRATCH_MARGIN_BYTES: u64 = 8 << 20;
 
 pub(super) enum SnapshotJob {
     /// Write out a view, unless the store has an intact snapshot of the same entry. Leave `free_min` bytes of the disk.
-    Write { frozen: Box<Frozen>, free_min: u64 },
+    Write {
+        frozen: Box<Frozen>,
+        free_min: u64,
+    },
     /// Show that a staged backup loads.
     TryBackup(Box<Trial>),
     /// Compute the digest of a frozen state.
     Digest(Box<DigestJob>),
+    KeepCopy(Box<CopyJob>),
     /// Open the newest snapshot and give it to the transport.
     Send(Delivery),
     /// Give a state to the transport without storing it.
@@ -41,6 +47,15 @@ pub(super) enum SnapshotJob {
     },
     /// Load the session table for a subscription.
     StartReplay(ReplayStart),
+}
+
+/// Stores a copy of a state that is about to be healed.
+pub(super) struct CopyJob {
+    pub(super) order: CopyOrder,
+    /// The bytes of the disk that it must leave.
+    pub(super) free_min: u64,
+    /// The directory of a host, which outlasts that of a replica. `None` for a lone node.
+    pub(super) directory: Option<PathBuf>,
 }
 
 pub(super) struct SnapshotWorker {
@@ -64,6 +79,7 @@ impl Worker for SnapshotWorker {
                 SnapshotJob::Digest(job) => {
                     context.complete(Completion::Digested(job.perform(&shared.is_closed)));
                 }
+                SnapshotJob::KeepCopy(job) => context.complete(self.keep_copy(*job, context)),
                 SnapshotJob::TryBackup(trial) => context.complete(Completion::Tried(trial.run())),
                 SnapshotJob::Send(delivery) => self.send(delivery, context),
                 SnapshotJob::SendState(state) => self.send_state(*state, context),
@@ -108,6 +124,15 @@ impl SnapshotWorker {
             }
             taken => Completion::of_snapshot(taken),
         }
+    }
+
+    fn keep_copy(&self, job: CopyJob, context: &Context) -> Completion {
+        let directory = job.directory.or_else(|| self.snapshots.data_directory());
+        let keeper = self.keeper(context).leaving(job.free_min);
+
+        let group = context.shared.identity.group;
+        let kept = job.order.keep(&keeper, directory.as_deref(), group);
+        Completion::Copied(kept.map_err(|error| error.to_string()))
     }
 
     /// Blocks until the transport has read the state. If the two views differ, the receiver's CRC check fails.

@@ -12,7 +12,7 @@ use super::log_thread::Log;
 use super::mailbox::{Context, Mailbox};
 use super::open_files;
 use super::pool::{Pool, Task};
-use super::snapshots::{SnapshotJob, SnapshotWorker};
+use super::snapshots::{CopyJob, SnapshotJob, SnapshotWorker};
 use super::spin::Spin;
 use super::threads::Reports;
 use crate::config::Config;
@@ -191,6 +191,14 @@ impl Driver for Shell {
             }
             Output::TryBackup(trial) => self.post(workers, SnapshotJob::TryBackup(trial)),
             Output::Digest(job) => self.post(workers, SnapshotJob::Digest(job)),
+            Output::KeepCopy(order) => {
+                let job = CopyJob {
+                    order: *order,
+                    free_min: replica.raft().config().disk_reserve,
+                    directory: self.common.directory.clone(),
+                };
+                self.post(workers, SnapshotJob::KeepCopy(Box::new(job)));
+            }
             Output::SendSnapshot(delivery) => self.post(workers, SnapshotJob::Send(delivery)),
             Output::SendState(state) => self.post(workers, SnapshotJob::SendState(state)),
             Output::RetainSnapshots {

@@ -17,15 +17,12 @@ pub struct BuildLedger {
     build: BuildId,
     contents: Mutex<Contents>,
     records_changed: Notify,
-    verification_queued: Notify,
 }
 
 #[derive(Debug)]
 struct Contents {
     stored: Stored,
     is_saved: bool,
-    /// The groups that this process leads, and that are ready for their verification.
-    to_verify: BTreeSet<GroupId>,
     /// The groups whose state is in memory, and has changed since their last snapshot.
     to_snapshot: BTreeSet<GroupId>,
 }
@@ -45,11 +42,10 @@ struct Stored {
 pub(super) struct Record {
     /// The end of the log when this build first started the replica. `None` before that, and in a first build.
     pub(super) foreign_through: Option<LogIndex>,
-    /// The entry at which the group was verified under this build. An old ledger may have a different index here, but only beside
-    /// a verification that is due or done.
-    pub(super) verified_at: Option<LogIndex>,
-    /// Whether the group needs a verification.
-    pub(super) is_unverified: bool,
+    /// Unused, but part of the encoding.
+    verified_at: Option<LogIndex>,
+    /// Unused, but part of the encoding.
+    is_unverified: bool,
 }
 
 /// The reason why a stored ledger cannot be used.
@@ -85,7 +81,6 @@ impl BuildLedger {
         let contents = Contents {
             stored,
             is_saved: false,
-            to_verify: BTreeSet::new(),
             to_snapshot: BTreeSet::new(),
         };
 
@@ -93,7 +88,6 @@ impl BuildLedger {
             build,
             contents: Mutex::new(contents),
             records_changed: Notify::new(),
-            verification_queued: Notify::new(),
         }
     }
 
@@ -140,16 +134,6 @@ impl BuildLedger {
         }
     }
 
-    /// Waits for a group that is ready for its verification. Pass its node to `verify_build`. For one caller at a time.
-    pub async fn next_to_verify(&self) -> GroupId {
-        loop {
-            if let Some(group) = self.lock().to_verify.pop_first() {
-                return group;
-            }
-            self.verification_queued.notified().await;
-        }
-    }
-
     /// The groups that would replay commands at their next start, because their state is in memory.
     pub fn groups_to_snapshot(&self) -> Vec<GroupId> {
         self.lock().to_snapshot.iter().copied().collect()
@@ -177,7 +161,7 @@ impl BuildLedger {
         record
     }
 
-    pub(super) fn set_record(&self, group: GroupId, record: Record) {
+    fn set_record(&self, group: GroupId, record: Record) {
         let mut contents = self.lock();
         let former = if record == Record::default() {
             contents.stored.records.remove(&group)
@@ -196,11 +180,6 @@ impl BuildLedger {
         self.set_record(group, Record::default());
     }
 
-    pub(super) fn queue_verification(&self, group: GroupId) {
-        self.lock().to_verify.insert(group);
-        self.verification_queued.notify_one();
-    }
-
     pub(super) fn set_needs_snapshot(&self, group: GroupId, is_needed: bool) {
         if is_needed {
             self.lock().to_snapshot.insert(group);
@@ -215,15 +194,11 @@ impl BuildLedger {
 }
 
 impl Stored {
-    /// Makes all entries foreign. The verifications that are due stay due.
+    /// Makes all entries foreign.
     fn change_build(&mut self, build: BuildId) {
         self.build = build;
         self.is_first_build = false;
-        self.records.retain(|_, record| record.is_unverified);
-        for record in self.records.values_mut() {
-            record.foreign_through = None;
-            record.verified_at = None;
-        }
+        self.records.clear();
     }
 
     fn encode(&self) -> Vec<u8> {

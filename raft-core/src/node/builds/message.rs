@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::LogIndex;
 
-/// Travels with the sender's build. Add variants only at the end.
+/// Travels with the sender's build. Add variants only at the end. Only `NewLog` is sent, and the others keep their positions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum BuildMessage {
     Question {

@@ -7,15 +7,13 @@
 //! |---|---|
 //! | an orderly stop | a snapshot of each changed state in memory, so that the next build replays nothing |
 //! | a replica without a log or a state | a snapshot from the leader, in place of the foreign entries |
-//! | a replica has foreign entries, or meets a member of a different build | one verification, which only warns |
-//! | a service with one group has used a new command | a further one |
 //!
-//! Such a verification waits until all members run the same build, because two builds may have different digests of equal states.
-//! For a state on disk it also waits for a command, so that idle databases stay closed.
+//! The [schedule](super::verification::schedule) of comparisons finds the differences that remain.
 //!
 //! `ledger` has the records of a whole process, `tracker` those of one replica, and `replica/builds.rs` acts on them.
-//! `raft-service` stores the ledger, and paces the snapshots and verifications. A node without a ledger does none of this.
+//! `raft-service` stores the ledger, and takes the snapshots. A node without a ledger does none of this.
 
+pub(crate) mod executable;
 pub(crate) mod ledger;
 pub(crate) mod message;
 pub(crate) mod tracker;

@@ -12,7 +12,8 @@ use crate::state_machine::StateMachineError;
 
 impl Node {
     /// Lets all members [digest](crate::StateMachine::digest_view) their state at one log index, and compares the digests.
-    /// Only the leader does this. Commands continue meanwhile, and no state is changed.
+    /// Only the leader does this. Commands continue meanwhile. A member that differs is then [healed](crate::node::Healed).
+    /// A group also does all this by itself, 10 s after a start and then at doubling intervals up to a day, unless it is idle.
     ///
     /// Returns when the findings are committed. [`Status::diverged`](crate::node::Status::diverged) then shows them. A member
     /// is not compared if it takes longer than `within`, or is silent for ten election timeouts. If a verification is in
@@ -30,14 +31,20 @@ impl Node {
             .unwrap_or_else(|reason| Err(ProposeError::Stopped { reason, outcome }))
     }
 
-    /// Runs the verification that this replica has queued in its build ledger. `None` if that is postponed or needless.
-    pub(crate) async fn verify_build(&self) -> Option<Verification> {
+    /// Ends the report of the healings in [`Status::healed`](crate::node::Status::healed), on all members. Their copies stay.
+    /// Only the leader does this. Returns when that is committed.
+    ///
+    /// # Errors
+    /// The [`ProposeError`] of the entry that it appends. It is always safe to try again.
+    pub async fn dismiss_healings(&self) -> Result<(), ProposeError> {
         let (reply, answer) = oneshot::channel();
-        self.send(Request::VerifyBuild(reply));
-        answer.await.ok()?.ok()
+        let outcome = Outcome::Unknown;
+        self.ask(Request::DismissHealings(reply), answer)
+            .await
+            .unwrap_or_else(|reason| Err(ProposeError::Stopped { reason, outcome }))
     }
 
-    /// Records in the build ledger that the states must be compared after the current end of the log.
+    /// Lets the schedule compare the states soon, also if no command has changed them.
     pub(crate) fn require_verification(&self) {
         self.send(Request::RequireVerification);
     }

@@ -48,7 +48,7 @@ impl Replica {
                 self.snapshotting.open_reserve();
             }
             Request::Verify(within, reply) => self.verify(within, reply),
-            Request::VerifyBuild(reply) => self.verify_build(reply),
+            Request::DismissHealings(reply) => self.dismiss_healings(reply),
             Request::RequireVerification => self.require_verification(),
             Request::ReportCorruption(error) => self.report_corruption(error),
             Request::Transfer(to, reply) => self.transfer_leadership(to, reply),

@@ -43,7 +43,11 @@ impl Replica {
             })),
             Effect::Apply(entries) => self.give_to_machine(entries),
             Effect::Restore(meta) => {
-                self.raft.forget_findings();
+                // A healed member asks for the comparison that ends its finding.
+                let is_healed = self.is_healing();
+                if !is_healed {
+                    self.raft.forget_findings();
+                }
                 // A replica that only lacks its state keeps its log.
                 if self.raft.status().purged >= meta.id().index {
                     self.installed = meta.id().index;
@@ -52,6 +56,9 @@ impl Replica {
                 if self.unknown_entry().is_none() {
                     self.restores += 1;
                     self.output(Output::Apply(Job::Restore(meta)));
+                    if is_healed {
+                        self.output(Output::Apply(Job::DigestSnapshot));
+                    }
                 }
             }
             Effect::TakeSnapshot => self.core_asks_for_snapshot(),
@@ -185,6 +192,7 @@ impl Replica {
 
         self.has_new_lineage = true;
         self.schedule_verification(self.raft.config().verify_interval);
+        self.schedule.note_leadership(self.now);
         let before = self.leadership.replace(leadership);
 
         let Leadership {

@@ -166,6 +166,7 @@ impl Replica {
             }
             Completion::CheckFailed(error) => self.on_check_failed(error),
             Completion::Digested(digested) => self.on_digested(digested),
+            Completion::Copied(result) => self.on_copied(result),
             Completion::Tried(tried) => self.on_tried(tried),
             Completion::StateWanted(delivery) => self.member_needs_state(delivery),
             Completion::SnapshotUnreadable { to, term, detail } => {
@@ -276,6 +277,7 @@ impl Replica {
     /// The state machine has applied commands, the last of them at this index.
     #[inline]
     fn note_commands(&mut self, last: LogIndex) {
+        self.schedule.note_change(last, self.now);
         if let Some(tracker) = &mut self.builds {
             tracker.note_applied(last);
         }

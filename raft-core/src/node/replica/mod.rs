@@ -32,6 +32,7 @@ mod deferred;
 pub(crate) mod dispatch;
 mod execute;
 mod first_state;
+mod healing;
 mod hosted;
 mod inputs;
 mod lineage;
@@ -45,6 +46,7 @@ mod remedies;
 mod requests;
 mod restore;
 mod restoring;
+mod schedule;
 mod silence;
 mod snapshots;
 mod stated_addresses;
@@ -80,12 +82,12 @@ use super::requests::retention::Retention;
 use super::results::ReadPoint;
 use super::status::Counters;
 use super::verification::Verifying;
+use super::verification::schedule::Schedule;
 use super::watched::Watched;
 use super::workers::load_progress::ReplayProgress;
 use super::workers::log_reader::LogRead;
 use crate::consensus::{
-    Effects, Event, Integrity, Leadership, LeadershipReason, Raft, Recovery, RoleName, Sequence,
-    Setup, Write,
+    Effects, Event, Leadership, LeadershipReason, Raft, Recovery, RoleName, Sequence, Setup, Write,
 };
 use crate::hard_state::Identity;
 use crate::id::{FoundingId, LogIndex, NodeId};
@@ -120,6 +122,7 @@ pub struct Replica {
     snapshotting: Snapshotting,
     /// `None` until there is a verification, a finding, a doubt about a state or a wait for an upgrade.
     verifying: Option<Box<Verifying>>,
+    schedule: Schedule,
     /// `None` unless the process knows its build.
     pub(crate) builds: Option<Box<BuildTracker>>,
     /// The number of snapshots that the machine still has to restore.
@@ -198,6 +201,11 @@ impl Replica {
         newest_snapshot: Option<SnapshotMeta>,
         now: Timestamp,
     ) -> Self {
+        let mut schedule = Schedule::default();
+        if let Some(index) = recovery.uncompared_change() {
+            schedule.note_change(index, now);
+        }
+
         let (seed, raft) = (setup.seed, Raft::new(setup, recovery, applied.index, now));
         let (status, config) = (raft.status(), &Arc::clone(raft.config()));
         let mut peers = Peers::default();
@@ -222,6 +230,7 @@ impl Replica {
             removals: 0,
             snapshotting: Snapshotting::new(newest_snapshot),
             verifying: None,
+            schedule,
             builds: None,
             restores: 0,
             applied: status.applied,
@@ -255,11 +264,7 @@ impl Replica {
             seed,
         };
 
-        let has_suspects = replica
-            .raft
-            .findings()
-            .is_some_and(|it| !it.suspects.is_empty());
-        if has_suspects || replica.raft.integrity() != Integrity::Intact {
+        if replica.has_remedies() {
             replica.verifying = Some(Box::default());
             replica.review_reads();
         }
@@ -289,7 +294,7 @@ impl Replica {
             self.raft.deadline(),
             self.callers_deadline(),
             self.addresses_deadline(),
-            self.builds.as_ref().and_then(|tracker| tracker.resend.due),
+            self.schedule.deadline(),
             self.verifying.as_ref().and_then(|it| it.deadline()),
         ])
     }
@@ -310,6 +315,9 @@ impl Replica {
     pub fn wake(&mut self) {
         if self.raft.deadline().is_some_and(|due| due <= self.now) {
             self.push_event(Event::TimePassed);
+        }
+        if self.schedule.deadline().is_some_and(|due| due <= self.now) {
+            self.on_comparison_due();
         }
         if self.stated_addresses.deadline().is_some() {
             self.queues().follow_ups.push_back(FollowUp::Addresses);
@@ -375,11 +383,6 @@ impl Replica {
             || (self.is_holding() && self.release_proposals())
             || self.serve_subscribers()
             || (self.verifying.is_some() && self.continue_verification())
-            || (self
-                .builds
-                .as_ref()
-                .is_some_and(|tracker| !tracker.is_idle())
-                && self.continue_build_checks())
     }
 
     /// Answers the callers whose deadline has passed, and those that wait for the status.

@@ -9,6 +9,7 @@ use crate::message::Message;
 use crate::node::events::NodeEvent;
 use crate::node::status::Status;
 use crate::node::verification::digesting::DigestJob;
+use crate::node::workers::copying::CopyOrder;
 use crate::node::workers::jobs::{Delivery, Frozen, Job, UnstoredState};
 use crate::node::workers::log_reader::{Fetch, LogRead};
 use crate::node::workers::trial::Trial;
@@ -35,6 +36,8 @@ pub enum Output {
     WriteSnapshot(Box<Frozen>),
     /// Compute the digest of a frozen state.
     Digest(Box<DigestJob>),
+    /// Store a copy of a state that is about to be healed.
+    KeepCopy(Box<CopyOrder>),
     /// Run the trial of a staged backup.
     TryBackup(Box<Trial>),
     /// Send the newest snapshot to a member.

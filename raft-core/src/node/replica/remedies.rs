@@ -5,6 +5,7 @@
 //! | has failed a check | yes | takes a snapshot, which runs the same check | if that passes, the member stops for its repair |
 //! | is missing | no | sends a snapshot | the member restores it |
 //! | has a finding, and may have changed | unless it has diverged | verifies the group | agreement ends the finding |
+//! | differs (`healing`) | unless it has diverged | sends a snapshot | the member restores it |
 //! | is halted at an unknown entry (`outdated`) | no | reports it | the operator upgrades the member |
 //!
 //! A leader that has diverged or is corrupt hands over first. If no member is better, they all stay as they are.
@@ -35,7 +36,7 @@ impl Replica {
         match self.raft.integrity() {
             Integrity::Missing => Some(ReadError::Repairing),
             Integrity::Outdated => Some(ReadError::Outdated),
-            Integrity::Intact | Integrity::InDoubt | Integrity::New => {
+            Integrity::Intact | Integrity::InDoubt | Integrity::New | Integrity::Healing { .. } => {
                 self.raft.has_diverged().then_some(ReadError::Diverged)
             }
         }
@@ -76,6 +77,12 @@ impl Replica {
         let request = verifying.remedies.requests.get(&node);
         request
             .is_some_and(|it| matches!(it.need, Need::Check | Need::Snapshot) && it.offer.is_none())
+    }
+
+    /// Whether a finding, or the integrity of its own state, needs the records in `verifying`.
+    pub(super) fn has_remedies(&self) -> bool {
+        self.raft.integrity() != Integrity::Intact
+            || self.raft.last_findings().is_some_and(Findings::must_last)
     }
 
     /// Tells the readers after the findings or the integrity may have changed.
@@ -125,7 +132,9 @@ impl Replica {
     /// A snapshot or a backup has replaced the state.
     pub(super) fn note_new_state(&mut self) {
         if self.verifying.is_some() {
-            self.remedies().forget_comparisons();
+            let applied = self.applied;
+            self.remedies().forget_comparisons(applied);
+            self.give_up_healing();
             self.end_doubt();
             self.review_reads();
         }
@@ -172,6 +181,7 @@ impl Replica {
             Integrity::Missing | Integrity::New => Some(Need::Snapshot),
             Integrity::InDoubt => Some(Need::Check),
             Integrity::Outdated => Some(Need::Upgrade),
+            Integrity::Healing { .. } => None,
             Integrity::Intact if self.remedies().is_compared() => None,
             Integrity::Intact => self
                 .raft
@@ -185,7 +195,6 @@ impl Replica {
             RemedyMessage::Needs(need, applied, offer) if self.leads() => {
                 self.help(from, need, applied, offer);
             }
-            RemedyMessage::Needs(..) => {} // The member asks the next leader.
             RemedyMessage::CheckPassed(index) => {
                 // An earlier state may lack the command after which the check fails everywhere.
                 let failed = self.remedies().failed_check.take_if(|(_, at)| *at <= index);
@@ -203,8 +212,15 @@ impl Replica {
             RemedyMessage::NoSnapshot => {
                 self.measure_database();
                 self.rebuild_locally();
+                self.on_healing_declined();
             }
             RemedyMessage::Chosen(choice) => self.hear_choice(choice),
+            RemedyMessage::Uncompared if self.leads() => self.require_verification(),
+            RemedyMessage::Heal(order, copy) if self.leads() => {
+                self.help_to_heal(from, order, copy);
+            }
+            // The member asks the next leader, or that compares by its own schedule.
+            RemedyMessage::Needs(..) | RemedyMessage::Uncompared | RemedyMessage::Heal(..) => {}
         }
     }
 
@@ -226,7 +242,8 @@ impl Replica {
                     && self.applied >= applied
                     && !self.raft.sends_snapshot_to(member)
             }
-            Need::Verification => self.verifying().round.is_none(),
+            Need::Verification => self.may_compare(),
+            Need::Heal => false,    // It has a message of its own.
             Need::Upgrade => false, // Only the operator can help.
         };
         let now = self.now;
@@ -248,12 +265,12 @@ impl Replica {
                 self.send_state(member, applied);
             }
             Need::Verification => self.verifying().follows_up = true,
-            Need::Upgrade => {} // No attempt begins.
+            Need::Upgrade | Need::Heal => {} // No attempt begins.
         }
     }
 
     /// Sends a snapshot from which a log that begins after `base` can continue.
-    fn send_state(&mut self, member: NodeId, base: LogIndex) {
+    pub(super) fn send_state(&mut self, member: NodeId, base: LogIndex) {
         let delivery = Delivery {
             to: self.peers.with(member, Clone::clone),
             term: self.raft.leadership().term,

@@ -202,6 +202,7 @@ impl Replica {
         // The earlier snapshot and its log can undo the restore.
         self.raft.snapshot_cost().room.is_being_made = false;
         self.note_new_state();
+        self.schedule.note_change(meta.id().index, self.now);
         self.forget_time();
         self.published.restored.replace(());
         if self.history_end.is_some_and(|end| end < meta.id().index) {

@@ -19,9 +19,13 @@ use crate::node::requests::pending_proposals::Responder;
 use crate::node::results::ProposeResult;
 use crate::node::verification::Verifying;
 use crate::node::verification::digesting::{AppliedEntries, Digested};
-use crate::node::verification::message::{Answer, DigestMessage};
-use crate::node::verification::round::{Action, Occasion, Round, UNATTENDED_WITHIN, VerifyResult};
-use crate::time::Timestamp;
+use crate::node::verification::message::{Answer, DigestMessage, Need, Statement};
+use crate::node::verification::round::{Action, Round, UNATTENDED_WITHIN, VerifyResult};
+use crate::time::{Timestamp, earliest};
+
+const FAULTY_DIGEST: &str = "a member has restored the leader's snapshot, and their digests of that state differ. So the state machine's \
+                             digest depends on more than the state, or its snapshot loses a part of it. Until the build changes, nothing is \
+                             healed, and every member serves";
 
 impl Replica {
     /// Compares the members' states, after the verification that is in progress. They have `within` for their digests.
@@ -31,12 +35,16 @@ impl Replica {
         waiting.push((within, reply));
     }
 
-    /// The time of the next scheduled verification.
+    /// The time of the next verification by the schedule or by `verify_interval`.
     pub(crate) fn verification_scheduled(&self) -> Option<Timestamp> {
-        self.verifying.as_ref()?.scheduled
+        let by_interval = self
+            .verifying
+            .as_ref()
+            .and_then(|verifying| verifying.scheduled);
+        earliest([self.schedule.deadline(), by_interval])
     }
 
-    /// Begins or ends the schedule. Its phase is random, so that the groups of a host take turns, and so that changes
+    /// Begins or ends the rounds by `verify_interval`. Their phase is random, so that the groups of a host take turns, and so that changes
     /// of the leader do not always postpone it.
     pub(super) fn schedule_verification(&mut self, interval: Option<Duration>) {
         let leadership = self.raft.leadership();
@@ -58,7 +66,9 @@ impl Replica {
         };
 
         let round = verifying.round.as_mut();
-        if let Some(action) = round.and_then(|it| it.next_action(&self.raft, self.now)) {
+        if let Some(action) =
+            round.and_then(|round| round.next_action(self.identity.node, &self.raft, self.now))
+        {
             match action {
                 Action::Propose(entry, reply) => self.propose_verification(&entry, reply),
                 Action::Ask(at, members) => self.ask_for_digests(at, members),
@@ -74,38 +84,49 @@ impl Replica {
                 let (reply, _outcome) = oneshot::channel();
                 self.propose_verification(&VerificationEntry::Findings(findings), reply);
             }
-        } else {
-            return self.continue_remedies();
+        } else if !self.continue_healing() && !self.continue_remedies() {
+            // Most groups of a host have no further use for these records.
+            if !self.has_remedies() {
+                self.verifying.take_if(|verifying| verifying.is_unused());
+            }
+            return false;
         }
         true
     }
 
+    /// Whether a round that nobody has asked for may begin. It would not cover a member that is being healed.
+    pub(super) fn may_compare(&mut self) -> bool {
+        let mut requests = self.remedies().requests.values();
+        !requests.any(|request| request.need == Need::Heal) && self.may_amend()
+    }
+
     fn begin_round(&mut self) {
-        let Some(verifying) = self.verifying.as_mut().filter(|it| it.round.is_none()) else {
+        if !self.may_amend() {
             return;
-        };
+        }
+        let verifying = self.verifying.get_or_insert_default();
         let mut within = verifying.waiting.iter().map(|(within, _)| *within).max();
         if verifying.scheduled.is_some_and(|due| due <= self.now) {
             within.get_or_insert(UNATTENDED_WITHIN);
         }
 
         let follows_up = std::mem::take(&mut verifying.follows_up);
-        let (within, occasion) = match within {
-            Some(within) => (within, Occasion::Asked),
-            None if follows_up => (UNATTENDED_WITHIN, Occasion::FollowUp),
+        let (within, is_asked) = match within {
+            Some(within) => (within, true),
+            None if follows_up => (UNATTENDED_WITHIN, false),
             None => return,
         };
         let callers = verifying.waiting.drain(..).map(|(_, reply)| reply);
-        let round = Round::new(callers.collect(), self.now + within, occasion);
+        let round = Round::new(callers.collect(), self.now + within, is_asked);
         verifying.round = Some(Box::new(round));
     }
 
     fn end_round(&mut self, result: &VerifyResult) {
-        let occasion = self.verifying().round.as_ref().map(|round| round.occasion);
-        let is_asked = occasion == Some(Occasion::Asked);
-        if occasion == Some(Occasion::NewBuild) {
-            self.end_build_verification(result);
-        }
+        let Some(round) = self.verifying().round.take() else {
+            return;
+        };
+        let is_asked = round.is_asked;
+        self.schedule.stop_timing(self.now);
 
         let next = self.raft.config().verify_interval.map(|it| self.now + it);
         let now = self.now;
@@ -113,28 +134,40 @@ impl Replica {
         if is_asked && verifying.scheduled.is_some_and(|due| due <= now) {
             verifying.scheduled = next;
         }
-        for caller in verifying.round.take().into_iter().flat_map(|it| it.callers) {
+        for caller in round.callers {
             // Fails if the caller has gone.
             let _ = caller.send(result.clone());
         }
         let verification = match result {
             Ok(verification) => verification,
-            Err(error) => return log!(self, warn, %error, "failed to verify the state"),
+            Err(error) if is_asked => return log!(self, warn, %error, "failed to verify the state"),
+            Err(error) => return tracing::debug!(%error, "the states are compared later"),
         };
         let group = self.identity.group;
-        if !verification.has_mismatch() {
-            log!(self, info, "verified the state: {verification}");
-        } else if is_asked {
+        if round.finds_faulty_digest {
+            tracing::error!(%group, "{FAULTY_DIGEST}");
+            self.publish(NodeEvent::FaultyDigest);
+        }
+        if self.has_faulty_digest() && !is_asked {
+            return self.tell_compared(verification);
+        }
+
+        if verification.has_mismatch() {
             tracing::error!(%group, "the members' states differ: {verification}");
         } else {
-            tracing::warn!(%group, "the members' states may differ, so follow the steps in docs/operate/repair.md#after-a-mismatch: {verification}");
+            log!(self, info, "verified the state: {verification}");
         }
+        // The machine may have lost its digest since it was last compared.
+        self.schedule.has_digest = verification
+            .members
+            .iter()
+            .any(|member| member.digest.is_some());
 
         self.tell_compared(verification);
         self.publish(NodeEvent::Verified(verification.clone()));
     }
 
-    fn propose_verification(
+    pub(super) fn propose_verification(
         &mut self,
         entry: &VerificationEntry,
         reply: oneshot::Sender<ProposeResult>,
@@ -159,14 +192,31 @@ impl Replica {
 
     fn answer_with_digest(&mut self, to: NodeId, at: LogId) {
         let applied = self.applied;
-        let missing = |reason: &str| DigestMessage::Answer(at, Answer::Missing(reason.into()));
-        let reply = match self.raft.integrity() {
+        let missing = |reason: &str| Some(Answer::Missing(reason.into()));
+        let answer = match self.raft.integrity() {
             Integrity::Missing => missing("its state is being repaired"),
             Integrity::New => missing("it waits for its first snapshot"),
             Integrity::Outdated => missing("it waits for an upgrade"),
-            Integrity::Intact | Integrity::InDoubt => self.verifying().digesting.reply(at, applied),
+            Integrity::Healing { .. } => missing("its state is being healed"),
+            Integrity::Intact | Integrity::InDoubt => {
+                self.verifying().digesting.answer(at, applied)
+            }
         };
-        self.tell_peer(to, PeerRequest::Digest(reply));
+        let Some(answer) = answer else {
+            return self.tell_peer(to, PeerRequest::Digest(DigestMessage::Working(at)));
+        };
+
+        let tracked = self.builds.as_ref().map(|tracker| tracker.build());
+        let statement = Statement {
+            answer: answer.clone(),
+            build: tracked.or(self.verifying().digesting.build()),
+            restored: self.healing().restored,
+        };
+        self.tell_peer(
+            to,
+            PeerRequest::Digest(DigestMessage::Statement(at, statement)),
+        );
+        self.tell_peer(to, PeerRequest::Digest(DigestMessage::Answer(at, answer)));
     }
 
     pub(super) fn on_digest_message(
@@ -176,14 +226,30 @@ impl Replica {
         message: DigestMessage,
     ) {
         if let DigestMessage::Question(at) = message {
-            self.answer_with_digest(from, at);
-        } else if let Some(round) = &mut self.verifying().round {
-            round.hear(from, incarnation, message);
+            return self.answer_with_digest(from, at);
         }
+        let Verifying { round, healing, .. } = self.verifying();
+        let Some(round) = round else {
+            return;
+        };
+
+        if let DigestMessage::Statement(_, statement) = &message
+            && statement
+                .restored
+                .is_some_and(|restored| healing.contradicts_sent(restored))
+        {
+            round.note_faulty_digest();
+        }
+        round.hear(from, incarnation, message);
     }
 
     pub(super) fn on_digested(&mut self, digested: Box<Digested>) {
+        if digested.is_of_snapshot {
+            return self.on_snapshot_digested(&digested);
+        }
+
         let at = digested.at;
+        self.schedule.stop_timing(self.now);
         self.verifying().digesting.finish(digested);
         if let Some(leader) = self.raft.leadership().leader {
             self.answer_with_digest(leader, at);
@@ -192,12 +258,24 @@ impl Replica {
 
     #[cold]
     pub(super) fn on_verification_applied(&mut self, applied: AppliedEntries) {
+        if let Some(has_digest) = applied.has_digest {
+            self.on_digest_probed(has_digest);
+        }
+        if let Some(copy) = applied.copy {
+            self.on_copy_frozen(copy.0, copy.1);
+        }
+        if let Some(job) = applied.of_snapshot {
+            self.output(Output::Digest(job));
+        }
         if let Some(job) = applied.job {
             self.verifying().remedies.digested_at = job.at.index;
             self.verifying().digesting.push(job);
         }
         if let Some(findings) = applied.findings {
             self.verifying().recorded = applied.recorded;
+            if findings.is_complete() && findings.at == self.remedies().digested_at {
+                self.schedule.note_compared(findings.at);
+            }
             self.on_findings(*findings);
         }
         if let Some(unknown_entry) = applied.unknown_entry {
@@ -230,7 +308,7 @@ impl Replica {
         if self
             .raft
             .findings()
-            .is_some_and(|it| !it.suspects.is_empty())
+            .is_some_and(|findings| findings.must_last())
             && self.verifying().recorded < snapshot
             && let Some(leader) = self.raft.leadership().leader
         {

@@ -338,7 +338,7 @@ mod tests {
         let (batch, receiver) = watched();
         let (reply, mut answer) = tokio::sync::oneshot::channel();
         let key = ReplicaKey::first_at(0);
-        let _caller = batch.add(key, Request::VerifyBuild(reply));
+        let _caller = batch.add(key, Request::DismissHealings(reply));
 
         drop(receiver);
         assert!(answer.try_recv().is_err() && answer.is_terminated());

@@ -24,6 +24,7 @@ use crate::node::error::{
 use crate::node::requests::check_config::SetConfigError;
 use crate::node::results::{ReadMode, ReadResult};
 use crate::node::status::Status;
+use crate::node::verification::healing::Dismissal;
 use crate::node::verification::round::VerifyResult;
 use crate::node::workers::log_reader::LogRead;
 use crate::node::workers::replay_start::ReplayStart;
@@ -59,7 +60,7 @@ pub(crate) enum Request {
         oneshot::Sender<Result<SnapshotMeta, SnapshotError>>,
     ),
     Verify(Duration, oneshot::Sender<VerifyResult>),
-    VerifyBuild(oneshot::Sender<VerifyResult>),
+    DismissHealings(Dismissal),
     RequireVerification,
     ReportCorruption(StateMachineError),
     Change(MembershipChange, oneshot::Sender<ChangeResult>),
@@ -141,7 +142,7 @@ impl Request {
             Self::StatusAfter(..)
             | Self::Hold(_)
             | Self::Verify(..)
-            | Self::VerifyBuild(_)
+            | Self::DismissHealings(_)
             | Self::RequireVerification
             | Self::ReportCorruption(_)
             | Self::ReadLog(_)

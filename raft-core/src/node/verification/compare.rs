@@ -99,6 +99,7 @@ pub(super) fn findings(
     Findings {
         at: verification.index,
         suspects: suspects.collect(),
+        conclusion: None,
     }
 }
 

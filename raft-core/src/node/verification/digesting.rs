@@ -4,17 +4,24 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::AtomicBool;
 
 use super::digest::Digest;
-use super::message::{Answer, DigestMessage};
+use super::message::Answer;
 use crate::build_id::BuildId;
 use crate::entry::Findings;
 use crate::id::{LogId, LogIndex};
+use crate::node::builds::executable;
 use crate::node::error::panic_message;
-use crate::state_machine::{DigestView, StateMachineError};
+use crate::state_machine::{DigestView, SnapshotView, StateMachineError};
 
 /// The rare effects of entries that were applied together: those of verifications, and a halt.
 #[derive(Debug, Default)]
 pub struct AppliedEntries {
     pub(crate) job: Option<Box<DigestJob>>,
+    /// The digest of a state at a snapshot.
+    pub(crate) of_snapshot: Option<Box<DigestJob>>,
+    /// The state for a copy, with its last entry.
+    pub(crate) copy: Option<Box<(LogIndex, SnapshotView)>>,
+    /// Whether the state machine has a digest, if that was asked.
+    pub(crate) has_digest: Option<bool>,
     pub(crate) findings: Option<Box<Findings>>,
     /// The last entry with findings.
     pub(crate) recorded: LogIndex,
@@ -28,6 +35,8 @@ pub struct DigestJob {
     pub(crate) at: LogId,
     pub(crate) command_version: u16,
     pub(crate) build: Option<BuildId>,
+    /// Whether it checks a healing, and so belongs to no round.
+    pub(crate) is_of_snapshot: bool,
     pub(crate) view: Result<Option<DigestView>, StateMachineError>,
 }
 
@@ -35,6 +44,8 @@ pub struct DigestJob {
 #[derive(Debug)]
 pub struct Digested {
     pub(crate) at: LogId,
+    pub(crate) is_of_snapshot: bool,
+    build: Option<BuildId>,
     result: Result<Digest, StateMachineError>,
 }
 
@@ -68,6 +79,8 @@ impl DigestJob {
         let result = catching_panic(compute);
         Box::new(Digested {
             at: self.at,
+            is_of_snapshot: self.is_of_snapshot,
+            build: self.build.or_else(executable::build),
             result,
         })
     }
@@ -97,11 +110,20 @@ impl Digesting {
         self.done = Some(digested);
     }
 
-    /// The reply to the question for the digest at the entry `at`.
-    pub(crate) fn reply(&self, at: LogId, applied: LogIndex) -> DigestMessage {
+    pub(crate) fn is_unused(&self) -> bool {
+        self.running.is_none() && self.waiting.is_none() && self.done.is_none()
+    }
+
+    /// The build that has computed the latest digest.
+    pub(crate) fn build(&self) -> Option<BuildId> {
+        self.done.as_ref()?.build
+    }
+
+    /// The answer to the question for the digest at the entry `at`. `None` while it is to come.
+    pub(crate) fn answer(&self, at: LogId, applied: LogIndex) -> Option<Answer> {
         let is_queued = self.waiting.as_ref().is_some_and(|it| it.at == at);
         if applied < at.index || is_queued || self.running == Some(at) {
-            return DigestMessage::Working(at);
+            return None;
         }
         let text =
             |error: &StateMachineError| error.to_string().chars().take(DETAIL_CHARS_MAX).collect();
@@ -112,7 +134,7 @@ impl Digesting {
             Some(Err(error)) => Answer::Missing(text(error)),
             None => Answer::Missing(SKIPPED.to_owned()),
         };
-        DigestMessage::Answer(at, answer)
+        Some(answer)
     }
 
     /// The verification at this index is over. Returns the corruption that its digest has found, if any.

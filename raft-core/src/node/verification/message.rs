@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
 use super::first_state::{Choice, Offer};
-use crate::entry::Findings;
+use crate::build_id::BuildId;
+use crate::entry::{Findings, Healed};
 use crate::id::{LogId, LogIndex};
 
 /// A message about the digest at an entry. Add variants only at the end.
@@ -13,7 +14,19 @@ pub(crate) enum DigestMessage {
     Question(LogId),
     /// The sender has not reached the entry, or still computes the digest.
     Working(LogId),
+    /// Follows each `Statement`, for a leader that does not know that.
     Answer(LogId, Answer),
+    Statement(LogId, Statement),
+}
+
+/// An answer with the facts that healing needs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Statement {
+    pub(crate) answer: Answer,
+    /// `None` if the sender does not know its build.
+    pub(crate) build: Option<BuildId>,
+    /// The digest of the snapshot that has last healed the sender, right after its restore.
+    pub(crate) restored: Option<(LogId, Digest)>,
 }
 
 /// A message between a leader and a member whose state is in doubt. Add variants only at the end.
@@ -32,6 +45,11 @@ pub(crate) enum RemedyMessage {
     NoSnapshot,
     /// No member has a state, and the leader has chosen among their databases.
     Chosen(Choice),
+    /// The sender has started, and has changes that no comparison has covered.
+    Uncompared,
+    /// The comparison at this entry has told the sender to heal. It repeats this in each election timeout, with its copy once that
+    /// is durable.
+    Heal(LogIndex, Option<Healed>),
 }
 
 /// The help that a member needs from its leader. Add variants only at the end.
@@ -45,6 +63,8 @@ pub(crate) enum Need {
     Verification,
     /// Its program cannot understand a committed entry.
     Upgrade,
+    /// Its state differs. It asks by [`RemedyMessage::Heal`].
+    Heal,
 }
 
 /// A member's last word on its state at an entry. Add variants only at the end.

@@ -89,8 +89,10 @@ impl Remedies {
         self.asks_at = None;
     }
 
-    /// A different state has replaced the one that was compared.
-    pub(crate) fn forget_comparisons(&mut self) {
+    /// No comparison counts for the state at `applied`, as after a different state has replaced the one that was compared.
+    pub(crate) fn forget_comparisons(&mut self, applied: LogIndex) {
+        self.changed_at = applied;
+        self.digested_at = LogIndex::ZERO;
         self.compared_at = None;
         self.asks_at = None;
         self.mismatches = 0;
@@ -104,7 +106,7 @@ impl Remedies {
                 .saturating_mul(RECHECK_FACTOR.saturating_pow(self.mismatches))
                 .min(RECHECK_PAUSE_MAX),
             // `Compared` may be on its way.
-            Need::Check | Need::Snapshot => timeout,
+            Need::Check | Need::Snapshot | Need::Heal => timeout,
         };
 
         // The pause of a different need may be longer.

@@ -38,10 +38,10 @@ pub enum Agreement {
     /// A majority of the voters has the same state.
     Agrees,
     /// A majority of the voters agrees, and this state is different or corrupt. The member gives no backups or
-    /// snapshots, and hands the leadership over.
+    /// snapshots, hands the leadership over, and is [healed](crate::node::Healed).
     Diverged,
-    /// This state is corrupt or differs from a different member's, and no majority agrees, or nobody has asked for the
-    /// verification. This is a warning: the member works as before.
+    /// This state is corrupt or differs from a different member's, and no majority agrees. Or the members run different
+    /// builds and nobody has asked for the verification, or the digest is faulty. The member keeps serving.
     Disputed,
     /// The state was not compared. An earlier finding against the member still holds.
     #[serde(other)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::compare::{Answers, compare, findings};
+use super::conclusion::Heard;
 use super::message::DigestMessage;
 use super::report::Verification;
 use crate::consensus::{Raft, RoleName};
@@ -22,22 +22,15 @@ pub type VerifyResult = Result<Verification, ProposeError>;
 #[derive(Debug)]
 pub(crate) struct Round {
     pub(crate) callers: Vec<oneshot::Sender<VerifyResult>>,
-    pub(crate) occasion: Occasion,
+    /// Whether a caller or `verify_interval` has asked for it. Such a round also decides among different builds.
+    pub(crate) is_asked: bool,
+    /// Whether its findings are the first to call the digest faulty.
+    pub(crate) finds_faulty_digest: bool,
     /// The time after which no answer is awaited.
     deadline: Timestamp,
     /// The time of the next proposal or question.
     due: Timestamp,
     stage: Stage,
-}
-
-/// The reason for a verification.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Occasion {
-    /// A caller or the schedule has asked for it. Only such a one takes a differing state out of service.
-    Asked,
-    /// A member has a finding, and its state may have changed.
-    FollowUp,
-    NewBuild,
 }
 
 #[derive(Debug)]
@@ -51,7 +44,7 @@ enum Stage {
     },
     Asking {
         at: LogId,
-        answers: Answers,
+        heard: Heard,
         /// For each member that is awaited, the number of questions since it has last replied.
         awaited: BTreeMap<NodeId, u32>,
     },
@@ -74,7 +67,7 @@ impl Round {
     pub(crate) fn new(
         callers: Vec<oneshot::Sender<VerifyResult>>,
         deadline: Timestamp,
-        occasion: Occasion,
+        is_asked: bool,
     ) -> Self {
         let stage = Stage::Appending {
             entry: VerificationEntry::Digest { build: None },
@@ -83,7 +76,8 @@ impl Round {
         };
         Self {
             callers,
-            occasion,
+            is_asked,
+            finds_faulty_digest: false,
             deadline,
             due: Timestamp::ZERO,
             stage,
@@ -100,28 +94,43 @@ impl Round {
 
     /// Takes a member's reply. One that comes before the first question is asked for again.
     pub(crate) fn hear(&mut self, from: NodeId, incarnation: Incarnation, reply: DigestMessage) {
-        let Stage::Asking {
-            at,
-            answers,
-            awaited,
-        } = &mut self.stage
-        else {
+        let Stage::Asking { at, heard, awaited } = &mut self.stage else {
             return;
         };
+        let mut is_awaited = |entry| entry == *at && awaited.remove(&from).is_some();
+
         match reply {
+            DigestMessage::Statement(entry, statement) if is_awaited(entry) => {
+                heard.answers.insert(from, (incarnation, statement.answer));
+                heard.builds.insert(from, statement.build);
+            }
+            DigestMessage::Answer(entry, answer) if is_awaited(entry) => {
+                heard.answers.insert(from, (incarnation, answer));
+            }
             DigestMessage::Working(entry) if entry == *at => {
                 awaited.entry(from).and_modify(|questions| *questions = 0);
             }
-            DigestMessage::Answer(entry, answer) if entry == *at && awaited.contains_key(&from) => {
-                awaited.remove(&from);
-                answers.insert(from, (incarnation, answer));
-            }
             // It is repeated, or belongs to an earlier verification.
-            DigestMessage::Question(_) | DigestMessage::Working(_) | DigestMessage::Answer(..) => {}
+            DigestMessage::Question(_)
+            | DigestMessage::Working(_)
+            | DigestMessage::Answer(..)
+            | DigestMessage::Statement(..) => {}
         }
     }
 
-    pub(crate) fn next_action(&mut self, raft: &Raft, now: Timestamp) -> Option<Action> {
+    /// A healed member has had a different digest than this leader, with no command in between.
+    pub(crate) fn note_faulty_digest(&mut self) {
+        if let Stage::Asking { heard, .. } = &mut self.stage {
+            heard.has_faulty_digest = true;
+        }
+    }
+
+    pub(crate) fn next_action(
+        &mut self,
+        own: NodeId,
+        raft: &Raft,
+        now: Timestamp,
+    ) -> Option<Action> {
         let membership = raft.membership_in_force().1;
         let leads = raft.leadership().role == RoleName::Leader;
 
@@ -153,7 +162,7 @@ impl Round {
                 let awaited = membership.members().keys().map(|id| (*id, 0)).collect();
                 Stage::Asking {
                     at,
-                    answers: Answers::new(),
+                    heard: Heard::default(),
                     awaited,
                 }
             }
@@ -171,12 +180,15 @@ impl Round {
                 return Some(Action::Ask(*at, awaited.keys().copied().collect()));
             }
             // If this node no longer leads, the rejection of the entry tells the callers who does.
-            Stage::Asking { at, answers, .. } => {
-                let decides = self.occasion == Occasion::Asked;
-                let verification = compare(at.index, membership, answers, decides);
-                let former = raft.findings().map(|it| it.suspects).unwrap_or_default();
+            Stage::Asking { at, heard, .. } => {
+                let former = raft.findings().unwrap_or_default();
+                let was_faulty = former.has_faulty_digest();
+                let group = (own, membership);
+                let (verification, findings) =
+                    heard.conclude(at.index, group, former, self.is_asked);
+                self.finds_faulty_digest = findings.has_faulty_digest() && !was_faulty;
                 Stage::Appending {
-                    entry: VerificationEntry::Findings(findings(&verification, answers, &former)),
+                    entry: VerificationEntry::Findings(findings),
                     outcome: None,
                     result: Some(verification),
                 }
@@ -184,6 +196,6 @@ impl Round {
         };
 
         self.due = now;
-        self.next_action(raft, now)
+        self.next_action(own, raft, now)
     }
 }

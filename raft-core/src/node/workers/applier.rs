@@ -250,6 +250,9 @@ impl Applier {
             Job::FreezeForMember(to) => self.freeze_for_member(*to, progress)?,
             Job::Measure(founding) => self.measure(founding, progress)?,
             Job::Adopt => self.adopt()?,
+            Job::ProbeDigest => self.probe_digest(progress)?,
+            Job::FreezeCopy => self.freeze_copy(progress)?,
+            Job::DigestSnapshot => self.digest_snapshot(progress)?,
             Job::TakeSnapshot | Job::SnapshotForPurge => {
                 self.is_for_purge = matches!(job, Job::SnapshotForPurge);
                 self.is_delayed = true;

@@ -40,6 +40,8 @@ pub enum Completion {
     CheckFailed(StateMachineError),
     /// The digest of a frozen state is computed, or has failed.
     Digested(Box<Digested>),
+    /// The copy that precedes a healing is durable at this path, or has failed for this reason.
+    Copied(Result<String, String>),
     /// The trial of a staged backup has ended.
     Tried(Tried),
     /// The snapshot that was to be sent is a placeholder, so a whole one has to be taken first.

@@ -38,6 +38,12 @@ pub enum Job {
     Measure(Option<FoundingId>),
     /// Take that database for the group's first state, and freeze it as soon as the bootstrap is applied.
     Adopt,
+    /// Report whether the machine has a digest.
+    ProbeDigest,
+    /// Freeze the state for the copy that precedes a healing.
+    FreezeCopy,
+    /// Freeze the state for a digest, right after a job that has taken or restored a snapshot.
+    DigestSnapshot,
 }
 
 /// The completed work.

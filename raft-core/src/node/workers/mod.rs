@@ -4,6 +4,7 @@
 pub(crate) mod applier;
 pub(crate) mod checking;
 pub(crate) mod completion;
+pub(crate) mod copying;
 pub(crate) mod first_state;
 pub(crate) mod jobs;
 pub(crate) mod load_progress;

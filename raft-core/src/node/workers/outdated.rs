@@ -60,6 +60,9 @@ impl Applier {
             | Job::LocateState
             | Job::Measure(_)
             | Job::Adopt
+            | Job::ProbeDigest
+            | Job::FreezeCopy
+            | Job::DigestSnapshot
             | Job::PrepareTrial(_) => {}
         }
     }

@@ -158,6 +158,25 @@ impl<'a> SnapshotKeeper<'a> {
         out.sink.sink.finish().map_err(StateMachineError::new)
     }
 
+    /// Writes a view to a file beside the store, within the same limits as a snapshot.
+    pub(super) fn write_copy(
+        &self,
+        view: SnapshotView,
+        sink: impl Write,
+    ) -> Result<(), StateMachineError> {
+        self.check_files_fit(&view)?;
+        let sink = Sparing {
+            sink,
+            keeper: self,
+            allowed: MEASURE_BYTES,
+        };
+        let stopping = self.stopping;
+        let mut out = Interruptible { sink, stopping };
+
+        view.write(&mut out)?;
+        Ok(out.flush()?)
+    }
+
     /// The machine writes these files itself, so they cannot be measured while they grow.
     fn check_files_fit(&self, view: &SnapshotView) -> io::Result<()> {
         let written = match view.body() {

@@ -39,6 +39,7 @@ impl Applier {
             at,
             command_version: self.command_version,
             build: self.build,
+            is_of_snapshot: false,
             view: self.call(|machine| Ok(catching_panic(|| machine.digest_view())))?,
         })
     }

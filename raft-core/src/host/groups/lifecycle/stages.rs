@@ -228,6 +228,9 @@ impl<D: Driver> Groups<D> {
         }
         replica.set_hooks(self.settings.hooks.clone(), is_internal);
         replica.builds = recovered.builds;
+        if is_internal {
+            replica.end_schedule();
+        }
         if let Some(unknown_entry) = recovered.applier.unknown_entry.clone() {
             replica.await_upgrade(unknown_entry);
         }

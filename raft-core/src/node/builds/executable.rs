@@ -6,8 +6,10 @@ use std::sync::LazyLock;
 
 use crc32c::Crc32cWriter;
 
+use crate::build_id::BuildId;
+
 /// A text that differs between executables. The first call reads the whole file.
-pub(crate) fn fingerprint() -> &'static io::Result<String> {
+pub fn fingerprint() -> &'static io::Result<String> {
     static OF_EXECUTABLE: LazyLock<io::Result<String>> = LazyLock::new(|| {
         // The link names the running file, even if a deployment has already replaced that.
         let executable =
@@ -16,6 +18,12 @@ pub(crate) fn fingerprint() -> &'static io::Result<String> {
     });
 
     &OF_EXECUTABLE
+}
+
+/// The build of a process that has no ledger. `None` if its executable cannot be read. Blocks.
+pub(crate) fn build() -> Option<BuildId> {
+    let fingerprint = fingerprint().as_ref().ok()?;
+    Some(BuildId::of(fingerprint.as_bytes()))
 }
 
 /// Uses the length and the CRC, which is fast enough for the large executable of a debug build.

@@ -1,0 +1,83 @@
+//! Gives the scheduled comparisons their turns, so that all together take at most a hundredth of the time.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::driver::Driver;
+use super::slots::Hosted;
+use super::state::Groups;
+use crate::node::requests::request::ReplicaKey;
+use crate::time::Timestamp;
+
+#[derive(Debug, Default)]
+pub(super) struct Comparisons {
+    queue: VecDeque<ReplicaKey>,
+    /// The replica whose comparison has begun last, until its cost is known.
+    current: Option<ReplicaKey>,
+    /// No comparison begins earlier.
+    free_at: Timestamp,
+}
+
+/// The pause after a comparison is this many times its cost.
+const PAUSE_FACTOR: u32 = 100;
+/// A replica that stops tells no cost, so the next one begins after this time. A longer comparison is charged when it ends.
+const TURN_MAX: Duration = Duration::from_secs(60);
+
+impl Comparisons {
+    pub(super) fn deadline(&self) -> Option<Timestamp> {
+        (!self.queue.is_empty()).then_some(self.free_at)
+    }
+}
+
+impl<D: Driver> Groups<D> {
+    /// At the end of a replica's turn.
+    #[inline]
+    pub(super) fn review_comparison(&mut self, hosted: &mut Hosted<D::Workers>) {
+        if let Some(cost) = hosted.replica.take_comparison_cost() {
+            self.charge_comparison(hosted, cost);
+        }
+        if hosted.replica.joins_comparison_queue() {
+            self.comparisons.queue.push_back(hosted.key);
+        }
+    }
+
+    #[cold]
+    fn charge_comparison(&mut self, hosted: &Hosted<D::Workers>, cost: Duration) {
+        // A host also takes part in the comparisons that other hosts lead. So each leader pays for all its members.
+        let members = match self.lone {
+            Some(_) => 1,
+            None => hosted
+                .replica
+                .raft()
+                .membership_in_force()
+                .1
+                .members()
+                .len(),
+        };
+        let factor = PAUSE_FACTOR.saturating_mul(members.try_into().unwrap_or(u32::MAX));
+
+        let comparisons = &mut self.comparisons;
+        let from = match comparisons.current.take_if(|key| *key == hosted.key) {
+            Some(_) => self.now,
+            None => self.now.max(comparisons.free_at),
+        };
+        comparisons.free_at = from + cost.saturating_mul(factor);
+    }
+
+    /// Begins the next comparison, if it is time.
+    pub(super) fn wake_comparisons(&mut self) {
+        for _ in 0..self.settings.slice {
+            if self.now < self.comparisons.free_at {
+                return;
+            }
+            let Some(key) = self.comparisons.queue.pop_front() else {
+                return;
+            };
+
+            if self.visit(key, |_, hosted| hosted.replica.take_comparison_turn()) == Some(true) {
+                self.comparisons.current = Some(key);
+                self.comparisons.free_at = self.now + TURN_MAX;
+            }
+        }
+    }
+}
