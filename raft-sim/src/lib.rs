@@ -217,6 +217,11 @@ fn has_bursts(seed: u64) -> bool {
     seed % 397 == 396
 }
 
+/// One seed in seventeen has state machines that diverge.
+fn has_divergence(seed: u64) -> bool {
+    seed % 17 == 3
+}
+
 fn run_of_seed(seed: u64) -> Run {
     if has_bursts(seed) {
         return Run::with_bursts(seed, Layout::Lone);
@@ -224,6 +229,9 @@ fn run_of_seed(seed: u64) -> Run {
 
     let plan = Plan::from_seed(seed);
     let hosting = Hosting::lone(&plan);
+    if has_divergence(seed) {
+        return Run::with_divergence(plan, hosting);
+    }
     with_own_machines(Run::new(plan, hosting))
 }
 
@@ -232,6 +240,9 @@ fn run_of_host_seed(seed: u64) -> Run {
         _ if has_bursts(seed) => Run::with_bursts(seed, Layout::Hosted),
         _ if seed % 4 == 1 => Run::with_mistakes(seed),
         _ if seed % 40 == 10 => Run::with_overload(seed),
+        _ if has_divergence(seed) => {
+            Run::with_divergence(Plan::for_hosts(seed), Hosting::from_seed(seed))
+        }
         _ => with_own_machines(Run::new(Plan::for_hosts(seed), Hosting::from_seed(seed))),
     };
     run.shown_by(|seed| format!("raft_sim::replay_hosts({seed})"))

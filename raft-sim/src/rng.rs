@@ -77,6 +77,9 @@ pub(crate) enum Stream {
     Recovery = 147,
     Bursts = 148,
     RestoreDistances = 450,
+    StrayStates = 460,
+    SelfHealingPlan = 461,
+    SelfHealing = 462,
     // Each of these is the first of a range: see `Chance::numbered`.
     Server = 1_000,
     Wal = 2_000,

@@ -4,7 +4,10 @@
 use std::io;
 use std::time::Duration;
 
+use crate::build_id::BuildId;
 use crate::config::Config;
+use crate::consensus::{Integrity, Raft};
+use crate::entry::Healed;
 use crate::host::link::notice::HostHeartbeat;
 use crate::id::LogIndex;
 use crate::node::restore::InitialState;
@@ -14,6 +17,7 @@ use crate::node::{BackupMeta, Node, StartError};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{SnapshotView, StateMachine};
 use crate::store::{LogReader, Stores};
+use crate::time::Timestamp;
 use crate::transport::IncomingSnapshot;
 use crate::typed::{TypedCommands, TypedNode};
 
@@ -119,4 +123,40 @@ pub fn describe_host_message(data: &[u8]) -> String {
 /// The time after which a disk counts as stalled with these settings.
 pub fn stall_timeout(config: &Config) -> Duration {
     config.stall_timeout()
+}
+
+/// Names the build of a replica's program. Otherwise that is the executable's checksum, which no seed determines.
+pub fn set_build(applier: &mut Applier, name: &[u8]) {
+    applier.build = Some(BuildId::of(name));
+}
+
+/// The entry at which a digest was computed for a comparison, and its sum. `None` for any other result.
+pub fn compared_sum(digested: &Digested) -> Option<(LogIndex, u128)> {
+    let digest = digested.digest().filter(|_| !digested.is_of_snapshot)?;
+    Some((digested.at.index, digest.sum))
+}
+
+/// The time of the next comparison by the schedule or by `verify_interval`.
+pub fn comparison_due(replica: &Replica) -> Option<Timestamp> {
+    replica.verification_scheduled()
+}
+
+/// Whether the node has stopped applying, to have its state replaced.
+pub fn is_healing(raft: &Raft) -> bool {
+    matches!(raft.integrity(), Integrity::Healing { .. })
+}
+
+/// Whether the node knows that its state differs from that of a majority.
+pub fn has_diverged(raft: &Raft) -> bool {
+    raft.has_diverged()
+}
+
+/// As [`Status::healed`](crate::node::Status::healed).
+pub fn healed(replica: &Replica) -> &[Healed] {
+    replica.healed()
+}
+
+/// As [`Status::has_faulty_digest`](crate::node::Status::has_faulty_digest).
+pub fn has_faulty_digest(replica: &Replica) -> bool {
+    replica.has_faulty_digest()
 }

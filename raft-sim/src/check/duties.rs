@@ -99,7 +99,9 @@ impl Step<'_> {
             match effect {
                 Effect::Restore(meta) => {
                     let (to, known) = (meta.id().index, self.moment.before.committed);
-                    if to <= known {
+                    // A healing replaces a state that has stopped behind the commit index.
+                    let is_healed = self.moment.is_healing && to >= watched.fed;
+                    if to <= known && !is_healed {
                         let detail = format!("node {node} committed {known}, and restores {to}");
                         return broken("a state never moves back", detail);
                     }

@@ -6,7 +6,7 @@ use raft_core::config::Config;
 use raft_core::consensus::{Effect, Event, Raft, RoleName, Sequence};
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, Incarnation, LogId, LogIndex, NodeId, Term};
-use raft_core::internal::sim::{Belief, Brief, Replica};
+use raft_core::internal::sim::{self, Belief, Brief, Replica};
 use raft_core::membership::Membership;
 use raft_core::message::{Body, Message, ReadId, Round};
 use raft_core::time::Timestamp;
@@ -51,6 +51,8 @@ pub(crate) struct Moment {
     /// The last index of the received snapshot.
     pub(crate) snapshot: Option<LogIndex>,
     pub(crate) is_message: bool,
+    /// Whether it had stopped applying, to have its state replaced.
+    pub(crate) is_healing: bool,
 }
 
 /// The event of a step, in the detail that the checkers need.
@@ -150,6 +152,7 @@ impl Moment {
                 _ => None,
             },
             is_message: matches!(event, Event::Received(_)),
+            is_healing: sim::is_healing(raft),
         }
     }
 

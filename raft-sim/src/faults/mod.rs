@@ -15,6 +15,7 @@ mod random;
 mod readers;
 mod servers;
 mod stalled_sync;
+pub(crate) mod stray_states;
 pub(crate) mod tampering;
 mod targeted;
 pub(crate) mod tolerated;

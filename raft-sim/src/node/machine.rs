@@ -37,6 +37,9 @@ pub(crate) struct Command {
 /// The bit of a key that only the newer program accepts.
 pub(crate) const RELAXED_KEY: u8 = 0x80;
 
+/// The register that no command writes.
+const STRAY_KEY: u8 = 0x7f;
+
 impl Machine {
     /// Applies the next entry of the log.
     pub(crate) fn apply(&mut self, entry: &Entry) {
@@ -69,6 +72,12 @@ impl Machine {
         let command = Command::decode(command)?;
         self.registers.insert(command.key, command.value);
         Some(command.value)
+    }
+
+    /// Writes a value that no command determines. Snapshots and digests have it. The hash does not, so the checkers can
+    /// still compare the rest.
+    pub(crate) fn stray(&mut self, value: u64) {
+        self.registers.insert(STRAY_KEY, value);
     }
 
     /// The state of a machine that was restored from this snapshot.

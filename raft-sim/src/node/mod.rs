@@ -2,6 +2,7 @@
 
 pub(crate) mod calls;
 pub(crate) mod clock;
+pub(crate) mod copies;
 pub(crate) mod damage;
 pub(crate) mod disk;
 pub(crate) mod host_store;
@@ -33,6 +34,7 @@ use raft_core::{FormerIncarnations, Identity};
 
 use self::calls::Calls;
 use self::clock::Clock;
+use self::copies::Copies;
 use self::disk::{Disk, Image};
 use self::machine::Machine;
 use self::own_machine::OwnMachine;
@@ -51,6 +53,8 @@ pub(crate) struct SimNode {
     pub(crate) epoch: RecoveryEpoch,
     /// The state of the core after its last step. `None` unless the replica runs.
     pub(crate) brief: Option<Brief>,
+    /// The core has no use for a snapshot that ends at this index or before.
+    pub(crate) snapshot_horizon: LogIndex,
     /// Whether the core runs, and knows of no repair in progress.
     pub(crate) is_known_whole: bool,
     /// The handle of the running replica, in the runs that have programs.
@@ -73,6 +77,7 @@ pub(crate) struct SimNode {
     /// The backup with which an initial membership begins.
     pub(crate) initial_state: Option<Backup>,
     pub(crate) disk: Disk,
+    pub(crate) copies: Copies,
     pub(crate) condition: Condition,
     /// The latest version of commands that its program knows.
     pub(crate) command_version: u16,
@@ -145,6 +150,7 @@ impl SimNode {
             incarnation: Incarnation::new(id.get()),
             epoch: RecoveryEpoch::default(),
             brief: None,
+            snapshot_horizon: LogIndex::ZERO,
             is_known_whole: false,
             handle: None,
             installs: 0,
@@ -157,6 +163,7 @@ impl SimNode {
             initial_membership: None,
             initial_state: None,
             disk: Disk::new(),
+            copies: Copies::default(),
             condition: Condition::Sound,
             command_version: 0,
             waits_for_upgrades: false,
@@ -215,6 +222,7 @@ impl SimNode {
         if self.waits_for_upgrades {
             applier.wait_at_unknown_entries();
         }
+        internal::sim::set_build(&mut applier, &self.command_version.to_le_bytes());
 
         self.process += 1;
         self.jobs.clear();
@@ -234,6 +242,7 @@ impl SimNode {
     /// Records the state of the core, and returns it.
     pub(crate) fn look_at_core(&mut self, raft: &Raft) -> Brief {
         self.is_known_whole = !raft.is_repairing();
+        self.snapshot_horizon = raft.snapshot_horizon();
         *self.brief.insert(raft.status_brief())
     }
 
@@ -343,13 +352,10 @@ impl SimNode {
         replica.is_taking_snapshot() && !self.holds_snapshots_up()
     }
 
-    /// Tells the receiving end of snapshots the term and the commit index of the core.
+    /// Tells the receiving end of snapshots which of them the core can use.
     pub(crate) fn update_inbox(&self) {
-        if let Some(Brief {
-            term, committed, ..
-        }) = self.brief
-        {
-            self.inbox.set_term_and_commit(term, committed);
+        if let Some(Brief { term, .. }) = self.brief {
+            self.inbox.set_term_and_commit(term, self.snapshot_horizon);
         }
     }
 

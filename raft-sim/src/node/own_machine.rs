@@ -32,6 +32,8 @@ struct Told {
     machine: Machine,
     executed: Vec<Executed>,
     local_value: Option<u64>,
+    /// The value that the next command adds to the state.
+    stray_value: Option<u64>,
     /// The entry of the last membership that it was given.
     membership: Option<LogId>,
 }
@@ -76,8 +78,12 @@ impl OwnMachine {
         std::mem::take(&mut self.told.lock().executed)
     }
 
-    /// Gives the state a value that no command determines, as a clock would. Only the digest shows it, so the checkers can
-    /// still compare the rest.
+    /// Makes the next command write this value too, as an `apply` does that reads a clock.
+    pub(crate) fn set_stray_value(&self, value: Option<u64>) {
+        self.told.lock().stray_value = value;
+    }
+
+    /// Makes the digest depend on a value that is in no snapshot, so that no healing removes the difference.
     pub(crate) fn set_local_value(&self, value: Option<u64>) {
         self.told.lock().local_value = value;
     }
@@ -101,6 +107,10 @@ impl StateMachine for OwnMachine {
             }
 
             let written = told.machine.execute(one.id, one.time, &one.command);
+            if let Some(stray) = told.stray_value.take() {
+                told.machine.stray(stray);
+            }
+
             let value = written.unwrap_or_default();
             told.executed.push(Executed {
                 index: one.id.index,

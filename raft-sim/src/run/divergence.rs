@@ -1,11 +1,10 @@
-//! One state machine is not deterministic. A verification reports exactly that member, which then neither leads nor gives
-//! snapshots or reads, until it agrees again. Before that, a check may fail on all members, which must stop none.
+//! One state machine is not deterministic, and cannot keep the copy that its healing needs. A verification reports exactly
+//! that member, which then neither leads nor gives snapshots or reads, until it agrees again. Before that, a check may fail
+//! on all members, which must stop none.
 
-use std::collections::BTreeSet;
-
+use raft_core::StateMachineError;
 use raft_core::id::NodeId;
 use raft_core::node::{Agreement, ReadMode, SnapshotError, Verification};
-use raft_core::{StateMachine, StateMachineError};
 
 use super::idle::know_all;
 use super::without_clients::{TIMEOUTS, call, until};
@@ -14,7 +13,8 @@ use crate::rng::Chance;
 use crate::world::Cluster;
 
 const PROPERTY: &str = "a diverged member is reported and contained";
-/// A leader may hand over to a member of a higher priority, or send a snapshot, during a verification.
+/// A leader may hand over to a member of a higher priority, or send a snapshot, during a verification. And a member has no
+/// digest while it tries to keep a copy.
 const ATTEMPTS: usize = 5;
 
 pub(super) fn find_divergence(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
@@ -24,7 +24,7 @@ pub(super) fn find_divergence(cluster: &mut Cluster, chance: &mut Chance) -> Che
     else {
         return Ok(());
     };
-    if has_mixed_versions(cluster) {
+    if cluster.has_mixed_versions() {
         return Ok(());
     }
     let any = chance.pick(&cluster.members()).copied();
@@ -42,6 +42,8 @@ pub(super) fn find_divergence(cluster: &mut Cluster, chance: &mut Chance) -> Che
     }
 
     cluster.note(odd, "diverged states");
+    cluster.group.healings.may_differ = true;
+    cluster.group.copies_fail = true;
     machine.set_local_value(Some(chance.number()));
     if chance.coin() {
         find_on_schedule(cluster, odd)?;
@@ -118,17 +120,7 @@ fn fail_check_everywhere(cluster: &mut Cluster) -> CheckResult {
     }
 }
 
-/// The digests of programs with different command versions are not compared.
-fn has_mixed_versions(cluster: &Cluster) -> bool {
-    let version = |id| {
-        let machine = cluster.group.nodes.get(&id)?.own_machine.as_ref()?;
-        Some(machine.command_versions().latest())
-    };
-    let versions: BTreeSet<_> = cluster.members().into_iter().map(version).collect();
-    versions.len() > 1
-}
-
-/// Only the schedule wakes an idle leader here.
+/// Only `verify_interval` wakes an idle leader here.
 fn find_on_schedule(cluster: &mut Cluster, odd: NodeId) -> CheckResult {
     let before = cluster.group.checks.committed();
     let interval = 10 * cluster.plan.config.election_timeout;

@@ -12,6 +12,7 @@ mod overload;
 mod patience;
 mod quiescence;
 mod second_round;
+mod self_healing;
 mod serving;
 mod settling;
 mod slow_quorum;
@@ -78,6 +79,15 @@ impl Run {
     pub(crate) fn with_bursts(seed: u64, layout: Layout) -> Self {
         let (plan, hosting) = bursts::plan(seed, layout);
         Self::of(Cluster::new(plan, hosting, Vec::new()), bursts::run)
+    }
+
+    /// The faults of this plan, and state machines that are not deterministic.
+    pub(crate) fn with_divergence(mut plan: Plan, mut hosting: Hosting) -> Self {
+        self_healing::adapt(&mut plan, &mut hosting);
+        Self {
+            phases: self_healing::run,
+            ..Self::new(plan, hosting)
+        }
     }
 
     fn of(cluster: Cluster, phases: fn(&mut Cluster) -> CheckResult) -> Self {

@@ -1,7 +1,10 @@
 //! After the last fault and without any request, every group becomes complete, and every host idle.
 
+use std::collections::BTreeMap;
+
 use raft_core::host::HostStatus;
 use raft_core::id::{GroupId, NodeId};
+use raft_core::internal::sim::comparison_due;
 use raft_core::node::ReadMode;
 
 use super::patience::{Patience, recovery_timeouts};
@@ -124,6 +127,7 @@ fn force_heartbeats(cluster: &mut Cluster) -> CheckResult {
     // A group with a lone node has sent its heartbeats all the time.
     let idle = cluster.groups_where(|it| !it.has_lone_nodes());
     let before = facts(cluster, &idle);
+    let compared = comparisons(cluster);
     for group in &idle {
         cluster.within(*group, |cluster| match cluster.newest_leadership() {
             Some((_, leader)) => {
@@ -134,9 +138,14 @@ fn force_heartbeats(cluster: &mut Cluster) -> CheckResult {
         })?;
     }
     cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
-    let mut pairs = before.into_iter().zip(facts(cluster, &idle));
-    match pairs.find(|(old, new)| old != new) {
-        Some((old, new)) => broken(
+
+    // The schedule may begin a comparison at any time.
+    let compared_now = comparisons(cluster);
+    let is_undisturbed = |group| compared.get(group) == compared_now.get(group);
+    let after = facts(cluster, &idle);
+    let mut pairs = before.iter().zip(&after);
+    match pairs.find(|(old, new)| old != new && is_undisturbed(&old.0)) {
+        Some(((_, old), (_, new))) => broken(
             "a forced heartbeat changes nothing",
             format!("{old}; then {new}"),
         ),
@@ -144,7 +153,15 @@ fn force_heartbeats(cluster: &mut Cluster) -> CheckResult {
     }
 }
 
-fn facts(cluster: &Cluster, groups: &[GroupId]) -> Vec<String> {
+/// The entries of comparisons that the replicas of each group have written.
+fn comparisons(cluster: &Cluster) -> BTreeMap<GroupId, u64> {
+    let groups = cluster.groups();
+    groups
+        .map(|group| (group.id, group.healings.entries_written))
+        .collect()
+}
+
+fn facts(cluster: &Cluster, groups: &[GroupId]) -> Vec<(GroupId, String)> {
     let groups = cluster.groups().filter(|group| groups.contains(&group.id));
     let facts = groups
         .flat_map(|group| group.nodes.values())
@@ -162,10 +179,11 @@ fn facts(cluster: &Cluster, groups: &[GroupId]) -> Vec<String> {
                 status.applied,
             );
             let syncs = node.disk.durable().stamp.syncs;
-            Some(format!(
+            let fact = format!(
                 "group {} on host {} has {own:?} after {syncs} fsyncs, and knows {peers:?}",
                 node.group, node.id
-            ))
+            );
+            Some((node.group, fact))
         });
     facts.collect()
 }
@@ -214,7 +232,8 @@ fn work_of_group(cluster: &Cluster) -> Option<String> {
                 let is_better = |it: &NodeId| members.priority(*it) > members.priority(*id);
                 cluster.leads(*id) && members.voters().iter().any(is_better)
             }
-            false => replica.deadline().is_some(),
+            // The pauses between comparisons grow to a day. `self_healing` waits for the last one.
+            false => replica.deadline() != comparison_due(replica),
         };
         has_work.then(|| format!("node {id} has a deadline"))
     })

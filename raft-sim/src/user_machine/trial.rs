@@ -232,6 +232,8 @@ where
 }
 
 /// A state machine that an applier uses, and that the trial can read.
+///
+/// It shows no digest to its node. The reference checks each state anyway, and no healing must hide a difference from it.
 struct Shared<M>(Arc<Mutex<M>>, Probe);
 
 impl<M> Shared<M> {

@@ -230,6 +230,9 @@ impl Todo {
                 | Job::Measure(_)
                 | Job::Adopt
                 | Job::PrepareTrial(_)
+                | Job::ProbeDigest
+                | Job::FreezeCopy
+                | Job::DigestSnapshot
                 | Job::TakeSnapshot
                 | Job::FreezeForMember(_)
                 | Job::SnapshotForPurge => {}

@@ -7,7 +7,7 @@ use raft_core::id::{GroupId, LogId, NodeId, Term};
 use raft_core::membership::{Membership, Priority};
 
 use super::in_force::Appended;
-use crate::check::{Checks, Futures, GroupTime, SentOnce, Watched};
+use crate::check::{Checks, Futures, GroupTime, Healings, SentOnce, Watched};
 use crate::node::SimNode;
 use crate::rng::{Chance, Stream};
 use crate::user_machine::Subject;
@@ -37,6 +37,10 @@ pub(crate) struct Group {
     pub(crate) group_time: GroupTime,
     /// The entries that leaders have sent over links without losses.
     pub(crate) sent_once: SentOnce,
+    /// The checker of comparisons and healings.
+    pub(crate) healings: Healings,
+    /// Whether no replica can keep a copy of its state, so that none is healed.
+    pub(crate) copies_fail: bool,
     /// The leader that began the last change of the membership.
     pub(crate) changed_by: Option<NodeId>,
     /// The requests that replicas must answer.
@@ -98,6 +102,8 @@ impl Group {
             appended: Appended::default(),
             group_time: GroupTime::default(),
             sent_once: SentOnce::default(),
+            healings: Healings::default(),
+            copies_fail: false,
             changed_by: None,
             futures: Futures::default(),
             subject: None,

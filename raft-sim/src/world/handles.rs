@@ -1,11 +1,10 @@
 //! Serves the product's handles, in the runs that have programs.
 
 use std::iter;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use raft_core::id::NodeId;
-use raft_core::internal::sim::{Completion, DigestJob, ManualNode};
+use raft_core::internal::sim::{Completion, ManualNode};
 use raft_core::node::Node;
 
 use super::{Cluster, Happening, Work};
@@ -41,13 +40,6 @@ impl Cluster {
                 },
             );
         })
-    }
-
-    pub(super) fn digest(&mut self, id: NodeId, job: Box<DigestJob>) {
-        let after = self.a_while(3);
-        self.work_later(id, after, |_| {
-            Some(Completion::Digested(job.perform(&AtomicBool::new(false))))
-        });
     }
 
     pub(super) fn read_later(

@@ -2,6 +2,7 @@
 
 use raft_core::consensus::{Effect, Effects, Event, InvalidMessage, Raft, Write};
 use raft_core::id::{LogIndex, NodeId};
+use raft_core::internal::cluster::EntryKind;
 use raft_core::internal::sim::{Brief, Replica};
 use raft_core::message::Message;
 use raft_core::time::Timestamp;
@@ -90,6 +91,7 @@ impl Cluster {
             group.checks.is_safe(&step, nodes, self.now)?;
         }
         step.keeps_its_promises(watched, node)?;
+        step.has_copied_what_it_replaces(node)?;
         if group.rigor <= Rigor::Safety {
             return Ok(());
         }
@@ -128,6 +130,14 @@ impl Cluster {
             self.note_contacts(id, replica.raft(), local);
         }
         self.follow_snapshot(id, replica);
+        // A healing begins and ends between two steps.
+        if let Some(node) = self.group.nodes.get_mut(&id) {
+            node.snapshot_horizon = replica.raft().snapshot_horizon();
+        }
+        if self.group.rigor > Rigor::Node {
+            self.group.healings.suspects_rightly(id, replica)?;
+        }
+
         if let Some(late) = replica.callers_deadline().filter(|due| *due < local) {
             let detail = format!("a caller waits at node {id} until {late}, and it is {local}");
             return broken("a deadline is kept", detail);
@@ -154,6 +164,10 @@ impl Cluster {
     }
 
     pub(super) fn judge_write(&mut self, write: &Write) -> CheckResult {
+        let kinds = write.append.iter().map(EntryKind::of);
+        let compares = kinds.filter(|kind| matches!(kind, EntryKind::Verification(_)));
+        self.group.healings.entries_written += compares.count() as u64;
+
         if self.group.rigor == Rigor::Forked {
             return Ok(());
         }

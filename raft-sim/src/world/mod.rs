@@ -11,6 +11,7 @@ mod applying;
 #[cfg(test)]
 mod bare;
 mod calls;
+mod comparing;
 mod completeness;
 mod connections;
 mod driver;

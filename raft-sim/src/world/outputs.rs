@@ -51,6 +51,8 @@ impl Cluster {
                 });
             }
             Output::Digest(job) => self.digest(id, job),
+            Output::KeepCopy(order) => self.keep_copy(id, order),
+            Output::Event(event) => self.on_event(id, &event)?,
             Output::ReadLog(read, through) => {
                 self.read_later(id, move |node| node.read_log(read, through));
             }
@@ -59,9 +61,8 @@ impl Cluster {
             Output::SendSnapshot(delivery) => self.send_snapshot((id, process), delivery)?,
             // Like a store that cannot remove a single snapshot, this disk spares none.
             Output::RetainSnapshots { count, through, .. } => node.retain_snapshots(count, through),
-            // The simulated transport reads the addresses from the replica, a disk is full only by a fault, and no caller
-            // listens to events.
-            Output::Members(_) | Output::ClaimSpace(_) | Output::Event(_) => {}
+            // The simulated transport reads the addresses from the replica, and a disk is full only by a fault.
+            Output::Members(_) | Output::ClaimSpace(_) => {}
             other => return broken("the simulator performs every output", format!("{other:?}")),
         }
         Ok(())

@@ -1,8 +1,9 @@
 //! Questions about the current state of the servers, and of the group in focus.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use raft_core::StateMachine;
 use raft_core::consensus::Raft;
 use raft_core::host::GroupState;
 use raft_core::id::{LogIndex, NodeId, Term};
@@ -129,6 +130,16 @@ impl Cluster {
         let membership = self.newest_leader().map(Raft::membership);
         let members = membership.iter().flat_map(|known| known.members().keys());
         members.copied().collect()
+    }
+
+    /// Whether the members' programs differ. Their digests are then not compared.
+    pub(crate) fn has_mixed_versions(&self) -> bool {
+        let version = |id| {
+            let machine = self.group.nodes.get(&id)?.own_machine.as_ref()?;
+            Some(machine.command_versions().latest())
+        };
+        let versions: BTreeSet<_> = self.members().into_iter().map(version).collect();
+        versions.len() > 1
     }
 
     pub(crate) fn is_lost(&self, id: NodeId) -> bool {

@@ -6,4 +6,5 @@ mod hosts;
 mod large_state;
 mod model;
 mod real_parts;
+mod self_healing;
 mod simulation;

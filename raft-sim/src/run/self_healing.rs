@@ -1,0 +1,271 @@
+//! Runs whose state machines diverge during the faults. Afterwards the replicas must become equal. Then, without faults, they
+//! diverge once more: with nobody who asks for a comparison, with the leader lost in a healing, or by a faulty digest.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_core::id::NodeId;
+use raft_core::internal::sim::{self, Replica};
+use raft_core::time::Timestamp;
+
+use super::idle::{be_idle, know_all, read_everywhere};
+use super::liveness::heal;
+use super::serving::write_at_leader;
+use crate::check::{Broken, CheckResult, SERVED, broken, has_reported_copy, is_in_service};
+use crate::faults::stray_states::{StrayStates, ask_for_verification, stray};
+use crate::operator::tidying::tidy_up;
+use crate::plan::Plan;
+use crate::plan::hosting::Hosting;
+use crate::rng::{Chance, Stream};
+use crate::world::{Cluster, Happening};
+
+const EQUAL: &str = "the replicas become equal";
+
+/// The election timeouts that a wait may take. A host pauses for hundreds of times as long as its last comparison.
+const TIMEOUTS_MAX: u32 = 6_000;
+/// The election timeouts for which all members may be out of service, and in which they must resume without their leader.
+const OUTAGE_TIMEOUTS: u32 = 200;
+/// After the faults, a group that still differs gets a command at the first of these intervals, and a verification at the second.
+const WRITE_TIMEOUTS: u32 = 20;
+const VERIFY_TIMEOUTS: u32 = 200;
+
+/// Makes the faults last for several comparisons and healings of each group.
+pub(super) fn adapt(plan: &mut Plan, hosting: &mut Hosting) {
+    let mut chance = Chance::new(plan.seed, Stream::SelfHealingPlan);
+    plan.length = Duration::from_secs(chance.between(15, 60));
+    plan.think = plan.think.max(Duration::from_millis(40));
+    hosting.groups = hosting.groups.min(2);
+}
+
+pub(super) fn run(cluster: &mut Cluster) -> CheckResult {
+    let mut chance = Chance::new(cluster.plan.seed, Stream::SelfHealing);
+    cluster.add_fault(Rc::new(StrayStates::new(cluster.plan.seed)));
+    cluster.run_until(Timestamp::ZERO + cluster.plan.length)?;
+    cluster.end_faults()?;
+    if cluster.plan.mishaps.is_beyond_contract {
+        return Ok(()); // Such a group may have no leader.
+    }
+
+    cluster.are_clients_silent = true;
+    cluster.each_group(become_equal)?;
+    cluster.are_clients_silent = false;
+    if !heal(cluster, &mut chance)? {
+        return Ok(());
+    }
+    be_idle(cluster)?;
+
+    // New processes have no pauses left from the faults.
+    restart_all(cluster);
+    know_all(cluster, "a restart")?;
+    if cluster.members().len() == 1 || cluster.has_mixed_versions() {
+        return Ok(());
+    }
+    match chance.below(3) {
+        0 => heal_unasked(cluster, &mut chance),
+        1 => lose_leader(cluster, &mut chance),
+        _ => bear_faulty_digest(cluster, &mut chance),
+    }
+}
+
+/// A comparison that a fault has delayed may postpone the next one for hours, so an operator helps after a while.
+fn become_equal(cluster: &mut Cluster) -> CheckResult {
+    let mut waited = 0;
+    wait(cluster, EQUAL, TIMEOUTS_MAX, |cluster| {
+        waited += 1;
+        tidy_up(cluster)?;
+        if cluster.group.is_doomed() || !cluster.group.checks.has_begun() {
+            return Ok(None);
+        }
+
+        let found = difference(cluster);
+        if found.is_some() && waited % WRITE_TIMEOUTS == 0 {
+            write_at_leader(cluster)?;
+        }
+        if found.is_some() && waited % VERIFY_TIMEOUTS == 0 {
+            // Nothing is healed until a rollout has ended, and a node starts with the newer program now.
+            if cluster.has_mixed_versions() {
+                restart_all(cluster);
+            }
+            ask_for_verification(cluster)?;
+        }
+        Ok(found)
+    })?;
+    have_reported_copies(cluster)
+}
+
+/// One command makes the states differ, and nothing else happens. The schedule must find that, and then end.
+fn heal_unasked(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
+    let victims = one_or_all(cluster, chance);
+    diverge(cluster, &victims, chance)?;
+    cluster.count("divergences left to the schedule");
+    wait(cluster, EQUAL, TIMEOUTS_MAX, |cluster| {
+        Ok(difference(cluster))
+    })?;
+    have_reported_copies(cluster)?;
+
+    let property = "an idle group is not compared again";
+    wait(cluster, property, TIMEOUTS_MAX, |cluster| {
+        let is_due = |replica: &Replica| sim::comparison_due(replica).is_some();
+        let member = find_member(cluster, is_due);
+        Ok(member.map(|id| format!("node {id} has a comparison ahead")))
+    })?;
+    read_everywhere(cluster)
+}
+
+/// All states differ, and the leader crashes for long while it heals. The others must go on with the states that they have.
+fn lose_leader(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
+    diverge(cluster, &cluster.members(), chance)?;
+    ask_for_verification(cluster)?;
+
+    let timeout = cluster.plan.config.election_timeout;
+    let end = cluster.now + OUTAGE_TIMEOUTS * timeout;
+    let is_healing = |replica: &Replica| sim::is_healing(replica.raft());
+    while cluster.now < end && find_member(cluster, is_healing).is_none() {
+        cluster.run_until(cluster.now + timeout / 8)?;
+    }
+    let delay = cluster.a_while(2);
+    cluster.run_until(cluster.now + delay)?;
+
+    if let Some((leader, membership)) = cluster.led_membership()
+        && membership.voters().len() > 2
+    {
+        cluster.note(leader, "leaders lost in healings");
+        cluster.crash(leader);
+        wait(cluster, SERVED, OUTAGE_TIMEOUTS, |cluster| {
+            let lack = cluster.lack_of(|id| id != leader);
+            Ok(lack.or_else(|| member_out_of_service(cluster)))
+        })?;
+        cluster.schedule(Duration::ZERO, Happening::Restart(leader));
+    }
+    become_equal(cluster)
+}
+
+/// The digests differ whatever the states are. The group must find that out, and then let all members serve.
+fn bear_faulty_digest(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
+    cluster.count("faulty digests");
+    cluster.group.healings.may_differ = true;
+    cluster.group.healings.has_faulty_digest = true;
+    for id in one_or_all(cluster, chance) {
+        let node = cluster.group.nodes.get(&id);
+        if let Some(machine) = node.and_then(|node| node.own_machine.as_ref()) {
+            machine.set_local_value(Some(chance.number()));
+        }
+    }
+    diverge(cluster, &[], chance)?;
+
+    let property = "a faulty digest stops no member";
+    wait(cluster, property, TIMEOUTS_MAX, |cluster| {
+        let member = find_member(cluster, |replica| !sim::has_faulty_digest(replica));
+        let trusting = member.map(|id| format!("node {id} trusts the digest"));
+        Ok(trusting.or_else(|| difference(cluster)))
+    })?;
+
+    let copies = cluster.report.counts.get("copies").copied();
+    ask_for_verification(cluster)?;
+    cluster.run_until(cluster.now + 50 * cluster.plan.config.election_timeout)?;
+    if cluster.report.counts.get("copies").copied() != copies {
+        return broken(property, "a member is healed again".to_owned());
+    }
+    read_everywhere(cluster)
+}
+
+fn restart_all(cluster: &mut Cluster) {
+    for id in cluster.ids() {
+        cluster.crash(id);
+        cluster.schedule(Duration::ZERO, Happening::Restart(id));
+    }
+}
+
+fn one_or_all(cluster: &Cluster, chance: &mut Chance) -> Vec<NodeId> {
+    let members = cluster.members();
+    match chance.pick(&members).copied().filter(|_| chance.coin()) {
+        Some(one) => vec![one],
+        None => members,
+    }
+}
+
+/// Has all members apply a command, at which each of the victims writes a value of its own.
+fn diverge(cluster: &mut Cluster, victims: &[NodeId], chance: &mut Chance) -> CheckResult {
+    for id in victims {
+        stray(cluster, *id, chance.number());
+    }
+
+    let before = cluster.group.checks.commands_applied();
+    wait(cluster, "liveness", OUTAGE_TIMEOUTS, |cluster| {
+        if cluster.group.checks.commands_applied() > before {
+            return Ok(cluster.lack_of(|_| true));
+        }
+        write_at_leader(cluster)?;
+        Ok(Some("no command is applied".to_owned()))
+    })
+}
+
+/// Calls `look` once in each election timeout, until that finds nothing. Some member must serve meanwhile.
+fn wait(
+    cluster: &mut Cluster,
+    property: &'static str,
+    timeouts_max: u32,
+    mut look: impl FnMut(&mut Cluster) -> Result<Option<String>, Broken>,
+) -> CheckResult {
+    let (mut waited, mut unserved) = (0, 0);
+    loop {
+        cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
+        let Some(found) = look(cluster)? else {
+            return Ok(());
+        };
+
+        // Without a leader there are no members to look at. `found` reports that.
+        let is_served = cluster.members().is_empty()
+            || find_member(cluster, |replica| is_in_service(replica.raft())).is_some();
+        unserved = if is_served { 0 } else { unserved + 1 };
+        waited += 1;
+        if unserved > OUTAGE_TIMEOUTS || waited > timeouts_max {
+            let property = if is_served { property } else { SERVED };
+            return broken(
+                property,
+                format!("{found}\n{}", cluster.describe_replicas()),
+            );
+        }
+    }
+}
+
+/// The reason why the members do not all serve the same state, if there is one.
+fn difference(cluster: &Cluster) -> Option<String> {
+    if let Some(found) = cluster.flaw().or_else(|| member_out_of_service(cluster)) {
+        return Some(found);
+    }
+
+    let members = cluster.members();
+    let state = |id| {
+        cluster
+            .group
+            .nodes
+            .get(id)
+            .map(|node| node.machine.encode())
+    };
+    let (first, others) = members.split_first()?;
+    let odd = others.iter().find(|id| state(id) != state(first))?;
+    Some(format!("the states of the nodes {first} and {odd} differ"))
+}
+
+fn member_out_of_service(cluster: &Cluster) -> Option<String> {
+    let id = find_member(cluster, |replica| !is_in_service(replica.raft()))?;
+    Some(format!("node {id} has diverged, or waits to be healed"))
+}
+
+/// A running member of which something is true.
+fn find_member(cluster: &Cluster, is_meant: impl Fn(&Replica) -> bool) -> Option<NodeId> {
+    let mut members = cluster.members().into_iter();
+    members.find(|id| cluster.replica(*id).is_some_and(&is_meant))
+}
+
+fn have_reported_copies(cluster: &Cluster) -> CheckResult {
+    let leader = cluster.newest_leadership();
+    let leader = leader.and_then(|(_, id)| cluster.replica(id));
+    for healed in leader.into_iter().flat_map(sim::healed) {
+        if let Some(node) = cluster.group.nodes.get(&healed.node) {
+            has_reported_copy(node, healed)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,57 @@
+//! The work of a replica's threads for a comparison and a healing: digests and copies.
+
+use std::sync::atomic::AtomicBool;
+
+use raft_core::id::NodeId;
+use raft_core::internal::sim::{self, Completion, CopyOrder, DigestJob};
+use raft_core::node::NodeEvent;
+
+use super::{Cluster, Rigor};
+use crate::check::CheckResult;
+
+/// The rate of copies that fail although the disk has room.
+const COPY_FAILURE: u64 = 150_000;
+
+impl Cluster {
+    pub(super) fn digest(&mut self, id: NodeId, job: Box<DigestJob>) {
+        // A host pauses for hundreds of times as long as a digest has taken, so most are short.
+        let after = match self.hosting.has_programs || self.strikes(250_000) {
+            true => self.a_while(3),
+            false => self.latency(),
+        };
+
+        let digested = job.perform(&AtomicBool::new(false));
+        if let Some(sum) = sim::compared_sum(&digested) {
+            self.count("states digested");
+            self.group.healings.note_sum(id, sum);
+        }
+        self.work_later(id, after, |_| Some(Completion::Digested(digested)));
+    }
+
+    /// A copy is lost if its replica stops before it is durable.
+    pub(super) fn keep_copy(&mut self, id: NodeId, order: Box<CopyOrder>) {
+        let fails = self.group.copies_fail || self.is_full(id) || self.strikes(COPY_FAILURE);
+        self.note(id, if fails { "copies failed" } else { "copies" });
+
+        let after = self.a_while(10);
+        self.work_later(id, after, move |node| {
+            Some(Completion::Copied(match fails {
+                true => Err("a simulated failure".to_owned()),
+                false => node.copies.keep(*order),
+            }))
+        });
+    }
+
+    /// A replica has an event for its listeners.
+    pub(super) fn on_event(&mut self, id: NodeId, event: &NodeEvent) -> CheckResult {
+        let NodeEvent::Healed(healed) = event else {
+            return Ok(());
+        };
+        self.note(healed.node, "healings");
+
+        match self.raft(id).filter(|_| self.group.rigor > Rigor::Forked) {
+            Some(leader) => self.group.healings.heals_a_minority(leader, healed),
+            None => Ok(()),
+        }
+    }
+}
