@@ -69,24 +69,45 @@ groups:
           action: >-
             Compare its disk and network with those of the other nodes.
       - alert: RaftStatesDiffer
+        # A diverged member has ten minutes to be healed.
         expr: >-
-          raft_member_fault{fault=~"diverged|corrupt"} == 1
-          or raft_host_member_faults{fault=~"diverged|corrupt"} > 0
+          raft_member_fault{fault="corrupt"} == 1
+          or raft_host_member_faults{fault="corrupt"} > 0
+          or (raft_member_fault{fault="diverged"} == 1 and raft_member_fault offset 10m == 1)
+          or (raft_host_member_faults{fault="diverged"} > 0 and raft_host_member_faults offset 10m > 0)
         labels: { severity: critical }
         annotations:
           summary: The state of node {{ $labels.member }} of {{ $labels.job }} is {{ $labels.fault }}.
           action: >-
-            `raftctl status` names the remedy. The majority can be wrong, so copy the data of a diverged member before you repair it. See
+            Keep its data. `raftctl status` says why it is not healed, and names the remedy. See
             docs/operate/repair.md#after-a-mismatch.
       - alert: RaftStatesAreDisputed
         expr: >-
           raft_member_fault{fault="disputed"} == 1
           or raft_host_findings{finding="disputed"} > 0
+        for: 10m
         labels: { severity: warning }
         annotations:
           summary: The states of some members of {{ $labels.job }} differ, and serve as before.
           action: >-
-            `raftctl status` names the members. To find the right state and give it to all of them, follow the steps in
+            `raftctl status` names the members, and says why they are not healed. See
+            docs/operate/repair.md#after-a-mismatch.
+      - alert: RaftMemberWasHealed
+        expr: raft_member_healed_index > 0
+        labels: { severity: warning }
+        annotations:
+          summary: The state of node {{ $labels.member }} of {{ $labels.job }} differed at entry {{ $value | printf "%.0f" }}, and was replaced.
+          action: >-
+            Its copy is in the folder `replaced` of that node's data directory. `raftctl status` prints the command that brings it back.
+            Find the cause, and then roll out a fix, or run `raftctl dismiss-healings`. See docs/operate/repair.md#after-a-mismatch.
+      - alert: RaftHostHasHealedGroups
+        expr: raft_host_findings{finding="healed"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: States differed and were replaced in {{ $value }} groups that host {{ $labels.node }} of {{ $labels.job }} leads.
+          action: >-
+            `raftctl groups --finding healed` lists them. `raftctl status --group GROUP` names the members, and prints the commands that
+            bring their copies back. Find the cause, and then roll out a fix, or run `raftctl dismiss-healings`. See
             docs/operate/repair.md#after-a-mismatch.
       - alert: RaftMemberWaitsForUpgrade
         expr: >-

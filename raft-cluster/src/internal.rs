@@ -46,8 +46,9 @@ pub mod group_name {
 
 #[cfg(feature = "server")]
 pub mod health {
-    pub use crate::health::advice::{MAJORITY_MAY_BE_WRONG, days_of_old_certificate, two_clusters};
+    pub use crate::health::advice::{days_of_old_certificate, two_clusters};
     pub use crate::health::conflicts::second_cluster;
+    pub use crate::health::healings::{AFTER_A_MISMATCH, FAULTY_DIGEST, describe_healing};
     pub use crate::health::host_probe::{ASK_EVERY, HostProbe};
     pub use crate::health::host_readiness::Answers;
     pub use crate::health::hosts::HostsReport;

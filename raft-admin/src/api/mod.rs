@@ -3,9 +3,11 @@
 //! Those that users can name, or that the cluster's decisions read, are defined in `raft-cluster`.
 
 mod copies;
+mod healings;
 mod leaders;
 
 pub(crate) use copies::{CopyList, CopyReport, Deleted};
+pub(crate) use healings::Dismissed;
 pub(crate) use leaders::{Drained, Rebalanced};
 pub(crate) use raft_cluster::api::*;
 pub(crate) use raft_cluster::internal::api::*;

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::api::{EventReport, link_name, now};
 use crate::erased::{boxed, keep_running};
-use crate::health::TASK_PANICKED;
+use crate::health::{FAULTY_DIGEST, TASK_PANICKED, describe_healing};
 use crate::http::OpenStream;
 
 /// The last events of a node.
@@ -70,11 +70,11 @@ impl News {
 }
 
 impl RecentEvents {
-    /// Collects the events of `node` until it stops or nobody needs them any more.
-    pub(super) fn of(node: &Node) -> Arc<Self> {
+    /// Collects the events of `node` until it stops or nobody needs them any more. `group` is `None` for a lone node.
+    pub(super) fn of(node: &Node, group: Option<u64>) -> Arc<Self> {
         let mut lost = LostPeers::default();
         let tell = move |event: &NodeEvent| {
-            let (kind, text) = (!lost.is_repeated(event)).then(|| told(event))?;
+            let (kind, text) = (!lost.is_repeated(event)).then(|| told(event, group))?;
             Some(News::from(text).into_event(kind))
         };
         Self::collect(node.id(), node.events(), tell)
@@ -243,7 +243,8 @@ fn json_line(event: &EventReport) -> Vec<u8> {
     line
 }
 
-fn told(event: &NodeEvent) -> (&'static str, String) {
+/// `group` is `None` for a lone node.
+fn told(event: &NodeEvent, group: Option<u64>) -> (&'static str, String) {
     use NodeEvent::{
         BackupRestored, DiskFull, DiskHasRoom, IncarnationSuperseded, InvalidMessageDropped,
         Leaderless, LeadershipChanged, LossFound, MembershipChanged, Obstructed, PeerLostEntries,
@@ -285,6 +286,8 @@ fn told(event: &NodeEvent) -> (&'static str, String) {
         BackupRestored { at } => ("backup_restored", format!("by entry {at}")),
         NodeEvent::Verified(found) if found.has_mismatch() => ("states_differ", found.to_string()),
         NodeEvent::Verified(found) => ("verified", found.to_string()),
+        NodeEvent::Healed(healed) => ("healed", describe_healing(healed, group)),
+        NodeEvent::FaultyDigest => ("faulty_digest", FAULTY_DIGEST.to_owned()),
         SnapshotFailed { detail } => ("snapshot_failed", detail.clone()),
         SnapshotReceived { from, meta } => {
             ("snapshot_received", format!("{meta} from node {from}"))
@@ -348,6 +351,14 @@ fn told_of_host(event: &HostEvent) -> Option<EventReport> {
         }
         HostEvent::Failed { group, error } => {
             Some(News::about(*group, error.to_string()).into_event("group_failed"))
+        }
+        HostEvent::Healed { group, healed } => {
+            let text = describe_healing(healed, Some(group.get()));
+            Some(News::about(*group, text).into_event("healed"))
+        }
+        HostEvent::FaultyDigest(group) => {
+            let text = format!("group {group}: {FAULTY_DIGEST}");
+            Some(News::about(*group, text).into_event("faulty_digest"))
         }
         HostEvent::LinkChanged { peer, link } => {
             let text = format!("the link with host {peer} is {}", link_name(*link));

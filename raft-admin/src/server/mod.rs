@@ -19,6 +19,7 @@
 //! | `POST /transfer` | transfers the leadership by a [`TransferRequest`] | operate |
 //! | `POST /snapshot` | takes a snapshot | operate |
 //! | `POST /verify` | compares the members' states: [`Verification`](raft_core::node::Verification) | operate |
+//! | `POST /dismiss-healings` | ends the report of the [healings](raft_core::node::Healed) | operate |
 //! | `GET /backup` | a backup of the state, to be stored in a file | operate |
 //! | `POST /restore` | replaces the state of the group with such a backup | operate |
 //! | `GET /settings` | [`SettingsReport`]: the settings of this node, and which of them may change while it runs | read |
@@ -64,10 +65,10 @@ pub use known_members::{KnownMembers, LastMembers};
 pub use options::AdminOptions;
 pub use raft_cluster::api::{
     Backups, ChangeRequest, Changed, ConditionKind, EventReport, FaultCount, GroupList,
-    GroupReport, GroupVerdict, HostReport, HostVerdict, HostView, MemberFault, MemberReport,
-    MigrationFailure, NewGroup, NewMember, NodeCondition, NodeReport, NodeView, PeerReport,
-    Problem, ProgressReport, ProgressState, ReplicationMode, RestoreProgress, SettingReport,
-    SettingValues, SettingsChanged, SettingsReport, TransferRequest, Transferred,
+    GroupReport, GroupVerdict, HealedMember, HostReport, HostVerdict, HostView, MemberFault,
+    MemberReport, MigrationFailure, NewGroup, NewMember, NodeCondition, NodeReport, NodeView,
+    PeerReport, Problem, ProgressReport, ProgressState, ReplicationMode, RestoreProgress,
+    SettingReport, SettingValues, SettingsChanged, SettingsReport, TransferRequest, Transferred,
 };
 pub use raft_cluster::health::ClusterReport;
 #[doc(hidden)]

@@ -82,7 +82,7 @@ impl Admin {
         }
 
         let recent = match &replicas {
-            Replicas::Lone(node) => RecentEvents::of(node),
+            Replicas::Lone(node) => RecentEvents::of(node, None),
             Replicas::Hosted(host) => RecentEvents::of_host(host),
         };
         let backups = BackupMeter {

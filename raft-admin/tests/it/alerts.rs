@@ -26,6 +26,7 @@ raft_log_sync_seconds_bucket{LONE,le="+Inf"} 0+9x120
 raft_apply_lag_seconds{LONE} 0x120
 raft_proposals_refused_total{LONE} 7x120
 raft_is_rebuilding{LONE} 0x120
+raft_member_healed_index{LONE,member="2"} 0x120
 raft_certificate_expires_soon{LONE} 0x120
 raft_tls_files_are_rejected{LONE} 0x120
 raft_backup_interval_seconds{LONE} 600x120
@@ -77,8 +78,11 @@ RaftMemberIsSilent raft_member_fault{LONE,member="2",fault="silent"} 1x120
 RaftMemberLags raft_member_fault{LONE,member="2",fault="behind"} 1x120
 RaftStatesDiffer raft_member_fault{LONE,member="2",fault="diverged"} 1x120
 RaftStatesDiffer raft_host_member_faults{HOST,member="2",fault="corrupt"} 1x120
+RaftStatesDiffer raft_host_member_faults{HOST,member="2",fault="diverged"} 1x120
 RaftStatesAreDisputed raft_member_fault{LONE,member="2",fault="disputed"} 1x120
 RaftStatesAreDisputed raft_host_findings{HOST,finding="disputed"} 1x120
+RaftMemberWasHealed raft_member_healed_index{LONE,member="2"} 17x120
+RaftHostHasHealedGroups raft_host_findings{HOST,finding="healed"} 1x120
 RaftMemberWaitsForUpgrade raft_member_fault{LONE,member="2",fault="outdated"} 1x120
 RaftMemberWaitsForUpgrade raft_host_findings{HOST,finding="outdated"} 1x120
 RaftDiskIsFull raft_disk_is_full{LONE} 1x120
@@ -201,6 +205,11 @@ fn the_actions_name_pages_and_sections_that_exist() {
 #[test]
 fn promtool_fires_each_alert_for_its_fault_alone() {
     let mut tests = vec![test_of(None, "")];
+    // A member that is being healed is no alarm.
+    for fault in ["diverged", "disputed"] {
+        let series = format!(r#"raft_member_fault{{LONE,member="2",fault="{fault}"}} 0x115 1x5"#);
+        tests.push(test_of(None, &series));
+    }
     tests.extend(rows(FAULTS).map(|(alert, change)| test_of(Some(alert), change)));
     // JSON is valid YAML.
     let file = json!({ "rule_files": ["alerts.yml"], "evaluation_interval": "5m", "tests": tests });

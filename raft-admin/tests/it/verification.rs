@@ -8,6 +8,7 @@ use crate::common::{fetch, output_of, raftctl, said, says, until};
 use crate::group::{Group, route};
 
 const EQUAL: &str = "all members have the same state";
+const OBSTACLE: &str = "cannot be healed without a copy of its state (";
 
 async fn serves(url: String, words: &str) {
     let client = HttpClient::new();
@@ -24,6 +25,11 @@ async fn has_fault(group: &Group, member: u64, fault: &str) {
     serves(format!("{}/metrics", group.urls[0]), &series).await;
 }
 
+async fn status_with(group: &Group, words: &str) -> String {
+    let status = async || said(&group.raftctl("status").await);
+    until(status, |text| text.contains(words)).await
+}
+
 async fn verified() -> Group {
     let group = Group::start(3, 0, &Access::Loopback).await;
     until(
@@ -34,17 +40,20 @@ async fn verified() -> Group {
     group
 }
 
-#[cluster_test]
-async fn a_diverged_member_is_named_everywhere_until_it_agrees_again() {
+/// Without a data directory, no member can keep a copy, so none is healed.
+#[cluster_test(memory = "a member with a data directory is healed")]
+async fn a_diverged_member_that_cannot_be_healed_is_named_everywhere_until_it_agrees_again() {
     let group = verified().await;
     group.machines[&3].set_state(b"different");
     group.fails("verify", "node 3 has diverged").await;
     group
         .fails("verify --json", r#""agreement": "diverged""#)
         .await;
-    group
-        .done("status", "node 3 has a state that has diverged")
-        .await;
+    let status = status_with(&group, OBSTACLE).await;
+    assert!(
+        status.contains("node 3 has a state that has diverged"),
+        "{status}"
+    );
     group.done("can-stop 2", "").await;
     has_fault(&group, 3, "diverged").await;
     serves(route(&group.urls[2], "/readyz"), "diverged").await;
@@ -53,6 +62,11 @@ async fn a_diverged_member_is_named_everywhere_until_it_agrees_again() {
         let mut of_all_groups = raftctl("verify");
         of_all_groups.env("RAFT_NODES", &group.urls[1]);
         says(&output_of(of_all_groups).await, 1, "node 3 has diverged");
+
+        let hosts = format!("{}/hosts", group.urls[0]);
+        serves(hosts, "--finding cannot_heal --host 3").await;
+        let listed = format!("{}/groups?finding=cannot_heal", group.urls[2]);
+        serves(listed, "has no data directory").await;
     }
 
     succeeds(group.node(1).propose("the same")).await;
@@ -60,15 +74,15 @@ async fn a_diverged_member_is_named_everywhere_until_it_agrees_again() {
     group.done("wait", "healthy").await;
 }
 
-#[cluster_test]
-async fn a_dispute_only_warns() {
+#[cluster_test(memory = "a member with a data directory is healed")]
+async fn a_dispute_that_cannot_be_healed_only_warns() {
     let group = verified().await;
     group.machines[&2].set_state(b"two");
     group.machines[&3].set_state(b"three");
     let failure = group.fails("verify", "the states differ").await;
     assert!(failure.contains("repair.md#after-a-mismatch"), "{failure}");
 
-    group.done("status", "repair.md#after-a-mismatch").await;
+    status_with(&group, OBSTACLE).await;
     group.done("wait", "no majority confirms").await;
     for (member, url) in (1..).zip(&group.urls) {
         group.done(&format!("can-stop {member}"), "").await;
@@ -82,37 +96,6 @@ async fn a_dispute_only_warns() {
     } else {
         has_fault(&group, 2, "disputed").await;
     }
-}
-
-#[cluster_test(worker_threads = 2)]
-async fn the_advised_steps_give_the_best_of_three_states_to_all_members() {
-    let group = verified().await;
-    group.machines[&2].set_state(b"two");
-    group.machines[&3].set_state(b"three");
-    group.fails("verify", "the states differ").await;
-
-    let status = group.done("status", "repair.md#after-a-mismatch").await;
-    assert!(!status.contains("raftctl verify"), "{status}");
-
-    let backup = format!("backup best.backup --nodes {}", group.urls[1]);
-    group.done(&backup, "wrote").await;
-    group
-        .done("restore best.backup --yes", "the backup is the state")
-        .await;
-    until(
-        async || group.raftctl("verify --within 5s").await,
-        |it| said(it).contains(EQUAL),
-    )
-    .await;
-
-    for machine in group.machines.values() {
-        assert_eq!(machine.state(), "two");
-    }
-    until(
-        async || group.raftctl("status").await,
-        |it| it.status.success() && !said(it).contains("after-a-mismatch"),
-    )
-    .await;
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use raft_core::host::{Finding, GroupHealth, HostStatus};
 use raft_core::id::NodeId;
 use raft_core::internal::cluster::Fault;
+use raft_core::node::Healed;
 use serde::{Deserialize, Serialize};
 
 use super::node::millis;
@@ -73,9 +74,22 @@ pub struct HostVerdict {
     pub overdue_copies: usize,
     /// Up to ten groups that have a copy, and that the host does not know to work.
     pub copy_groups: Vec<u64>,
+    /// The healings in the first three groups that the host leads, and that have the finding `healed`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub healed: Vec<HealedMember>,
     /// The hosts that the cluster directory has retired. Only the host that makes this verdict knows them.
     #[serde(skip)]
     pub(crate) retired_hosts: Vec<u64>,
+}
+
+/// A healing in one group of a host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HealedMember {
+    /// The group.
+    pub group: u64,
+    /// The member and its copy.
+    pub healing: Healed,
 }
 
 /// The number of groups in which one member has one fault.
@@ -121,7 +135,13 @@ impl HostVerdict {
                 fault: (*fault).to_owned(),
                 groups: *groups,
             });
+        let healed = sums.healed.iter().map(|(group, healing)| HealedMember {
+            group: group.get(),
+            healing: healing.clone(),
+        });
+
         Self {
+            healed: healed.collect(),
             tolerance: sums.tolerance,
             findings: findings.map(|(it, count)| (name(it), *count)).into_map(),
             not_serving: sums.not_serving,

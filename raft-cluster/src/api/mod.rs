@@ -18,7 +18,7 @@ pub(crate) mod settings;
 pub use conditions::{Backups, ConditionKind, NodeCondition};
 pub use host::{GroupList, GroupReport, HostReport, HostView, NewGroup, PeerReport};
 pub(crate) use host_health::name;
-pub use host_health::{FaultCount, GroupVerdict, HostVerdict};
+pub use host_health::{FaultCount, GroupVerdict, HealedMember, HostVerdict};
 pub use members::{ChangeRequest, Changed, NewMember, TransferRequest, Transferred};
 pub use migrations::MigrationFailure;
 pub(crate) use node::now;

@@ -7,7 +7,7 @@ use raft_core::consensus::{PeerStatus, RaftStatus};
 use raft_core::id::{Incarnation, LogId, NodeId};
 use raft_core::internal::cluster::{MemberLag, spare_voters};
 use raft_core::membership::Membership;
-use raft_core::node::{Latencies, Status};
+use raft_core::node::{Healed, Latencies, Status};
 use serde::{Deserialize, Serialize};
 
 use super::conditions::{Backups, ConditionKind, NodeCondition};
@@ -94,6 +94,18 @@ pub struct NodeReport {
     /// The restore in which the node takes part. `None` if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreProgress>,
+    /// The first and the latest healing of each member, until a build changes or an operator dismisses them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub healed: Vec<Healed>,
+    /// Whether the node's state is being replaced, because it differs.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_healing: bool,
+    /// The reason why the node, whose state differs, cannot keep the copy that healing needs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub healing_obstacle: Option<String>,
+    /// As [`Status::has_faulty_digest`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_faulty_digest: bool,
     /// Whether requests should avoid this replica. Only `GET /status` sets it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unfit: bool,
@@ -270,6 +282,10 @@ impl NodeReport {
         let mut report = Self {
             bootstrap_id: status.raft.membership.founding().map(|id| id.to_string()),
             restore,
+            healed: status.healed.clone(),
+            is_healing: status.is_healing,
+            healing_obstacle: status.healing_obstacle.clone(),
+            has_faulty_digest: status.has_faulty_digest,
             disk_free: status.disk_free,
             latencies: status.latencies.clone(),
             ..Self::of_core(status.identity, &status.raft)

@@ -6,6 +6,7 @@ use raft_core::internal::cluster::SLOW_MACHINE_MILLIS;
 use serde::{Deserialize, Serialize};
 
 use super::foreign::clusters;
+use super::healings::{self, HEALED, group_flag};
 use super::verdict::{Fault, Verdict, can_lose};
 use crate::api::{ConditionKind, MemberReport, NodeReport, NodeView, now};
 use crate::printable;
@@ -17,6 +18,9 @@ pub struct Health {
     pub state: HealthState,
     /// How many more voters may fail, whichever they are.
     pub tolerance: u64,
+    /// Whether the leader reports a [healing](NodeReport::healed). That does not affect the state.
+    #[serde(default)]
+    pub was_healed: bool,
     /// The health in a few words: `healthy, can lose 1 more node`.
     pub summary: String,
     /// The problems, each with its remedy. A line that begins with `warning:` does not affect the state.
@@ -43,29 +47,12 @@ pub(super) const SLOW_DISK_MILLIS: u64 = 500;
 const CERTIFICATE_DAYS_MIN: u64 = 30;
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 
-/// Comes before any advice that would replace the state of a diverged member.
-pub const MAJORITY_MAY_BE_WRONG: &str = "the majority can be wrong after a release that drops or changes values, so first copy the data \
-     directory of the member that differs (docs/operate/repair.md#after-a-mismatch)";
-
-/// The advice for disputed states. A further verification settles nothing if no majority agrees, and otherwise takes a member out of
-/// service that may have the only correct state.
-pub(super) const AFTER_A_MISMATCH: &str = "To find the right state and give it to all members, follow the steps in \
-     docs/operate/repair.md#after-a-mismatch";
-
 /// How many more voters may fail, whichever they are, before the group of this leader can commit nothing.
 ///
 /// A leader does not know whose disk is full. [`Health::of`] has the reports of all nodes, and counts those as failed,
 /// too.
 pub fn tolerance(leader: &NodeReport) -> u64 {
     Verdict::new(leader, &[]).tolerance(&[]).unwrap_or(0)
-}
-
-/// The end of a command for this group. Without it, `raftctl replace` would move all groups of a host.
-fn group_flag(nodes: &[NodeView]) -> String {
-    let group = nodes.iter().find_map(|node| node.group);
-    group
-        .map(|group| format!(" --group {group}"))
-        .unwrap_or_default()
 }
 
 /// The remedy for a replica whose data is of no use. The one for a lone node would cost a host its other groups.
@@ -144,10 +131,7 @@ fn trouble_of(
         }
         Fault::Silent(_) => &format!("start it, or remove it (raftctl remove {id}{group_flag})"),
         Fault::Diverged => {
-            let remedy = start_afresh(view?, "stop it, move its data aside, and start it");
-            return Some(format!(
-                "node {id} {fault}: {MAJORITY_MAY_BE_WRONG}. If the majority is right, {remedy}"
-            ));
+            return Some(format!("node {id} {fault}: {}", healings::outlook(report)));
         }
         Fault::Corrupt => &format!(
             "keep its data: it gets an intact state from a different member. If none has one, fix the cause that the node's log \
@@ -185,20 +169,6 @@ fn trouble_of(
 
     let kind = if member.voter { "node" } else { "learner" };
     Some(format!("{kind} {id} ({address}) {fault}: {remedy}"))
-}
-
-/// The members whose state differs, and that serve as before.
-fn warning(verdict: &Verdict<'_>) -> Option<String> {
-    let members = verdict.leader.members.iter().map(|member| member.id);
-    let disputed = members.filter(|id| verdict.is_disputed(*id));
-    let each = Vec::from_iter(disputed.map(|id| format!("node {id} {}", Fault::Disputed)));
-
-    (!each.is_empty()).then(|| {
-        format!(
-            "warning: {}. A disputed state serves as before. {AFTER_A_MISMATCH}",
-            each.join("; ")
-        )
-    })
 }
 
 /// A membership change in progress. It blocks every other one, except the removal of a dead member.
@@ -298,7 +268,8 @@ impl Health {
             return Self::new(HealthState::Unavailable, 0, vec![printable::line(obstacle)]);
         }
 
-        let group_flag = group_flag(nodes);
+        let group = nodes.iter().find_map(|node| node.group);
+        let group_flag = group_flag(group);
         let of_members = leader.members.iter().filter_map(|member| {
             let view = nodes.iter().find(|node| node.id == member.id);
             trouble_of(member, view, &verdict, &group_flag)
@@ -324,8 +295,12 @@ impl Health {
             HealthState::Unavailable
         };
 
-        troubles.extend(warning(&verdict));
-        Self::new(state, verdict.tolerance(&[]).unwrap_or(0), troubles)
+        troubles.extend(healings::of_group(&verdict, nodes, group));
+        let tolerance = verdict.tolerance(&[]).unwrap_or(0);
+        let mut health = Self::new(state, tolerance, troubles);
+        health.was_healed = !leader.healed.is_empty();
+        health.summarize();
+        health
     }
 
     fn without_report_of_leader(reports: &[&NodeReport]) -> Self {
@@ -351,26 +326,33 @@ impl Health {
     }
 
     pub(super) fn new(state: HealthState, tolerance: u64, troubles: Vec<String>) -> Self {
-        let can_lose = can_lose(tolerance);
-        let summary = match state {
+        let mut health = Self {
+            state,
+            tolerance,
+            was_healed: false,
+            summary: String::new(),
+            troubles,
+        };
+        health.summarize();
+        health
+    }
+
+    fn summarize(&mut self) {
+        let can_lose = can_lose(self.tolerance);
+        self.summary = match self.state {
+            HealthState::Healthy if self.was_healed => format!("{HEALED}, {can_lose}"),
             HealthState::Healthy => format!("healthy, {can_lose}"),
             HealthState::Degraded => format!("works, {can_lose}"),
             HealthState::Unavailable => "UNAVAILABLE".to_owned(),
         };
-        Self {
-            state,
-            tolerance,
-            summary,
-            troubles,
-        }
     }
 
     /// Adds a problem that degrades the group, but does not change the number of failures that it tolerates.
     pub(super) fn degrade(&mut self, trouble: String) {
         self.troubles.push(trouble);
         if self.state == HealthState::Healthy {
-            let troubles = std::mem::take(&mut self.troubles);
-            *self = Self::new(HealthState::Degraded, self.tolerance, troubles);
+            self.state = HealthState::Degraded;
+            self.summarize();
         }
     }
 

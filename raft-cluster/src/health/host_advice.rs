@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 
 use raft_core::host::Finding;
 
-use super::advice::{
-    AFTER_A_MISMATCH, MAJORITY_MAY_BE_WRONG, SLOW_DISK_MILLIS, days_of_old_certificate,
-    rejected_tls_files,
-};
+use super::advice::{SLOW_DISK_MILLIS, days_of_old_certificate, rejected_tls_files};
 use super::backups;
 use super::engines::of_engines;
+use super::healings::AFTER_A_MISMATCH;
 use super::tasks;
 use super::verdict::Fault;
 use crate::api::{HostReport, HostVerdict, name};
@@ -206,15 +204,6 @@ fn of_findings(
     })
 }
 
-/// The groups whose states differ, and that serve as before.
-pub(super) fn warning(disputed_groups: usize) -> Option<String> {
-    let groups = some(disputed_groups, "group")?;
-    Some(format!(
-        "warning: the members' states are disputed in {groups}, and serve as before: see `groups --finding disputed`. \
-         {AFTER_A_MISMATCH}"
-    ))
-}
-
 fn remedy_for_old_disk(verdict: &HostVerdict) -> &'static str {
     if verdict.keeps_directory {
         "the leaders give it back. If this lasts, use `settings rejoin_with_empty_stores=true`"
@@ -253,7 +242,7 @@ pub(super) fn as_member(
                 "{groups} cannot rely on host {id} ({fault}): see `groups {filter} --member {id}`"
             );
             if fault == Fault::Diverged.label() {
-                format!("{line}. Discard nothing yet: {MAJORITY_MAY_BE_WRONG}")
+                format!("{line}. Its replicas are healed once all members run the same build. If this lasts, see {AFTER_A_MISMATCH}")
             } else {
                 line
             }
@@ -346,7 +335,7 @@ fn of_backups(host: &HostReport, all: &[&HostReport]) -> Option<String> {
         .then(|| backups::unscheduled("host", id, &groups))
 }
 
-fn some(count: usize, noun: &str) -> Option<String> {
+pub(super) fn some(count: usize, noun: &str) -> Option<String> {
     (count > 0).then(|| counted(count, noun))
 }
 

@@ -9,8 +9,9 @@ use super::advice::HealthState;
 use super::conflicts::second_cluster;
 use super::connectivity::{broken_links, down_zones, has_link, silences};
 use super::destinations;
+use super::healings::{self, HEALED};
 use super::host_advice::{
-    as_member, counted, faults_of, last_copies, of_machine, troubles_of, warning, without_leader,
+    as_member, counted, faults_of, last_copies, of_machine, some, troubles_of, without_leader,
 };
 use super::migrations;
 use super::placement::{Placement, expected_hosts};
@@ -53,6 +54,9 @@ pub struct HostHealth {
     /// The number of groups that commit, and lack a member or cannot rely on one, at least.
     #[serde(default)]
     under_replicated_groups: usize,
+    /// Whether a leader reports a healing. That does not affect the state.
+    #[serde(default)]
+    was_healed: bool,
     pub summary: String,
     /// Each problem, with its remedy. Causes come before their effects. A line that begins with `warning:` does not affect
     /// the state.
@@ -191,17 +195,17 @@ impl HostHealth {
             has_outage || has_conflict || reserved > 0 || placement.serves_nothing();
 
         let mut troubles = troubles(hosts, &placement, has_outage);
+        let was_healed = sum_of(Finding::Healed, &reports) > 0;
         let (state, word) = match () {
             () if placement.serves_nothing() && !has_outage => {
                 (HealthState::Unavailable, "UNAVAILABLE")
             }
             () if is_unavailable => (HealthState::Unavailable, "PARTLY UNAVAILABLE"),
+            () if troubles.is_empty() && was_healed => (HealthState::Healthy, HEALED),
             () if troubles.is_empty() => (HealthState::Healthy, "healthy"),
             () => (HealthState::Degraded, "works"),
         };
-        troubles.extend(warning(sum_of(Finding::Disputed, &reports)));
-        troubles.extend(migrations::warnings(&reports));
-        troubles.extend(destinations::warning(&reports));
+        troubles.extend(warnings(&reports));
 
         let tolerance = match is_unavailable {
             true => Some(0),
@@ -258,6 +262,7 @@ impl HostHealth {
                 .max(reserved)
                 .max(cannot_commit.saturating_add(leaderless.unwrap_or(0))),
             under_replicated_groups: degraded.max(directory.under_replicated.count),
+            was_healed,
             summary,
             troubles,
         }
@@ -310,6 +315,15 @@ fn troubles(hosts: &[HostView], placement: &Placement<'_>, has_outage: bool) -> 
     }
     troubles.extend(migrations::troubles(reports));
     troubles
+}
+
+/// The problems that do not affect the state.
+fn warnings(reports: &[&HostReport]) -> Vec<String> {
+    let mut warnings =
+        healings::of_hosts(reports, |finding| some(sum_of(finding, reports), "group"));
+    warnings.extend(migrations::warnings(reports));
+    warnings.extend(destinations::warning(reports));
+    warnings
 }
 
 /// The end of the summary, with the facts that need no remedy.

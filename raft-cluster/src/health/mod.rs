@@ -8,6 +8,7 @@ mod connectivity;
 mod destinations;
 mod engines;
 pub(crate) mod foreign;
+pub(crate) mod healings;
 mod host_advice;
 pub(crate) mod host_probe;
 pub(crate) mod host_readiness;

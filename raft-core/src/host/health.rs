@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::entry::Healed;
 use crate::id::{GroupId, NodeId};
 
 /// Something that the health verdict has found about a running replica. A replica may have several findings.
@@ -42,6 +43,12 @@ pub enum Finding {
     Outdated,
     /// It leads, and a verification has found states that differ and that still serve. This is only a warning.
     Disputed,
+    /// It leads, and a member was [healed](Healed) that no operator has dismissed. This is only a warning.
+    Healed,
+    /// It leads, and the digest is [faulty](crate::node::Status::has_faulty_digest). This is only a warning.
+    FaultyDigest,
+    /// Its state differs, and it cannot keep the copy that healing needs.
+    CannotHeal,
 }
 
 /// The health verdict of one replica. It is empty unless the replica runs.
@@ -82,6 +89,8 @@ pub struct HealthSums {
     pub declined: Option<(GroupId, String)>,
     /// The replicas that this host has set aside.
     pub copies: CopySums,
+    /// The healings in the first three groups with the finding [`Finding::Healed`].
+    pub healed: Vec<(GroupId, Healed)>,
 }
 
 /// The sums of a host's [copies](super::Host::copies).
@@ -116,5 +125,8 @@ impl Finding {
         Self::UnloadableSnapshot,
         Self::Outdated,
         Self::Disputed,
+        Self::Healed,
+        Self::FaultyDigest,
+        Self::CannotHeal,
     ];
 }

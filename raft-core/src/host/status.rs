@@ -11,7 +11,7 @@ use super::machines::GroupInfo;
 use crate::consensus::Leadership;
 use crate::id::{GroupId, LogIndex, NodeId};
 use crate::membership::Membership;
-use crate::node::{Latencies, StopReason};
+use crate::node::{Healed, Latencies, StopReason};
 use crate::transport::HostIdentity;
 
 /// One consistent view of a host. Its size, and the time to make it, do not grow with the number of groups.
@@ -262,6 +262,15 @@ pub enum HostEvent {
         /// Whether the whole group was destroyed. Otherwise only this replica is deleted.
         is_destroyed: bool,
     },
+    /// A member of a group that this host leads is healed, as in [`NodeEvent::Healed`](crate::node::NodeEvent::Healed).
+    Healed {
+        /// The group.
+        group: GroupId,
+        /// The member and its copy.
+        healed: Healed,
+    },
+    /// The digest is [faulty](crate::node::Status::has_faulty_digest) in a group that this host leads.
+    FaultyDigest(GroupId),
     /// The link with a different host has changed.
     LinkChanged {
         /// The other host.
@@ -280,6 +289,8 @@ impl HostEvent {
             | Self::LeadershipChanged { group, .. }
             | Self::Stopped { group, .. }
             | Self::Failed { group, .. }
+            | Self::Healed { group, .. }
+            | Self::FaultyDigest(group)
             | Self::Deleted(group) => Some(*group),
             Self::Erased { group, .. } => Some(group.id),
             Self::LinkChanged { .. } => None,

@@ -6,6 +6,7 @@ use raft_admin::health::Health;
 use raft_admin::server::{
     ConditionKind, MemberReport, NodeCondition, NodeReport, NodeView, ProgressReport,
 };
+use serde_json::{from_value, json};
 
 use super::text::{code, page, quoted, rows, section};
 
@@ -102,6 +103,13 @@ fn troubles() -> Vec<String> {
         progress(it, 2).state = "disputed".into();
         progress(it, 3).state = "corrupt".into();
     });
+    let healed = node(1, |report| {
+        let healing = json!({"index": 8, "node": 3, "copy": "/copy", "copied_at": 11});
+        report.healed = vec![from_value(healing).unwrap()];
+        report.has_faulty_digest = true;
+        report.healing_obstacle = Some("the disk is full".into());
+        progress(report, 1).state = "disputed".into();
+    });
     let outdated = node(1, |it| progress(it, 2).state = "outdated".into());
     let applying = node(1, |it| progress(it, 2).state = "applying".into());
 
@@ -136,6 +144,7 @@ fn troubles() -> Vec<String> {
         vec![sick],
         vec![ahead],
         vec![differing],
+        vec![healed],
         vec![outdated],
         vec![applying],
         vec![leader(), node(2, |it| it.incarnation = 8), silent],

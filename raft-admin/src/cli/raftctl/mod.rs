@@ -11,7 +11,9 @@ use clap_complete::{Shell, generate};
 use crate::cli::failure::Failure;
 use crate::cli::offline::backups::Backups;
 use crate::cli::offline::{OfflineCommand, WithConfig};
-use crate::cli::online::{CanStop, DebugBundle, HostCommand, OnlineCommand, Token, Verify, Wait};
+use crate::cli::online::{
+    CanStop, DebugBundle, DismissHealings, HostCommand, OnlineCommand, Token, Verify, Wait,
+};
 use crate::cli::terminal::complain;
 
 /// Tools for the nodes of a service that is built on raft-core.
@@ -33,6 +35,7 @@ enum Command {
     CanStop(CanStop),
     Wait(Wait),
     Verify(Verify),
+    DismissHealings(DismissHealings),
     Debug(DebugBundle),
     Token(Token),
     Backups(Backups),
@@ -81,6 +84,7 @@ impl Raftctl {
             Command::CanStop(command) => command.run(),
             Command::Wait(command) => command.run(),
             Command::Verify(command) => command.run(),
+            Command::DismissHealings(command) => command.run(),
             Command::Debug(command) => command.run(),
             Command::Token(command) => command.run(),
             Command::Backups(command) => command.run(),

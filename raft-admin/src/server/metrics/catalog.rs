@@ -53,6 +53,11 @@ pub(super) async fn measure(api: &Api) -> Result<Vec<Metric>, StopReason> {
             "Whether the node is repairing corrupt data from its peers.",
             flag(report.rebuilding.is_some()),
         )],
+        vec![gauge(
+            "raft_digest_is_faulty",
+            "Whether the state machine's digest is known to be faulty, so that nothing is healed.",
+            flag(report.has_faulty_digest),
+        )],
         of_disk(
             report.disk_is_full,
             report.disk_free,
@@ -318,7 +323,17 @@ fn of_members(report: &NodeReport) -> Vec<Metric> {
     let members = report.members.iter().filter(|_| report.role == "leader");
     let known = members.filter_map(|member| Some((member.id, member.progress.as_ref()?)));
     let lag = |progress: &ProgressReport| number(report.last.saturating_sub(progress.matched));
+    let healed_at = |id| {
+        let latest = report.healed.iter().rfind(|healed| healed.node.get() == id);
+        Value::Gauge(number(latest.map_or(0, |healed| healed.index.get())))
+    };
+
     vec![
+        per_member(
+            "raft_member_healed_index",
+            "The entry at which the state of a member has last differed and was healed. 0 if no healing is reported.",
+            known.clone().map(|(id, _)| (id, healed_at(id))),
+        ),
         per_member(
             "raft_member_lag_entries",
             "The replication lag of a member, in entries.",

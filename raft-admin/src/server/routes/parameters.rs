@@ -26,6 +26,7 @@ const WITHOUT_BODY: &[&str] = &[
     "bring-back",
     "destroy",
     "discard",
+    "dismiss-healings",
     "drain",
     "drop-copy",
     "found",

@@ -55,6 +55,9 @@ async fn check(api: &Api) -> Result<(), String> {
     if status.diverged.contains(&api.node.id()) {
         return Err(format!("this node {}", Fault::Diverged));
     }
+    if status.is_healing {
+        return Err("this node is being healed, because its state differs".into());
+    }
     if status.unknown_entry.is_some() {
         return Err(format!("this node {}", Fault::Outdated));
     }

@@ -53,7 +53,7 @@ pub(super) async fn events(api: Api, streams: Streams) -> Result<impl IntoRespon
     let stream = stream.map_err(|error| Problem::unavailable(&error))?;
     let recent = match api.lone() {
         Some(admin) => Arc::clone(&admin.recent),
-        None => RecentEvents::of(&api.node),
+        None => RecentEvents::of(&api.node, Some(api.node.identity().group.get())),
     };
     let mut lines = recent.follow(stream);
     let lines = poll_fn(move |context| lines.poll_recv(context));

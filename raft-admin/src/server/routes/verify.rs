@@ -1,4 +1,4 @@
-//! Compares the states of the members.
+//! Compares the states of the members, and ends the report of their healings.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use raft_core::node::{ProposeError, Verification};
 use raft_core::units::HumanDuration;
 
 use super::parameters::value;
-use crate::api::Problem;
+use crate::api::{Dismissed, Problem};
 use crate::server::replica::Api;
 
 /// The time that the members have for their digests, unless the request names one.
@@ -18,10 +18,20 @@ pub(super) async fn verify(api: Api, uri: Uri) -> Result<Json<Verification>, Pro
     let within = value(&uri, "within", "a duration, such as 30s")?;
     let within = within.map_or(WITHIN, |HumanDuration(within)| within);
     let verified = api.node.verify(within).await;
-    verified.map(Json).map_err(|error| match error {
+    verified.map(Json).map_err(problem)
+}
+
+pub(super) async fn dismiss_healings(api: Api) -> Result<Json<Dismissed>, Problem> {
+    let healed = api.node.status().await?.healed;
+    api.node.dismiss_healings().await.map_err(problem)?;
+    Ok(Json(Dismissed { healed }))
+}
+
+fn problem(error: ProposeError) -> Problem {
+    match error {
         ProposeError::NotLeader { leader } => Problem::not_leader(leader, &error),
         ProposeError::Stopped { reason, .. } => reason.into(),
-        // A verification changes no state, so it can be repeated whatever its outcome.
+        // Both requests can be repeated, whatever their outcome.
         _ => Problem::unavailable(&error),
-    })
+    }
 }

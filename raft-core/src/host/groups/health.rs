@@ -5,10 +5,11 @@
 use std::time::Duration;
 
 use super::driver::Driver;
-use super::slots::Hosted;
+use super::slots::{Hosted, Slot};
 use super::state::Groups;
 use super::verdicts::Judged;
 use crate::consensus::health::verdict::{Evidence, SILENT_MILLIS, commits, serves, spare_voters};
+use crate::entry::Healed;
 use crate::host::health::{Finding, HealthSums};
 use crate::host::link::notice::HostCondition;
 use crate::host::status::LinkState;
@@ -18,6 +19,8 @@ use crate::membership::Membership;
 
 /// After this many election timeouts without a leader, a replica no longer counts as electing one.
 const ELECTIONS_MAX: u8 = 10;
+/// The sums have the healings of this many groups. A faulty program may have them in all.
+const HEALED_GROUPS_MAX: usize = 3;
 
 impl<D: Driver> Groups<D> {
     /// The verdict on a replica that knows this leader. The caller counts it.
@@ -51,6 +54,10 @@ impl<D: Driver> Groups<D> {
         let is_late = (is_slow || is_stalled) && !leads;
         hosted.replica.publish_slow(is_late);
 
+        judged.note(
+            Finding::CannotHeal,
+            hosted.replica.healing_obstacle().is_some(),
+        );
         judged.note(Finding::Conflict, hosted.namesake().is_some());
         judged.note(
             Finding::UnloadableSnapshot,
@@ -77,6 +84,8 @@ impl<D: Driver> Groups<D> {
 
         if leader == self.id() {
             judged.note(Finding::Disputed, raft.has_dispute());
+            judged.note(Finding::Healed, !hosted.replica.healed().is_empty());
+            judged.note(Finding::FaultyDigest, hosted.replica.has_faulty_digest());
             own.is_corrupt = hosted.replica.is_corrupt(leader);
             own.has_backlog = raft.has_backlog();
             self.judge_members(hosted, own, &mut judged);
@@ -223,8 +232,24 @@ impl<D: Driver> Groups<D> {
             disk_waits: self.disk_waits().max(self.awaited_job_waits()),
             copies: self.copy_sums(),
             declined: self.agenda.declined.clone(),
+            healed: self.first_healings(),
             ..self.verdicts.sums(running)
         }
+    }
+
+    fn first_healings(&self) -> Vec<(GroupId, Healed)> {
+        let mut healings = Vec::new();
+        for group in self.verdicts.healed.iter().take(HEALED_GROUPS_MAX) {
+            let slot = self
+                .slots
+                .key_of(*group)
+                .and_then(|key| self.slots.get(key));
+            if let Some(hosted) = slot.and_then(Slot::hosted) {
+                let each = hosted.replica.healed().iter();
+                healings.extend(each.map(|healed| (*group, healed.clone())));
+            }
+        }
+        healings
     }
 
     /// Queues a job for a replica that does not run. If none runs, only such a job can show that the disk has stalled.

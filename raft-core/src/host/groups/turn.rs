@@ -278,6 +278,13 @@ impl<D: Driver> Groups<D> {
                     (self.driver).publish(HostEvent::LeadershipChanged { group, leadership });
                 }
                 NodeEvent::Removed { .. } => self.ask_members(hosted),
+                NodeEvent::Healed(ref healed) => {
+                    let (group, healed) = (hosted.group, healed.clone());
+                    self.driver.publish(HostEvent::Healed { group, healed });
+                }
+                NodeEvent::FaultyDigest => {
+                    self.driver.publish(HostEvent::FaultyDigest(hosted.group));
+                }
                 _ => {}
             },
             _ => {}

@@ -1,6 +1,6 @@
 //! Stores the health verdicts of a host's replicas, and their sums. `health` makes the verdicts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::consensus::health::verdict::Fault;
 use crate::host::health::{Finding, GroupHealth, HealthSums};
@@ -13,7 +13,7 @@ pub(super) struct Judged {
     /// `false` until the end of the turn in which the replica has started.
     pub(super) is_known: bool,
     /// A bit for each [`Finding`].
-    findings: u16,
+    findings: u32,
     /// `None` unless the replica leads.
     pub(super) tolerance: Option<u8>,
     /// Whether the replica has had its leader's committed entries at any time since it started.
@@ -31,6 +31,8 @@ pub(super) struct Verdicts {
     tolerances: BTreeMap<u8, usize>,
     fault_sums: BTreeMap<(NodeId, &'static str), usize>,
     faults: BTreeMap<GroupId, Vec<(NodeId, Fault)>>,
+    /// The groups with the finding [`Finding::Healed`].
+    pub(super) healed: BTreeSet<GroupId>,
     /// For unready replicas: the members that have said that they run no replica, each with the host change in which its
     /// link came up. The statement ends with that link.
     pub(super) absent: BTreeMap<GroupId, BTreeMap<NodeId, u64>>,
@@ -44,11 +46,11 @@ pub(super) struct Verdicts {
 
 impl Judged {
     pub(super) fn has(self, finding: Finding) -> bool {
-        self.findings & (1 << finding as u16) != 0
+        self.findings & (1 << finding as u32) != 0
     }
 
     pub(super) fn note(&mut self, finding: Finding, is_found: bool) {
-        self.findings |= u16::from(is_found) << finding as u16;
+        self.findings |= u32::from(is_found) << finding as u32;
     }
 
     fn findings(self) -> impl Iterator<Item = Finding> {
@@ -68,6 +70,11 @@ impl Verdicts {
         }
         if !now.has(Finding::Unready) {
             self.absent.remove(&group);
+        }
+        if now.has(Finding::Healed) {
+            self.healed.insert(group);
+        } else if former.has(Finding::Healed) {
+            self.healed.remove(&group);
         }
     }
 

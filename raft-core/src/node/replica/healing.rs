@@ -47,7 +47,7 @@ impl Replica {
     }
 
     /// The reason why this member is not healed although it should be, for people.
-    pub(super) fn healing_obstacle(&self) -> Option<String> {
+    pub(crate) fn healing_obstacle(&self) -> Option<String> {
         self.raft.suspect(self.identity.node)?;
         self.verifying.as_ref()?.healing.obstacle.clone()
     }

@@ -11,7 +11,7 @@ use crate::cli::online::hosts::each::at_leaders;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::{Group, Inventory, Leader};
 use crate::cli::online::options::BulkOptions;
-use crate::health::MAJORITY_MAY_BE_WRONG;
+use crate::health::AFTER_A_MISMATCH;
 
 /// Posts to `route` of each selected group.
 pub(super) async fn verify(
@@ -45,7 +45,7 @@ pub(super) async fn verify(
         .map_err(|failure| {
             if has_mismatch.into_inner() {
                 Failure::new(format!(
-                    "{failure}\nRepair nothing yet: {MAJORITY_MAY_BE_WRONG}"
+                    "{failure}\n`status` shows whether the states that differ are healed ({AFTER_A_MISMATCH})"
                 ))
             } else {
                 failure

@@ -8,18 +8,15 @@ use raft_core::node::Verification;
 use super::client::block_on;
 use super::options::BulkOptions;
 use crate::cli::failure::Failure;
-use crate::health::MAJORITY_MAY_BE_WRONG;
+use crate::health::AFTER_A_MISMATCH;
 
 /// Check that all members have the same state.
 ///
 /// Compares the states at one log index, and fails unless all are known to be equal. On hosts, without --group: in every
 /// group.
 ///
-/// Each member reads its whole state. One that differs from the majority then gives no backups or snapshots, and hands the
-/// leadership over.
-///
-/// After a release that drops or changes values, the majority can be wrong. Copy the data directory of a member that differs
-/// before you repair it.
+/// Each member reads its whole state. If all run the same build, one that differs is then healed: it keeps a copy of its state,
+/// and takes that of the majority, or else of the leader. `status` names the copy. A group also does all this by itself.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Verify {
     #[command(flatten)]
@@ -52,7 +49,9 @@ impl Verify {
             return Ok(());
         }
         Err(Failure::new(if found.has_mismatch() {
-            format!("the states differ: {found}. Repair nothing yet: {MAJORITY_MAY_BE_WRONG}")
+            format!(
+                "the states differ: {found}. `status` shows whether they are healed ({AFTER_A_MISMATCH})"
+            )
         } else {
             format!("the verification is incomplete: {found}")
         }))

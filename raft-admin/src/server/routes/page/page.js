@@ -7,7 +7,7 @@ import { showCharts } from "./ui/charts.js";
 import { $, fill, make, offerOthers, timeOfDay } from "./ui/dom.js";
 import { showEvents } from "./ui/events.js";
 import { showMembers } from "./ui/members.js";
-import { message, nameOf } from "./ui/message.js";
+import { message, nameOf, shownState } from "./ui/message.js";
 
 /** In milliseconds. */
 const [POLL_EVERY, CHARTS_EVERY] = [1000, 5000];
@@ -37,7 +37,7 @@ function show(cluster) {
   last = { cluster, at: Date.now(), name };
   fill($("cluster"), name);
   if (hosted) fill($("group"), "Group ", make("bdi", { title: hosted }, nameOf(hosted)));
-  showHealth(health.state, health.summary, health.troubles);
+  showHealth(shownState(health), health.summary, health.troubles);
   fill($("progress"), report ? `Term ${report.term} · entry ${report.committed.toLocaleString()} is committed` : "");
   $("elsewhere").hidden = true;
   showMembers(nodes, leader);

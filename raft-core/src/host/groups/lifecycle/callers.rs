@@ -110,6 +110,8 @@ impl<H> HostCallers<H> {
             HostEvent::LeadershipChanged { .. }
             | HostEvent::Stopped { .. }
             | HostEvent::Erased { .. }
+            | HostEvent::Healed { .. }
+            | HostEvent::FaultyDigest(_)
             | HostEvent::LinkChanged { .. } => {}
         }
     }

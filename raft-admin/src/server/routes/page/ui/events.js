@@ -4,7 +4,7 @@
 import { $, fill, make, timeOfDay } from "./dom.js";
 import { message } from "./message.js";
 
-const FAULTS = /(full|lost|loss|superseded|failed|panicked|unreadable|unreachable|silent|obstructed|stopped|leaderless|not_sent|invalid|duplicate)/;
+const FAULTS = /(full|lost|loss|superseded|failed|panicked|unreadable|unreachable|silent|obstructed|stopped|leaderless|not_sent|invalid|duplicate|differ|healed|faulty)/;
 /** These events repeat while all is well. Without a filter, only the latest of each kind is listed. */
 const ROUTINE = ["backup_written", "snapshot_taken"];
 

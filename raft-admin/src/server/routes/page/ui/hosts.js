@@ -7,7 +7,7 @@ import { ask, tell } from "./dialog.js";
 import { $, actionButton, bar, bytes, counted, fill, fillTable, linkToNode, make, offerOthers, timeOfDay } from "./dom.js";
 import { showEvents } from "./events.js";
 import { offerHosts, refreshGroups, select } from "./groups.js";
-import { condition, message } from "./message.js";
+import { condition, message, shownState } from "./message.js";
 import { headline, refreshMoves, showPlacement } from "./placement.js";
 import { refreshUsage, storedBytes } from "./usage.js";
 
@@ -30,7 +30,7 @@ function show(all) {
   $("elsewhere").hidden = true;
   const reports = hosts.flatMap((host) => host.report ?? []);
   fill($("cluster"), reports[0]?.cluster_name ?? `Cluster ${reports[0]?.cluster.slice(0, 8)}`);
-  showHealth(all.health.state, headline(all.health), all.health.troubles);
+  showHealth(shownState(all.health), headline(all.health), all.health.troubles);
   showPlacement(all);
   const most = Math.max(1, ...reports.map((report) => report.groups.leader));
   fillTable($("hosts"), COLUMNS, hosts.map((host) => describe(host, most, all.directory)));

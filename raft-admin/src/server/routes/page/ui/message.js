@@ -54,3 +54,9 @@ function withNames(text) {
  * @param {string} [note]
  */
 export const condition = (text, note) => make("span", {}, make("span", { className: "condition" }, text), note ? make("small", {}, " ", ...message(note)) : "");
+
+/**
+ * The state in the title and the colours. A healing affects no state, but must not look as if all were well.
+ * @param {{state: string, was_healed?: boolean}} health
+ */
+export const shownState = ({ state, was_healed }) => (state === "healthy" && was_healed ? "healed" : state);

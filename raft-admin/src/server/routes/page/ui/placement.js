@@ -4,7 +4,7 @@
 import { messageOf, poll } from "./api.js";
 import { $, age, counted, fill, fillTable, make, namedHosts } from "./dom.js";
 import { searchButton } from "./groups.js";
-import { condition } from "./message.js";
+import { condition, shownState } from "./message.js";
 
 const MOVES_SHOWN = 10;
 
@@ -13,7 +13,7 @@ const MOVES_SHOWN = 10;
  * @param {Hosts["health"]} health
  */
 export function headline(health) {
-  const first = health.troubles.slice(0, 1).map((trouble) => trouble.split(/: | \(|, (?:such as|because|so|with) /)[0]);
+  const first = health.troubles.slice(0, 1).map((trouble) => trouble.replace(/^warning: /, "").split(/: | \(|, (?:such as|because|so|with) /)[0]);
   // A host of 0.1.8 lacks the field.
   const zones = health.down_zones ?? [];
   const cause = [...new Set([...first, ...zones.map((zone) => `zone ${zone} is down`)])].join(", ");
@@ -21,9 +21,10 @@ export function headline(health) {
 }
 
 /** @param {Hosts["health"]} health */
-function verdict({ state, summary, tolerance, can_lose_zone, unavailable_groups }) {
+function verdict(health) {
+  const { state, summary, tolerance, can_lose_zone, unavailable_groups } = health;
   if (state === "unavailable") return `${summary.split(":")[0]}${unavailable_groups ? `: ${counted(unavailable_groups, "group")}` : ""}`;
-  const word = state === "healthy" ? "healthy" : "works";
+  const word = state === "healthy" ? shownState(health) : "works";
   if (tolerance === null) return word;
   if (tolerance === 0) return `${word}, cannot lose another host`;
   const hosts = `${word}, can lose ${counted(tolerance, "more host")}`;

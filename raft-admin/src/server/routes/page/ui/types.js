@@ -47,7 +47,7 @@
  * @typedef {object} Cluster
  * @property {string | null} cluster_name
  * @property {NodeId | null} leader
- * @property {{state: string, summary: string, troubles: string[]}} health
+ * @property {{state: string, was_healed?: boolean, summary: string, troubles: string[]}} health
  * @property {NodeView[]} nodes
  */
 
@@ -71,6 +71,7 @@
  * @property {string[]} [down_zones]
  * @property {number} unavailable_groups
  * @property {number} under_replicated_groups
+ * @property {boolean} [was_healed]
  * @property {string[]} troubles
  */
 
