@@ -285,7 +285,7 @@ impl<A> Service<A> {
     /// Names the build of this program, for example by its Git commit. By default the content of the executable identifies it,
     /// together with the type of the state in [`Service::one_group`] or [`Service::many_groups`].
     ///
-    /// A group whose commands were applied by different builds is verified once all its members run the same one. So set this if
+    /// Members whose states differ are healed only while all run the same build. So set this if
     /// the nodes run different executables of the same code, as on two CPU architectures, or if `apply` depends on a setting or on
     /// code outside the executable. `id` must change whenever `apply` or the type of the state does.
     pub fn build_id(mut self, id: &str) -> Self {

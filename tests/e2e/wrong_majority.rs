@@ -1,4 +1,4 @@
-//! A faulty release has reached two of three members, so a verification outvotes the only correct one.
+//! A faulty release has reached two of three members, so the only correct one is healed. Its copy brings the value back.
 
 use axum::Router;
 use raft_service::testing::{Build, TestCluster};
@@ -6,49 +6,108 @@ use raft_service::{EntryMeta, Group, Groups, Replicated, Service};
 use raft_test_support::until;
 use serde::{Deserialize, Serialize};
 
-use crate::common::{mentions, raftctl_at, succeeds, texts};
-
-const WARNING: &str = "the majority can be wrong";
+use crate::common::{http, mentions, raftctl_at, succeeds, texts};
 
 #[tokio::test]
-async fn a_group_is_recovered_from_the_member_that_a_wrong_majority_has_outvoted() {
+async fn the_printed_command_brings_back_the_state_that_a_wrong_majority_has_outvoted() {
     for is_hosted in [false, true] {
-        let correct = build::<false>(is_hosted);
-        let mut cluster = TestCluster::start(3, &correct).await.unwrap();
-        lose_a_value_on_two_members(&mut cluster, &correct, is_hosted).await;
-
-        let url = cluster.url(3).unwrap();
-        for command in ["verify", "status"] {
-            let output =
-                async || <[String; 2]>::from(texts(&raftctl_at(&url, command).await)).concat();
-            mentions(
-                &until(output, |text| text.contains("diverged")).await,
-                &[WARNING],
-            );
-        }
-
-        for node in 1..=3 {
-            cluster.stop(node).await.unwrap();
-        }
-        let data = cluster.data_directory(3).unwrap();
-        let plan = data.with_file_name("plan.json");
-        let selection = if is_hosted { " --group acme" } else { "" };
-        let recover = format!(
-            "recover {}{selection} --write-plan {} --yes",
-            data.display(),
-            plan.display()
-        );
-        succeeds(&raftctl_at(&url, &recover).await);
-
-        let first = if is_hosted { 1 } else { 3 };
-        for node in first..=3 {
-            cluster.restart(node).await.unwrap();
-        }
+        let (cluster, status) = healed_cluster(is_hosted).await;
+        let url = cluster.url(1).unwrap();
         let group = group_at::<false>(&cluster, 3, is_hosted).await;
         let read = async || group.read(|numbers| numbers.values.clone()).await;
-        assert_eq!(until(read, Result::is_ok).await.unwrap(), [7]);
+        assert!(until(read, Result::is_ok).await.unwrap().is_empty());
+
+        let restore = printed_restore(&status);
+        let preview = succeeds(&raftctl_at(&url, restore).await);
+        mentions(&preview, &["nothing was changed"]);
+        succeeds(&raftctl_at(&url, &format!("{restore} --yes")).await);
+
+        group.execute(8).await.unwrap();
+        for node in 1..=3 {
+            let group = group_at::<false>(&cluster, node, is_hosted).await;
+            let read = async || group.read(|numbers| numbers.values.clone()).await;
+            assert_eq!(until(read, Result::is_ok).await.unwrap(), [7, 8]);
+        }
         cluster.shutdown().await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_healing_is_reported_everywhere_until_it_is_dismissed_and_holds_up_no_rollout() {
+    for is_hosted in [false, true] {
+        let (cluster, status) = healed_cluster(is_hosted).await;
+        let url = cluster.url(1).unwrap();
+        let done = async |command| succeeds(&raftctl_at(&url, command).await);
+        mentions(
+            &status,
+            &["its state differed at entry", "dismiss-healings"],
+        );
+        done("wait healthy --tolerance 1").await;
+        done("can-stop 2 --within 30s").await;
+
+        let (events, metric) = if is_hosted {
+            ("/raft/host", r#"finding="healed"} 1"#)
+        } else {
+            ("/raft/node", r#"member="3"} "#)
+        };
+        let events = of_all_nodes(&cluster, events).await;
+        mentions(&events, &[r#""kind":"healed""#, " --raw --above "]);
+        let has_metric =
+            |line: &str| line.contains("healed") && line.contains(metric) && !line.ends_with(" 0");
+        let metrics = async || of_all_nodes(&cluster, "/raft/metrics").await;
+        until(metrics, |text| text.lines().any(has_metric)).await;
+
+        if is_hosted {
+            mentions(&done("groups --finding healed").await, &["acme"]);
+            done("dismiss-healings --groups acme --dry-run").await;
+            mentions(&done("status --group acme").await, &["was healed"]);
+        }
+        done("dismiss-healings").await;
+
+        let status_now = until(
+            async || done("status").await,
+            |text| text.starts_with("healthy"),
+        )
+        .await;
+        assert!(!status_now.contains("warning"), "{status_now}");
+        let copy = printed_restore(&status).split(' ').nth(1).unwrap();
+        assert!(std::fs::exists(copy).unwrap(), "{copy}");
+        done("dismiss-healings").await;
+        cluster.shutdown().await.unwrap();
+    }
+}
+
+/// The arguments of the command in a status.
+pub(crate) fn printed_restore(status: &str) -> &str {
+    let mut commands = status
+        .split('`')
+        .filter_map(|text| text.strip_prefix("raftctl "));
+    commands
+        .find(|words| words.starts_with("restore "))
+        .expect(status)
+}
+
+/// Also returns the status, which no `--group` has narrowed.
+async fn healed_cluster(is_hosted: bool) -> (TestCluster, String) {
+    let correct = build::<false>(is_hosted);
+    let mut cluster = TestCluster::start(3, &correct).await.unwrap();
+    lose_a_value_on_two_members(&mut cluster, &correct, is_hosted).await;
+
+    let url = cluster.url(3).unwrap();
+    let status = async || texts(&raftctl_at(&url, "status").await).0;
+    let status = until(status, |text| text.starts_with("healed")).await;
+    (cluster, status)
+}
+
+/// The responses of all nodes, because only the leader has the event and the metric.
+async fn of_all_nodes(cluster: &TestCluster, path: &str) -> String {
+    let mut text = String::new();
+    for node in 1..=3 {
+        let url = cluster.url(node).unwrap() + path;
+        let get = tokio::task::spawn_blocking(move || http(("GET", &url), &[], "").2);
+        text += &get.await.unwrap();
+    }
+    text
 }
 
 /// Rolls the faulty release out to nodes 1 and 2, and back after a write.

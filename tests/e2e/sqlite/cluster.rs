@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use crate::common::{free_decades, texts};
 use crate::processes::Processes;
+use crate::wrong_majority::printed_restore;
 
 pub(super) const SQLITE: &str = env!("CARGO_BIN_EXE_sqlite");
 /// The initial members.
@@ -206,6 +207,55 @@ async fn a_node_whose_query_or_start_finds_a_corrupt_page_is_repaired() {
         assert_eq!(cluster.ask(&[1], "POST /query", &query).await, intact);
         assert!(file.with_extension("db.damaged-1").exists());
     }
+}
+
+#[tokio::test]
+async fn a_database_that_differs_is_healed_by_itself_and_its_copy_can_be_brought_back() {
+    let cluster = Processes::unstarted(3);
+    start(&cluster, 1..=3);
+    all_ready(&cluster, &THREE).await;
+    let fill = json!(["CREATE TABLE t AS SELECT 'agreed' AS a"]);
+    assert_eq!(execute(&cluster, &THREE, "fill", &fill).await.0, 200);
+    let query = json!(["SELECT a FROM t"]);
+    let all_read = async |value: &str| {
+        for id in THREE {
+            let found = cluster.ask(&[id], "POST /query", &query).await;
+            assert_eq!(found, (200, json!([[[value]]])), "at node {id}");
+        }
+    };
+    all_read("agreed").await;
+
+    cluster.kill(3);
+    Connection::open(cluster.data_directory(3).join("sqlite.db"))
+        .unwrap()
+        .execute_batch("UPDATE t SET a = 'edited'")
+        .unwrap();
+    start(&cluster, [3]);
+    let write = json!(["CREATE TABLE u(a)"]);
+    assert_eq!(execute(&cluster, &THREE, "write", &write).await.0, 200);
+
+    let healed = async || {
+        let (status, _) = texts(&cluster.raftctl_command(1, "status").output().unwrap());
+        if status.starts_with("healed") {
+            Ok(status)
+        } else {
+            Err(status)
+        }
+    };
+    let status = cluster.repeat(healed).await;
+    assert!(status.contains("node 3 was healed"), "{status}");
+    all_read("agreed").await;
+
+    let restore = printed_restore(&status);
+    cluster.raftctl(restore).await;
+    all_read("agreed").await;
+
+    cluster.raftctl(&format!("{restore} --yes")).await;
+    all_read("edited").await;
+    let write = json!(["UPDATE t SET a = 'later'"]);
+    assert_eq!(execute(&cluster, &THREE, "later", &write).await.0, 200);
+    all_read("later").await;
+    cluster.raftctl("verify").await;
 }
 
 #[tokio::test]

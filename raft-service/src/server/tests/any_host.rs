@@ -143,6 +143,8 @@ async fn no_host_answers_from_a_diverged_replica() {
     let diverged = hosts[voter - 1].get(NAME).await.unwrap();
     let file = diverged.read(Clone::clone).await.unwrap();
     let node = diverged.node().await.unwrap();
+    // A file in place of the folder for copies keeps the replica from being healed.
+    std::fs::write(cluster.data_directory(voter).join("replaced"), "").unwrap();
     let verify = format!("/raft/groups/{}/verify", group.id());
     until(async || {
         let content = std::fs::read_to_string(&file).unwrap();

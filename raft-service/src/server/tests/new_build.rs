@@ -92,8 +92,10 @@ async fn keeps_old_results_and_reports_a_write_among_mixed_builds(mode: Mode) {
     assert_eq!(one.sum().await, 2);
 
     let node = one.group.node().await.unwrap();
-    until(async || node.status().await.unwrap().disputed == [NodeId::new(3)]).await;
-    assert_eq!(three.sum().await, 11, "a warning stops no member");
+    until(async || !node.status().await.unwrap().healed.is_empty()).await;
+    let healed = node.status().await.unwrap().healed;
+    assert_eq!(healed[0].node, NodeId::new(3));
+    until(async || three.group.read(|steps| steps.0).await == Ok(2)).await;
 }
 
 #[tokio::test]

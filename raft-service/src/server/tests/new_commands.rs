@@ -1,5 +1,6 @@
 //! A release that appends a command, and declares no version.
 
+use std::collections::BTreeSet;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -91,7 +92,7 @@ async fn a_fallback_takes_the_place_of_a_new_variant_until_the_rollout_ends() {
 }
 
 #[tokio::test]
-async fn a_new_command_that_is_not_deterministic_gets_a_warning() {
+async fn a_new_command_that_is_not_deterministic_is_healed() {
     let (mut fleet, old) = Fleet::of::<Tally<First>>(false).await;
     old[0].execute(First::Add).await.unwrap();
 
@@ -112,8 +113,13 @@ async fn a_new_command_that_is_not_deterministic_gets_a_warning() {
 
     let node = groups[0].node().await.unwrap();
     groups[0].execute(Second::Stamp).await.unwrap();
-    until(async || node.status().await.unwrap().disputed.len() == 3).await;
-    for group in groups {
-        assert!(group.read(|sum| sum.0 >= 100).await.unwrap());
-    }
+    until(async || node.status().await.unwrap().healed.len() == 2).await;
+    until(async || {
+        let mut sums = BTreeSet::new();
+        for group in &groups {
+            sums.insert(group.read(|sum| sum.0).await.ok());
+        }
+        sums.len() == 1 && sums.first().is_some_and(|sum| *sum >= Some(100))
+    })
+    .await;
 }

@@ -1,6 +1,6 @@
 //! Rollouts of correct programs, which must take no group down.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -386,7 +386,7 @@ async fn a_response_that_cannot_be_encoded_fails_only_its_request_and_its_retrie
 }
 
 #[tokio::test]
-async fn states_that_differ_after_an_idle_rollout_serve_under_a_warning_until_they_agree() {
+async fn states_that_differ_after_an_idle_rollout_are_healed_under_a_warning() {
     for is_hosted in [false, true] {
         let (mut fleet, old) = Fleet::of::<Unstamped>(is_hosted).await;
         old[0].execute(()).await.unwrap();
@@ -398,15 +398,25 @@ async fn states_that_differ_after_an_idle_rollout_serve_under_a_warning_until_th
         }
 
         fleet
-            .verdict_says(&["healthy", "warning: ", "repair.md#after-a-mismatch"])
+            .verdict_says(&[
+                r#""state":"healthy""#,
+                "was healed",
+                "repair.md#after-a-mismatch",
+            ])
             .await;
         let route = "/can-stop?node=2";
         fleet
             .group_shows(new[0].id(), route, &[r#""safe":true"#])
             .await;
 
-        new[0].execute(()).await.unwrap();
-        fleet.verdict_says(&[r#""troubles":[]"#]).await;
+        until(async || {
+            let mut stamps = BTreeSet::new();
+            for group in &new {
+                stamps.insert(group.read(|state| state.stamp).await.ok());
+            }
+            stamps.len() == 1 && !stamps.contains(&None)
+        })
+        .await;
     }
 }
 

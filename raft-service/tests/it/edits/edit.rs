@@ -49,7 +49,7 @@ impl Edit {
             Outcome::FailsItsRequest(_) => "the request fails",
             Outcome::KeepsTheLog(_) => "snapshots fail",
             Outcome::Stops(_) => "the replica stops",
-            Outcome::Reported => "reported afterwards",
+            Outcome::Reported => "healed afterwards",
         };
         format!("| {} | {result} |", self.name)
     }

@@ -46,7 +46,7 @@ pub(super) enum Outcome {
     KeepsTheLog(Words),
     /// An upgraded replica stops at the next order, which the old build then applies.
     Stops(Words),
-    /// Earlier orders stay as they are. One that is placed during the rollout differs, and the verdict says so.
+    /// Earlier orders stay as they are. One that is placed during the rollout differs, is healed, and the verdict says so.
     Reported,
 }
 
@@ -160,9 +160,9 @@ impl Rollout {
                     self.check_node(node).await?;
                     self.cluster.deploy(node, &new).await?;
                 }
-                until_shown(["warning: ", "disputed"], async || self.verdict(3).await).await?;
+                until_shown(["warning: ", "was healed"], async || self.verdict(3).await).await?;
+                self.check().await?;
 
-                self.replace_disk(3, &new).await?;
                 for node in [1, 2, 3] {
                     self.cluster.deploy(node, &old).await?;
                     self.check().await?;

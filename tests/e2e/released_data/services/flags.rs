@@ -9,10 +9,13 @@ use std::num::NonZeroU8;
 use axum::Router;
 use raft_backends::{StoreConfig, StoreKind};
 use raft_core::internal::cluster::{BuildId, BuildLedger, EntryKind};
+use raft_core::node::NodeEvent;
 use raft_service::{EntryMeta, Group, IdempotencyKey, Replicated, Service, Shape};
-use raft_test_support::{PATIENCE, until};
+use raft_test_support::PATIENCE;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::{FIFTH, Nodes};
 use crate::common::mentions;
@@ -22,10 +25,8 @@ const NAME: &str = "flags";
 const BUILD: &str = "new";
 
 #[tokio::test]
-async fn the_state_and_a_keyed_request_are_kept_and_the_due_verification_runs() {
+async fn the_state_and_a_keyed_request_are_kept_and_the_unverified_commands_are_compared() {
     let mut nodes = Nodes::unpacked(3, FIFTH, NAME);
-    let ledger_file = nodes.path("1/build");
-    let stored_ledger = fs::read(&ledger_file).unwrap();
     assert!(!has_verified(&nodes));
 
     let mut groups = Vec::new();
@@ -33,9 +34,17 @@ async fn the_state_and_a_keyed_request_are_kept_and_the_due_verification_runs() 
         groups.push(start::<Flags>(&mut nodes, id, BUILD).await);
     }
 
-    // No command has been applied yet, so only the stored ledger can cause the verification.
-    let has_changed = async || fs::read(&ledger_file).unwrap() != stored_ledger;
-    until(has_changed, |has_changed| *has_changed).await;
+    // No command has been applied yet, so only the stored log can cause the verification.
+    let mut verified = JoinSet::new();
+    for group in &groups {
+        let mut events = group.node().await.unwrap().events();
+        verified.spawn(async move {
+            while !matches!(events.next().await.unwrap(), NodeEvent::Verified(_)) {}
+        });
+    }
+    let first = timeout(PATIENCE, verified.join_next()).await;
+    first.unwrap().unwrap().unwrap();
+    verified.shutdown().await;
 
     // Only the stored hash of the request identifies a retry with a different command.
     let retry = groups[2].execute_keyed(key(), set("search", Rule::Always));
