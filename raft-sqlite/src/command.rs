@@ -54,7 +54,7 @@ use crate::error::Error;
 ///
 /// The crate finds the error by SQLite's text in a rejection or a response. Without that text, it sees only that the last statement
 /// has not compiled, and only if the command is rejected or has changed no row. It cannot see edited SQL that succeeds, or a schema
-/// that commands have created. Only a verification reports those, after the rollout.
+/// that commands have created. Only a verification finds those, after the rollout.
 ///
 /// # Repeated commands
 ///
