@@ -48,6 +48,10 @@ impl Replica {
                 if !is_healed {
                     self.raft.forget_findings();
                 }
+                // The snapshot may stand for commands that nobody has compared. A first state has none.
+                if !self.is_new() {
+                    self.schedule.note_change(meta.id().index, self.now);
+                }
                 // A replica that only lacks its state keeps its log.
                 if self.raft.status().purged >= meta.id().index {
                     self.installed = meta.id().index;
