@@ -112,6 +112,15 @@ impl Disk {
         paths.map(|path| std::fs::read(path).unwrap()).collect()
     }
 
+    /// Puts a file in the place of the folder for copies, so that its node is not healed.
+    pub fn block_copies(&self) {
+        std::fs::write(self.directory().join("replaced"), "").unwrap();
+    }
+
+    pub fn allow_copies(&self) {
+        std::fs::remove_file(self.directory().join("replaced")).unwrap();
+    }
+
     /// Makes the disk report this free space. The first call must precede the start of its node.
     pub fn set_free_bytes(&self, bytes: u64) {
         self.state()
@@ -134,12 +143,13 @@ impl Disk {
     }
 
     /// The directory of a real store. A node may outlive this value, so the runner of the test deletes it.
-    fn directory(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         self.directory
             .get_or_init(|| tempfile::tempdir().unwrap().keep())
     }
 
-    fn watch(&self, mut stores: Stores) -> Stores {
+    /// Subjects stores to the free space and the failures of this disk.
+    pub fn watch(&self, mut stores: Stores) -> Stores {
         if let Some(free) = &self.state().free_bytes {
             stores = with_free_bytes(stores, free);
         }

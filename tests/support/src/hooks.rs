@@ -2,7 +2,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -261,6 +261,10 @@ impl SnapshotStore for Snapshots {
             Some(free) => Ok(Some(free.load(Ordering::SeqCst))),
             None => self.snapshots.free_bytes(),
         }
+    }
+
+    fn data_directory(&self) -> Option<PathBuf> {
+        self.snapshots.data_directory()
     }
 
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {

@@ -2,6 +2,7 @@
 //! wait, except in `isolation` and `threads`.
 
 mod addresses;
+mod comparisons;
 mod creation;
 mod deletion;
 mod failures;

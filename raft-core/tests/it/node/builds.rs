@@ -7,17 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::consensus::TransferTarget;
-use raft_core::internal::cluster::{BuildId, BuildLedger, StateRepair, verify_build};
+use raft_core::internal::cluster::{BuildId, BuildLedger, StateRepair};
 use raft_core::node::{Agreement, ReadMode, Verification};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::DigestView;
 use raft_core::{Committed, SnapshotView, StateMachine, StateMachineError};
-use raft_test_support::{Book, Cluster, Disk, cluster_test, id, lines, soon, succeeds};
-use tokio::time::timeout;
+use raft_test_support::{Book, Cluster, Disk, Recorder, cluster_test, lines, soon, succeeds};
+use tokio::time::sleep;
 
-/// Ten election timeouts, in which the members repeat their messages about builds several times. Time is paused.
-const QUIET: Duration = Duration::from_secs(3);
+/// Longer than the first two pauses of the schedule. Time is paused.
+const QUIET: Duration = Duration::from_secs(23);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Build {
@@ -73,26 +72,31 @@ impl StateMachine for Program {
     }
 }
 
-/// Three nodes, for which the test does the part of the service.
+/// Three nodes, for which the test does the part of the service. They keep no copies, so a difference stays.
 struct Rollout {
     cluster: Cluster,
     ledgers: BTreeMap<u64, Arc<BuildLedger>>,
+    comparisons: Recorder<Verification>,
 }
 
 impl Rollout {
-    /// All nodes have applied three lines with this build, and node 1 leads.
+    /// All nodes have applied three lines with this build, and were compared. Node 1 leads.
     async fn of(build: Build) -> Self {
         let mut rollout = Self {
             cluster: Cluster::unstarted(3),
             ledgers: BTreeMap::new(),
+            comparisons: Recorder::of_comparisons(),
         };
         for node in 1..=3 {
-            rollout.start(node, build).await;
+            rollout.launch(node, build).await;
         }
 
         rollout.cluster.bootstrapped().await;
-        rollout.lead(1).await;
+        rollout.comparisons.watch_all(&rollout.cluster).await;
+        rollout.cluster.make_leader(1).await;
         rollout.write(0..3).await;
+        assert!(rollout.next_comparison().await.is_unanimous());
+        rollout.cluster.become_idle().await;
         rollout
     }
 
@@ -107,6 +111,13 @@ impl Rollout {
     }
 
     async fn start(&mut self, node: u64, build: Build) {
+        self.launch(node, build).await;
+        let replica = self.cluster.members[&node].replica().await;
+        self.comparisons.watch(replica);
+    }
+
+    async fn launch(&mut self, node: u64, build: Build) {
+        self.cluster.disks[&node].block_copies();
         let ledger = self.open_ledger(node, build);
         let builder = |cluster: &Cluster, book| {
             let builder = cluster.builder(node, Program { book, build });
@@ -164,41 +175,35 @@ impl Rollout {
         self.cluster.become_idle().await;
     }
 
-    async fn lead(&self, node: u64) {
-        soon(async {
-            while let leader = self.cluster.leader().await
-                && leader != node
-            {
-                let target = TransferTarget::Node(id(node));
-                drop(self.cluster.node(leader).transfer_leadership(target).await);
-            }
-        })
-        .await;
+    /// The first comparison that ends from now on.
+    async fn next_comparison(&mut self) -> Verification {
+        self.comparisons.take();
+        self.comparisons.next_record().await.1
     }
 
-    /// The next node that queues a verification.
-    async fn next_verifier(&self) -> u64 {
-        tokio::select! {
-            biased;
-            _ = self.ledgers[&1].next_to_verify() => 1,
-            _ = self.ledgers[&2].next_to_verify() => 2,
-            _ = self.ledgers[&3].next_to_verify() => 3,
-        }
+    /// Waits for a comparison that finds all states equal, and asserts that the comparisons then end.
+    async fn ends_unanimous(&mut self) {
+        while !self.next_comparison().await.is_unanimous() {}
+        self.becomes_idle().await;
     }
 
-    async fn verifies_nothing(&self) -> bool {
-        timeout(QUIET, self.next_verifier()).await.is_err()
-    }
-
-    /// Runs the verification that is due, and asserts that no other follows.
-    async fn only_verification(&self) -> Verification {
+    /// Waits for a comparison that outvotes only this member.
+    async fn outvotes(&mut self, node: u64) {
         loop {
-            let node = soon(self.next_verifier()).await;
-            if let Some(verification) = verify_build(self.cluster.node(node)).await {
-                assert!(self.verifies_nothing().await, "after {verification}");
-                return verification;
+            let verification = self.next_comparison().await;
+            let diverged = members_with(Agreement::Diverged, &verification);
+            if !diverged.is_empty() {
+                return assert_eq!(diverged, [node], "{verification}");
             }
         }
+    }
+
+    /// Each member that has just started may still ask once.
+    async fn becomes_idle(&mut self) {
+        sleep(Duration::from_secs(12)).await;
+        self.comparisons.take();
+        sleep(QUIET).await;
+        assert_eq!(self.comparisons.take(), []);
     }
 }
 
@@ -212,13 +217,12 @@ fn members_with(agreement: Agreement, verification: &Verification) -> Vec<u64> {
 }
 
 #[cluster_test(start_paused = true)]
-async fn the_same_build_needs_no_snapshot_and_no_verification() {
+async fn the_same_build_needs_no_snapshot() {
     let mut rollout = Rollout::of(Build::First).await;
     rollout.replay(2, Build::First).await;
     rollout.replace_disk(3, Build::First).await;
     rollout.write(3..5).await;
 
-    assert!(rollout.verifies_nothing().await);
     assert_eq!(
         succeeds(rollout.cluster.node(3).status())
             .await
@@ -230,31 +234,31 @@ async fn the_same_build_needs_no_snapshot_and_no_verification() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn an_idle_state_in_memory_is_verified_once_for_each_build() {
+async fn a_rollout_after_a_command_is_compared() {
     let mut rollout = Rollout::of(Build::First).await;
+    rollout.write(3..4).await;
     assert_eq!(rollout.ledgers[&1].groups_to_snapshot().len(), 1);
 
     rollout.upgrade(&[1, 2, 3], Build::Shouting).await;
-    rollout.cluster.all_reach(&lines(0..3)).await;
+    rollout.cluster.all_reach(&lines(0..4)).await;
     assert_eq!(rollout.ledgers[&1].groups_to_snapshot(), []);
-    assert!(rollout.only_verification().await.is_unanimous());
-
-    rollout.write(3..5).await;
-    assert!(rollout.verifies_nothing().await);
+    rollout.ends_unanimous().await;
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_rollout_onto_new_disks_is_verified() {
+async fn a_rollout_onto_new_disks_is_compared() {
     let mut rollout = Rollout::of(Build::First).await;
     for node in [3, 2, 1] {
         rollout.replace_disk(node, Build::Shouting).await;
         rollout.cluster.all_reach(&lines(0..3)).await;
 
-        // Meanwhile it gets its vote back.
-        assert!(node == 1 || rollout.verifies_nothing().await);
+        if node != 1 {
+            // Meanwhile it gets its vote back.
+            sleep(Duration::from_secs(3)).await;
+        }
     }
 
-    assert!(rollout.only_verification().await.is_unanimous());
+    rollout.ends_unanimous().await;
 }
 
 #[cluster_test(start_paused = true)]
@@ -298,7 +302,7 @@ async fn a_new_replica_gets_the_log_if_the_leader_takes_no_snapshot() {
     rollout.cluster.all_reach(&lines(0..3)).await;
 
     rollout.replay(3, Build::WithoutSnapshots).await;
-    assert!(rollout.only_verification().await.is_unanimous());
+    rollout.ends_unanimous().await;
 }
 
 #[cluster_test(start_paused = true)]
@@ -320,17 +324,25 @@ async fn a_state_is_rebuilt_from_the_log_if_the_leader_takes_no_snapshot() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_replay_under_a_different_build_only_warns_until_somebody_asks() {
+async fn a_replay_under_a_new_build_is_compared() {
     let mut rollout = Rollout::of(Build::First).await;
     rollout.upgrade(&[1, 2], Build::Shouting).await;
     rollout.replay(3, Build::Shouting).await;
 
-    let verification = rollout.only_verification().await;
-    assert_eq!(members_with(Agreement::Disputed, &verification), [3]);
+    rollout.outvotes(3).await;
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_difference_among_mixed_builds_only_warns_until_somebody_asks() {
+    let mut rollout = Rollout::of(Build::First).await;
+    rollout.upgrade(&[2], Build::Shouting).await;
+    rollout.replay(3, Build::Shouting).await;
 
     // The member's own request for a further comparison decides nothing either.
-    rollout.write(3..4).await;
-    assert!(rollout.verifies_nothing().await);
+    for _ in 0..2 {
+        let verification = rollout.next_comparison().await;
+        assert_eq!(members_with(Agreement::Disputed, &verification), [3]);
+    }
     let disputed = rollout.cluster.node(3);
     succeeds(disputed.read_barrier(ReadMode::Linearizable)).await;
 
@@ -340,40 +352,39 @@ async fn a_replay_under_a_different_build_only_warns_until_somebody_asks() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_replay_is_verified_once_when_all_members_run_the_same_build() {
+async fn a_rollout_is_compared_again_until_all_members_run_the_same_build() {
     let mut rollout = Rollout::of(Build::First).await;
     rollout.replay(3, Build::WithNewField).await;
-    assert!(rollout.verifies_nothing().await);
+    for _ in 0..2 {
+        let verification = rollout.next_comparison().await;
+        assert_eq!(members_with(Agreement::Unknown, &verification), [3]);
+    }
 
     rollout.upgrade(&[1, 2], Build::WithNewField).await;
-    assert!(rollout.only_verification().await.is_unanimous());
-
-    rollout.replay(3, Build::WithNewField).await;
-    assert!(rollout.verifies_nothing().await);
+    rollout.ends_unanimous().await;
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_write_among_mixed_builds_is_verified_after_the_upgrade_or_the_rollback() {
+async fn a_write_among_mixed_builds_is_compared_after_the_upgrade_or_the_rollback() {
     for last_build in [Build::Shouting, Build::First] {
         let mut rollout = Rollout::of(Build::First).await;
         rollout.upgrade(&[3], Build::Shouting).await;
         rollout.write(3..4).await;
-        assert!(rollout.verifies_nothing().await);
+        assert!(!rollout.next_comparison().await.has_mismatch());
 
-        // Only the ledgers remember the write.
+        // No member applies the write again.
         rollout.cluster.snapshot_all().await;
         rollout.cluster.stop_all().await;
         for node in 1..=3 {
             rollout.start(node, last_build).await;
         }
 
-        let verification = rollout.only_verification().await;
-        assert_eq!(members_with(Agreement::Disputed, &verification), [3]);
+        rollout.outvotes(3).await;
     }
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_member_that_catches_up_with_the_commands_of_an_earlier_build_is_verified() {
+async fn a_member_that_catches_up_with_the_commands_of_an_earlier_build_is_compared() {
     let mut rollout = Rollout::of(Build::First).await;
     rollout.cluster.snapshot_all().await;
     rollout.cluster.stop_node(3).await;
@@ -381,45 +392,30 @@ async fn a_member_that_catches_up_with_the_commands_of_an_earlier_build_is_verif
     rollout.upgrade(&[1, 2], Build::Shouting).await;
 
     rollout.start(3, Build::Shouting).await;
-    let verification = rollout.only_verification().await;
-    assert_eq!(members_with(Agreement::Disputed, &verification), [3]);
+    rollout.outvotes(3).await;
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_write_beside_a_release_without_builds_is_verified_after_its_upgrade() {
+async fn a_write_beside_a_node_without_a_ledger_is_compared_after_its_upgrade() {
     let mut rollout = Rollout::of(Build::Untracked).await;
     rollout.upgrade(&[1, 2], Build::Shouting).await;
-    rollout.lead(1).await;
+    rollout.cluster.make_leader(1).await;
     rollout.write(3..4).await;
-    assert!(rollout.verifies_nothing().await);
+    assert!(!rollout.next_comparison().await.has_mismatch());
 
     rollout.upgrade(&[3], Build::Shouting).await;
-    let verification = rollout.only_verification().await;
-    assert_eq!(members_with(Agreement::Disputed, &verification), [3]);
+    rollout.outvotes(3).await;
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_member_that_changes_its_build_before_the_verification_is_not_blamed() {
-    let mut rollout = Rollout::of(Build::First).await;
-    rollout.replay(3, Build::WithNewField).await;
-    rollout.upgrade(&[3], Build::First).await;
-    assert_eq!(soon(rollout.next_verifier()).await, 1);
-
-    rollout.upgrade(&[2], Build::WithNewField).await;
-    let verification = verify_build(rollout.cluster.node(1)).await.unwrap();
-    assert_eq!(members_with(Agreement::Unknown, &verification), [2]);
-
-    rollout.upgrade(&[2], Build::First).await;
-    assert!(rollout.only_verification().await.is_unanimous());
-}
-
-#[cluster_test(start_paused = true)]
-async fn a_machine_without_a_digest_is_tried_only_once() {
+async fn a_machine_that_has_lost_its_digest_is_tried_only_once() {
     let mut rollout = Rollout::of(Build::First).await;
     for node in 1..=3 {
         rollout.replay(node, Build::WithoutDigest).await;
     }
 
-    let verification = rollout.only_verification().await;
+    let verification = rollout.next_comparison().await;
     assert_eq!(members_with(Agreement::Unknown, &verification), [1, 2, 3]);
+    sleep(QUIET).await;
+    assert_eq!(rollout.comparisons.take(), []);
 }

@@ -1,4 +1,4 @@
-//! Members compare their states, and keep a diverged or corrupt one from spreading.
+//! Members compare their states, and keep one that is corrupt, or has diverged and cannot be healed, from spreading.
 
 use std::io::Read;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -93,12 +93,13 @@ fn short_log() -> Config {
     config
 }
 
-/// Three nodes with three lines, of which the first nodes have these flaws.
+/// Three nodes with three lines, of which the first nodes have these flaws. None can keep a copy, so none is healed.
 async fn with_flaws(flaws: &[Flaw]) -> Cluster {
     let mut cluster = Cluster::unstarted(3);
     cluster.config = short_log();
     let mut flaws = flaws.iter();
     for node in 1..=3 {
+        cluster.disks[&node].block_copies();
         match flaws.next() {
             Some(flaw) => {
                 cluster
@@ -112,18 +113,6 @@ async fn with_flaws(flaws: &[Flaw]) -> Cluster {
     cluster.write_at_leader(0..3).await;
     cluster.become_idle().await;
     cluster
-}
-
-async fn lead(cluster: &Cluster, node: u64) {
-    let leader = cluster.leader().await;
-    if leader != node {
-        succeeds(
-            cluster
-                .node(leader)
-                .transfer_leadership(TransferTarget::Node(id(node))),
-        )
-        .await;
-    }
 }
 
 /// Stops the followers once they have caught up, and then the leader, so that no log is shorter than that of node 1.
@@ -156,7 +145,7 @@ async fn knows_that_first_has_diverged(node: &Node) {
 #[cluster_test(start_paused = true)]
 async fn a_diverged_leader_hands_over_and_keeps_its_state_to_itself_until_it_is_replaced() {
     let mut cluster = with_flaws(&[Flaw::Records(7)]).await;
-    lead(&cluster, 1).await;
+    cluster.make_leader(1).await;
     let found = verify(&cluster).await;
     assert_eq!(
         agreements(&found),
@@ -197,7 +186,7 @@ async fn a_diverged_leader_hands_over_and_keeps_its_state_to_itself_until_it_is_
 #[cluster_test(start_paused = true)]
 async fn a_finding_outlasts_purges_and_restarts_and_decides_elections() {
     let mut cluster = with_flaws(&[Flaw::Records(7)]).await;
-    lead(&cluster, 2).await;
+    cluster.make_leader(2).await;
     let found = verify(&cluster).await;
     for number in 3..60 {
         cluster.write(2, number..number + 1).await;
@@ -223,7 +212,7 @@ async fn a_finding_outlasts_purges_and_restarts_and_decides_elections() {
 #[cluster_test(start_paused = true)]
 async fn a_diverged_member_that_has_to_lead_sends_no_snapshot() {
     let mut cluster = with_flaws(&[Flaw::Records(7)]).await;
-    lead(&cluster, 2).await;
+    cluster.make_leader(2).await;
     verify(&cluster).await;
     cluster.stop_node(3).await;
     let behind = succeeds(cluster.node(2).status()).await.raft.last.index;
@@ -263,9 +252,9 @@ async fn without_a_majority_every_member_is_named_and_none_is_stopped() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn the_schedule_finds_a_diverged_member_of_an_idle_group() {
+async fn verify_interval_finds_a_diverged_member_of_an_idle_group() {
     let cluster = with_flaws(&[Flaw::Records(7)]).await;
-    lead(&cluster, 2).await;
+    cluster.make_leader(2).await;
     let mut config = short_log();
     config.verify_interval = Some(Duration::from_secs(5));
     for node in [2, 3] {
@@ -273,7 +262,7 @@ async fn the_schedule_finds_a_diverged_member_of_an_idle_group() {
     }
     knows_that_first_has_diverged(cluster.node(3)).await;
     let mut events = cluster.node(3).events();
-    lead(&cluster, 3).await;
+    cluster.make_leader(3).await;
     for _ in 0..2 {
         let has_mismatch = event(&mut events, |it| match it {
             NodeEvent::Verified(found) => Some(found.has_mismatch()),
@@ -286,7 +275,7 @@ async fn the_schedule_finds_a_diverged_member_of_an_idle_group() {
 #[cluster_test(start_paused = true)]
 async fn a_corrupt_member_stops_when_a_majority_is_intact() {
     let cluster = with_flaws(&[Flaw::Corrupt]).await;
-    lead(&cluster, 1).await;
+    cluster.make_leader(1).await;
     assert_says(
         succeeds(cluster.node(1).verify(HOUR)).await,
         "page 7 is empty",
@@ -298,7 +287,7 @@ async fn a_corrupt_member_stops_when_a_majority_is_intact() {
 #[cluster_test(start_paused = true)]
 async fn corruption_that_a_snapshot_or_a_query_finds_stops_the_node_if_another_is_intact() {
     let cluster = with_flaws(&[Flaw::Corrupt]).await;
-    lead(&cluster, 1).await;
+    cluster.make_leader(1).await;
     assert_says(fails(cluster.node(1).snapshot()).await, "page 7 is empty");
     assert!(soon(cluster.node(1).stopped()).await.is_damage());
 
@@ -311,7 +300,7 @@ async fn corruption_that_a_snapshot_or_a_query_finds_stops_the_node_if_another_i
 #[cluster_test(start_paused = true)]
 async fn a_check_that_fails_on_every_member_is_a_finding_and_stops_none() {
     let cluster = with_flaws(&[Flaw::Corrupt; 3]).await;
-    lead(&cluster, 1).await;
+    cluster.make_leader(1).await;
     fails(cluster.node(1).snapshot()).await;
     cluster
         .node(2)
@@ -350,7 +339,7 @@ async fn agreement_ends_the_doubt_about_all_members() {
 #[cluster_test(start_paused = true)]
 async fn a_diverged_member_answers_no_read_and_no_command() {
     let cluster = with_flaws(&[Flaw::Records(7)]).await;
-    lead(&cluster, 2).await;
+    cluster.make_leader(2).await;
     verify(&cluster).await;
     let diverged = cluster.node(1);
     knows_that_first_has_diverged(diverged).await;
@@ -369,12 +358,13 @@ async fn a_diverged_member_answers_no_read_and_no_command() {
 #[cluster_test(start_paused = true)]
 async fn a_new_log_does_not_end_a_finding() {
     let mut cluster = with_flaws(&[Flaw::Records(7)]).await;
-    lead(&cluster, 2).await;
+    cluster.make_leader(2).await;
     verify(&cluster).await;
     cluster.stop_node(1).await;
     let mut events = cluster.node(2).events();
 
     cluster.disks.insert(1, Disk::default());
+    cluster.disks[&1].block_copies();
     cluster
         .start_by(1, |it, book| it.builder(1, Flawed(book, Flaw::Records(7))))
         .await;
@@ -389,7 +379,7 @@ async fn a_new_log_does_not_end_a_finding() {
 #[cluster_test(start_paused = true)]
 async fn a_member_that_has_purged_its_finding_learns_it_before_it_serves_a_read() {
     let mut cluster = with_flaws(&[Flaw::Records(7)]).await;
-    lead(&cluster, 2).await;
+    cluster.make_leader(2).await;
     let found = verify(&cluster).await;
     succeeds(cluster.node(2).set_config(Config::default())).await;
     // No request to repeat the findings arrives.
@@ -417,7 +407,7 @@ async fn a_member_that_has_purged_its_finding_learns_it_before_it_serves_a_read(
 async fn a_restart_repeats_no_verification() {
     static DIGESTS: AtomicUsize = AtomicUsize::new(0);
     let mut cluster = with_flaws(&[]).await;
-    lead(&cluster, 2).await;
+    cluster.make_leader(2).await;
     verify(&cluster).await;
     let last = succeeds(cluster.node(1).read_barrier(ReadMode::Linearizable)).await;
 
@@ -446,7 +436,7 @@ async fn a_restart_repeats_no_verification() {
 #[cluster_test(start_paused = true)]
 async fn a_verification_that_replaces_the_end_of_a_restarted_log_is_not_skipped() {
     let mut cluster = with_flaws(&[]).await;
-    lead(&cluster, 1).await;
+    cluster.make_leader(1).await;
     cluster.network.isolate(1);
     let lost = soon(cluster.node(1).propose_many(vec![Bytes::from("lost"); 8])).await;
     assert!(lost.iter().all(Result::is_err));
@@ -467,7 +457,7 @@ async fn a_digest_that_panics_everywhere_stops_no_member() {
 #[cluster_test(start_paused = true)]
 async fn a_member_without_a_digest_is_not_blamed() {
     let mut cluster = with_flaws(&[Flaw::DigestPanics]).await;
-    lead(&cluster, 2).await;
+    cluster.make_leader(2).await;
     let is_not_compared = async |cluster: &Cluster, reason| {
         let found = verify(cluster).await;
         assert_eq!(

@@ -23,7 +23,7 @@ use crate::disk::{Disk, GROUP};
 use crate::machines::Book;
 use crate::nodes::{found_if_new, id, snapshot_of, write};
 use crate::variant::is_hosted;
-use crate::waits::{first, soon, succeeds, until};
+use crate::waits::{POLL, first, soon, succeeds, until};
 
 /// Nodes 1 to n, their disks, and the network between them. The [variant](crate::Variant) decides whether each is a lone node or
 /// a host with a replica of [`GROUP`], and which store it has.
@@ -336,6 +336,21 @@ impl Cluster {
 
     pub async fn leader(&self) -> u64 {
         self.leader_other_than(0).await
+    }
+
+    /// Transfers the leadership until this node has it.
+    pub async fn make_leader(&self, node: u64) {
+        soon(async {
+            while let leader = self.leader().await
+                && leader != node
+            {
+                let target = TransferTarget::Node(id(node));
+                if self.node(leader).transfer_leadership(target).await.is_err() {
+                    tokio::time::sleep(POLL).await;
+                }
+            }
+        })
+        .await;
     }
 
     /// A node other than `id`.

@@ -38,6 +38,11 @@ impl Book {
         self.lines.borrow().clone()
     }
 
+    /// Changes the state without a command.
+    pub fn add_stray_line(&self) {
+        self.lines.send_modify(|lines| lines.push("stray".into()));
+    }
+
     /// Waits until there are `count` lines.
     pub async fn has(&self, count: usize) {
         let mut lines = self.lines.subscribe();

@@ -6,6 +6,7 @@ mod books;
 mod last;
 mod ledger;
 mod shelf;
+mod slow_digest;
 
 pub use altered::*;
 pub use book::*;
@@ -13,3 +14,4 @@ pub use books::*;
 pub use last::*;
 pub use ledger::*;
 pub use shelf::*;
+pub use slow_digest::SlowDigest;

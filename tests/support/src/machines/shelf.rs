@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use raft_core::checkpoint::StateDirectory;
 use raft_core::sessions::Sessions;
 use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::DigestView;
 use raft_core::typed::{Batch, Durable, DurableError, DurableStateMachine, Records};
 use raft_core::{SnapshotView, codec};
 use tempfile::TempDir;
@@ -29,6 +30,7 @@ pub struct Calls {
     snapshots: AtomicU32,
     restores: AtomicU32,
     pub declines: AtomicBool,
+    pub has_digest: AtomicBool,
 }
 
 impl Shelf {
@@ -110,6 +112,12 @@ impl DurableStateMachine for Shelf {
 
     fn snapshot_for_purge(&mut self) -> Result<SnapshotView, DurableError> {
         Ok(SnapshotView::placeholder())
+    }
+
+    fn digest_view(&mut self) -> Result<Option<DigestView>, DurableError> {
+        let count = self.count().to_le_bytes();
+        let view = DigestView::new(move |hasher| hasher.add(&[&count]));
+        Ok(self.calls.has_digest.load(Relaxed).then_some(view))
     }
 
     fn state_directory(&self) -> Option<StateDirectory> {
