@@ -16,7 +16,7 @@ mod digest;
 mod fuse;
 pub(crate) mod meter;
 pub(crate) mod ownership;
-mod replaced;
+pub(crate) mod replaced;
 mod replay;
 pub(crate) mod stamp;
 mod view;

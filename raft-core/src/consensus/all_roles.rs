@@ -138,6 +138,9 @@ impl NodeState {
                 self.jump = Some(Box::new(jump));
             }
         }
+        if self.first_state.is_some() {
+            self.note_first_state_parts(&entries);
+        }
         self.pending.stage_append(entries);
     }
 

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::state::log_view::LogView;
 use super::state::memberships::Memberships;
-use super::state::{Integrity, Jump};
+use super::state::{Integrity, Jump, OwnFirstState};
 use crate::config::Config;
 use crate::entry::kind::{EntryKind, VerificationEntry};
 use crate::entry::{Entry, Findings, OutlinedEntry, Payload};
@@ -42,6 +44,9 @@ pub struct Recovery {
     /// The last entry in the log that changes the state, or zero.
     changed_at: LogIndex,
     pub(crate) integrity: Integrity,
+    pub(super) first_state: Option<Box<OwnFirstState>>,
+    /// The last entry with a part of a first state that is not the last part, or the origin.
+    unfinished_state: LogId,
     /// No entry of a log above this size stays in memory.
     cached_log_bytes_max: u64,
 }
@@ -118,6 +123,8 @@ impl Recovery {
             findings: None,
             changed_at: LogIndex::ZERO,
             integrity: Integrity::Intact,
+            first_state: None,
+            unfinished_state: LogId::ORIGIN,
             epoch: RecoveryEpoch::default(),
             cached_log_bytes_max: u64::MAX,
         })
@@ -183,6 +190,8 @@ impl Recovery {
                 findings.update(&mut self.findings);
             }
             EntryKind::Command(_) | EntryKind::Restore(_) => self.changed_at = entry.index(),
+            EntryKind::FirstState(part) if !part.is_last() => self.unfinished_state = entry.id(),
+            EntryKind::FirstState(_) => {} // It leaves the members equal.
             EntryKind::Blank
             | EntryKind::Membership(_)
             | EntryKind::Verification(VerificationEntry::Digest { .. })
@@ -220,6 +229,14 @@ impl Recovery {
             .filter(|findings| findings.is_complete());
         let compared_at = complete.map_or(LogIndex::ZERO, |findings| findings.at);
         (self.changed_at > compared_at).then_some(self.changed_at)
+    }
+
+    /// After the last entry: sets the snapshot that this node appends as a leader, if the log lacks the group's first state.
+    pub(crate) fn offer_first_state(&mut self, snapshot: Bytes) {
+        self.first_state = Some(Box::new(OwnFirstState {
+            snapshot,
+            unfinished: self.unfinished_state,
+        }));
     }
 
     /// The index through which everything is known to be committed. Each entry contains the commit index of

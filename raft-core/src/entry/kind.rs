@@ -7,6 +7,7 @@
 use bytes::Bytes;
 
 use super::findings::Findings;
+use super::first_state::FirstStatePart;
 use super::{Entry, Payload};
 use crate::build_id::BuildId;
 use crate::codec;
@@ -28,6 +29,8 @@ pub enum EntryKind<'a> {
     Restore(&'a Restoration),
     /// A step in a comparison of the members' states.
     Verification(VerificationEntry),
+    /// A part of the state before the first command, in a group whose state is in memory.
+    FirstState(FirstStatePart),
     /// An entry of a later release, which changes no state in this one.
     Unknown,
 }
@@ -49,6 +52,7 @@ const DIGEST: u64 = 1;
 const FINDINGS: u64 = 2;
 const DIGEST_OF_BUILD: u64 = 3;
 const CONCLUDED_FINDINGS: u64 = 4;
+const FIRST_STATE: u64 = 5;
 
 impl<'a> EntryKind<'a> {
     /// Classifies `entry`.
@@ -88,6 +92,7 @@ impl<'a> EntryKind<'a> {
                 })
                 .map(VerificationEntry::Findings)
                 .map_or(Self::Unknown, Self::Verification),
+            FIRST_STATE => FirstStatePart::decode(data).map_or(Self::Unknown, Self::FirstState),
             _ => Self::Unknown,
         }
     }
@@ -118,6 +123,13 @@ impl VerificationEntry {
                 )
             }
         }
+    }
+}
+
+impl FirstStatePart {
+    /// A member that skips the entry keeps the state that it has made itself.
+    pub(crate) fn payload(&self) -> Payload {
+        skippable_payload(FIRST_STATE, self.encode())
     }
 }
 

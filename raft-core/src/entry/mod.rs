@@ -34,6 +34,7 @@ mod batches;
 mod entries;
 mod error;
 mod findings;
+pub(crate) mod first_state;
 pub(crate) mod kind;
 pub(crate) mod layout;
 mod outline;

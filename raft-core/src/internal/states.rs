@@ -4,14 +4,15 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::sessions::{DurableSessions, Sessions};
-use crate::state_machine::{RestoreCheck, StateMachineError};
+use crate::sessions::Sessions;
+use crate::state_machine::ownership::Ownership;
+use crate::state_machine::{RestoreCheck, StateMachine, StateMachineError};
 use crate::store::ReadOnlySnapshots;
 
 pub use crate::codec::outline::{Detail, Outline};
 pub use crate::codec::site::{Nil, Site, is_field_name};
 pub use crate::codec::spellings::Spellings;
-pub use crate::state_machine::ownership::Standing;
+pub use crate::state_machine::replaced::remove_copies_of_new_database;
 
 /// The same check, for a machine that rewrites backups. `convert` gets a whole backup with its sessions, before that is stored.
 /// It returns the bytes that take its place, or `None` to keep them.
@@ -23,18 +24,26 @@ pub fn with_conversion(
     check
 }
 
-/// Tells a user's database the data directory, which gets its copy before a snapshot replaces it. `standing` is only called for a
-/// database without records.
-pub fn place_database<M: DurableSessions>(
-    machine: &Sessions<M>,
-    data_directory: &Path,
-    standing: &dyn Fn() -> Standing,
-) {
-    let machine = machine.machine();
-    if let Some(ownership) = machine.ownership() {
-        let standing = machine.last_applied().is_none().then(standing);
-        ownership.place(data_directory.to_owned(), standing.unwrap_or_default());
+/// Wraps a machine in memory. Its group begins with the state of its first leader, and stores that state in the log.
+pub fn with_stored_first_state<M: StateMachine>(machine: M) -> Sessions<M> {
+    Sessions::new(machine).storing_first_state()
+}
+
+/// Whether the machine has a user's database without the records of any replica.
+pub fn lacks_records(machine: &dyn StateMachine) -> bool {
+    machine.last_applied().is_none() && ownership_of(machine).is_some()
+}
+
+/// Tells a user's database the data directory, which gets its copy before a snapshot replaces it. The database `is_new` if it began
+/// with its replica, and has not changed since.
+pub fn place_database(machine: &dyn StateMachine, data_directory: &Path, is_new: bool) {
+    if let Some(ownership) = ownership_of(machine) {
+        ownership.place(data_directory.to_owned(), is_new);
     }
+}
+
+fn ownership_of(machine: &dyn StateMachine) -> Option<Arc<Ownership>> {
+    machine.restore_check()?.capabilities.ownership
 }
 
 /// The state machine's own bytes in a snapshot or a backup.

@@ -45,6 +45,7 @@ pub struct Sessions<M> {
 struct Keeping<M> {
     is_on_disk: bool,
     ownership: Option<Arc<Ownership>>,
+    stores_first_state: bool,
     /// `None` for a machine in memory, which gets no stamps.
     set_stamps: Option<fn(&mut M, Stamps)>,
     apply: Apply<M>,
@@ -66,12 +67,19 @@ impl<M: StateMachine> Sessions<M> {
             keeping: Keeping {
                 is_on_disk: false,
                 ownership: None,
+                stores_first_state: false,
                 set_stamps: None,
                 apply: apply_in_memory,
                 restore: |machine, meta, from, _| machine.restore(meta, from),
                 advance_to: M::advance_to,
             },
         }
+    }
+
+    /// The same machine in memory, whose group stores the state of its first leader.
+    pub(crate) fn storing_first_state(mut self) -> Self {
+        self.keeping.stores_first_state = true;
+        self
     }
 
     /// The wrapped machine.
@@ -161,6 +169,7 @@ impl<M: DurableSessions> Sessions<M> {
             keeping: Keeping {
                 is_on_disk: true,
                 ownership,
+                stores_first_state: false,
                 set_stamps: Some(M::set_stamps),
                 apply: apply_durably,
                 restore: restore_durably,
@@ -248,6 +257,7 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
         check.capabilities = Capabilities {
             is_on_disk: self.keeping.is_on_disk,
             ownership: self.keeping.ownership.clone(),
+            stores_first_state: self.keeping.stores_first_state,
             replay: Some(super::replay::begin),
             session_meter: Some(self.meter()),
             rewrite_head: saved::without_client_sessions,

@@ -28,6 +28,8 @@ pub(crate) struct Capabilities {
     pub(crate) is_on_disk: bool,
     /// Set if the machine's database may have data from before its replica.
     pub(crate) ownership: Option<Arc<Ownership>>,
+    /// Whether the machine makes its state anew at each start, and wants that of the first leader stored instead.
+    pub(crate) stores_first_state: bool,
     /// Set if the machine has sessions.
     pub(crate) replay: Option<BeginReplay>,
     /// Set if the machine has sessions.
@@ -47,6 +49,7 @@ impl Default for Capabilities {
         Self {
             is_on_disk: false,
             ownership: None,
+            stores_first_state: false,
             replay: None,
             session_meter: None,
             rewrite_head: |_| Ok(Vec::new()),

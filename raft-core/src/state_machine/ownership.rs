@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::StateMachine;
 use super::replaced::DatabaseCopy;
+use crate::entry::first_state::BOOTSTRAP;
 use crate::hard_state::Identity;
 use crate::id::{ClusterId, FoundingId, GroupId, Incarnation, LogId, LogIndex, NodeId};
 use crate::machine_error::StateMachineError;
@@ -33,16 +34,15 @@ pub(crate) struct Owner {
 
 /// The known facts about the origin of a database without records. Members send it, so add variants only at the end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum Standing {
+pub(crate) enum Standing {
     /// It may be older than its replica.
     #[default]
     Unknown,
-    /// The replica's directory has no files. So the database is new, unless the machine keeps it elsewhere.
+    /// As `New`. Only release 0.1.8 sends it.
     Blank,
-    /// The machine has just created its files, in a new directory.
-    Created,
-    /// The operator has named this node as the only initial voter.
+    /// It began with its replica, and has not changed since.
+    New,
+    /// The operator has chosen it, by naming this node as the only initial voter.
     Named,
 }
 
@@ -53,7 +53,7 @@ pub(crate) struct Binding {
     /// Whether its stores began empty.
     pub(crate) began_empty: bool,
     pub(crate) is_hosted: bool,
-    /// Whether it is the only voter of the initial membership with which it was started.
+    /// Whether the operator has changed its initial membership, so that it is the only voter.
     pub(crate) is_named_alone: bool,
     /// The directory of its stores, if they have one.
     pub(crate) data_directory: Option<PathBuf>,
@@ -71,17 +71,14 @@ struct Facts {
     current: Option<Owner>,
     /// Whether the database is that of an earlier replica, and so counts as having no state.
     is_left_over: bool,
-    /// Never [`Standing::Named`].
-    standing: Standing,
+    /// Whether the database began with its replica, and has not changed since.
+    is_new: bool,
     is_named_alone: bool,
     group: GroupId,
     is_hosted: bool,
     /// The directory that gets a copy of the database before a snapshot replaces it.
     data_directory: Option<PathBuf>,
 }
-
-/// The entry of a group's first leader, if the log is whole. It records the bootstrap, and no command precedes it.
-pub(crate) const BOOTSTRAP: LogIndex = LogIndex::new(2);
 
 /// The remedy for a database that the node neither uses nor replaces.
 const NEW_DATABASE: &str = "Nothing in it has changed. Give this replica an empty database. To bootstrap a new group with this data \
@@ -100,10 +97,10 @@ impl Ownership {
     }
 
     /// Notes the facts that a service knows when it has opened the database.
-    pub(crate) fn place(&self, data_directory: PathBuf, standing: Standing) {
+    pub(crate) fn place(&self, data_directory: PathBuf, is_new: bool) {
         let mut facts = self.0.lock();
         facts.data_directory = Some(data_directory);
-        facts.standing = standing;
+        facts.is_new = is_new;
     }
 
     /// Makes this replica the owner from the next transaction on. Fails for the database of a different cluster, group or node.
@@ -205,10 +202,10 @@ impl Ownership {
 
     pub(crate) fn standing(&self) -> Standing {
         let facts = self.0.lock();
-        // The node that a group grew from may keep that configuration, and return with a new disk.
-        match facts.is_named_alone && facts.standing != Standing::Created {
-            true => Standing::Named,
-            false => facts.standing,
+        match (facts.is_named_alone, facts.is_new) {
+            (true, _) => Standing::Named,
+            (false, true) => Standing::New,
+            (false, false) => Standing::Unknown,
         }
     }
 
@@ -231,25 +228,10 @@ impl Ownership {
             data_directory,
             group: facts.group,
             is_hosted: facts.is_hosted,
-            is_new: facts.standing.is_new(),
+            is_new: facts.is_new,
         };
         drop(facts);
         copy.keep(machine.snapshot()?, replaced_at)
-    }
-}
-
-impl Standing {
-    /// A database counts for nothing beside one of a higher rank.
-    pub(crate) fn rank(self) -> u8 {
-        match self {
-            Self::Blank | Self::Created => 0,
-            Self::Unknown => 1,
-            Self::Named => 2,
-        }
-    }
-
-    fn is_new(self) -> bool {
-        self.rank() == 0
     }
 }
 

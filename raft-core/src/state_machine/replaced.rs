@@ -1,17 +1,18 @@
 //! Keeps a copy of a database that lacks its group's records, before a snapshot replaces it (rule 409).
 //!
 //! Such a database is usually empty, or an old copy of the group's data. But it may have the only copy of some rows, and neither
-//! its size nor anything else tells that.
+//! its size nor anything else tells that. So its copy stays until an operator deletes it. Only the copies of a database that began
+//! with its replica go with that replica (rule 446).
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{self, Path, PathBuf};
 
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::{Body, SnapshotView, StateMachineError};
 use crate::id::{GroupId, LogIndex};
-use crate::store::{create_directory, publish};
+use crate::store::{create_directory, publish, sync_directory};
 use crate::units::ByteSize;
 
 /// The place for the copy of one replica's database.
@@ -55,7 +56,10 @@ impl DatabaseCopy {
             }
             false => "Fix that cause, and start the node again",
         };
-        let folder = path::absolute(self.data_directory.join(FOLDER))?;
+        let folder = path::absolute(match self.is_new {
+            true => folder_of_new(&self.data_directory, group),
+            false => self.data_directory.join(FOLDER),
+        })?;
         let (copy, size) = self.write(view, &folder).map_err(|error| {
             StateMachineError::new(format!(
                 "cannot keep a copy of its database in {}, before the group's state replaces it: {error}. The database is \
@@ -84,8 +88,8 @@ impl DatabaseCopy {
         Ok(())
     }
 
-    /// A copy is named by its content. So a node that keeps failing after the copy does not fill its disk, and the equal new
-    /// databases of a host's groups share one file. Returns its path and its size.
+    /// A copy is named by its content. So a node that keeps failing after the copy does not fill its disk.
+    /// Returns its path and its size.
     fn write(
         &self,
         view: SnapshotView,
@@ -106,13 +110,38 @@ impl DatabaseCopy {
             return Err(error);
         }
 
-        let stem = if self.is_new { "new" } else { &of_group };
-        let copy = folder.join(format!("{stem}.{:016x}", out.get_ref().hasher.digest()));
+        let hash = out.get_ref().hasher.digest();
+        let copy = folder.join(format!("{of_group}.{hash:016x}"));
         drop(out);
         let size = ByteSize(fs::metadata(&aside)?.len());
         publish(&aside, &copy).map_err(StateMachineError::new)?;
         Ok((copy, size))
     }
+}
+
+/// Deletes the copies of a group's databases that began with their replica. Any other copy stays. Blocks.
+///
+/// # Errors
+/// [`StateMachineError`] with the path, if the disk fails.
+pub fn remove_copies_of_new_database(
+    data_directory: &Path,
+    group: GroupId,
+) -> Result<(), StateMachineError> {
+    let folder = folder_of_new(data_directory, group);
+    match fs::remove_dir_all(&folder) {
+        Ok(()) => sync_directory(&data_directory.join(FOLDER)).map_err(StateMachineError::new),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(StateMachineError::new(format!(
+            "cannot remove {}: {error}",
+            folder.display()
+        ))),
+    }
+}
+
+/// Each group has a folder of its own, so that a deletion need not list the copies of all.
+fn folder_of_new(data_directory: &Path, group: GroupId) -> PathBuf {
+    let name = format!("g{}.new", group.get());
+    data_directory.join(FOLDER).join(name)
 }
 
 impl<W: Write> Write for Hashing<W> {

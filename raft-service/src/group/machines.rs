@@ -11,9 +11,10 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use raft_core::host::{GroupInfo, StateMachines};
 use raft_core::id::GroupId;
-use raft_core::internal::states::{Standing, place_database};
+use raft_core::internal::states::{
+    lacks_records, place_database, remove_copies_of_new_database, with_stored_first_state,
+};
 use raft_core::internal::stores::private_directory;
-use raft_core::sessions::Sessions;
 use raft_core::store::{file_bytes, sync_directory};
 use raft_core::typed::{Durable, DurableError, block_on};
 use raft_core::{
@@ -22,6 +23,7 @@ use raft_core::{
 };
 use tokio::runtime::Handle;
 
+use super::new_database::NewMark;
 use crate::by_name::LostFields;
 use crate::replicated::{InMemory, Loading, Replicated, StateCodec, StateType, state_type_of};
 use crate::shape::{Program, Sampler, Shape, watch};
@@ -36,6 +38,8 @@ pub struct Opening<'a> {
     has_fsynced: &'a AtomicBool,
     /// Whether this opening has created the directory.
     has_created: &'a AtomicBool,
+    /// Whether the machine continues from its own files after a restart.
+    is_on_disk: bool,
     runtime: Option<&'a Handle>,
 }
 
@@ -96,8 +100,8 @@ impl Opening<'_> {
     /// Creates the directory for the files of this replica, durably, unless it exists. It is `states/ID` in the
     /// [data directory](Opening::data_directory). A host removes it when it deletes the replica.
     ///
-    /// A database in a directory that this call has created counts as new, and gives way to that of any other initial voter. So move
-    /// an existing database there before the node starts, and not while you open it.
+    /// A database in a directory that this call has created counts as new, and gives way to that of any other initial voter. It stays
+    /// new across restarts, until its contents change. So move an existing database there while the node is stopped, and not while you open it.
     ///
     /// # Errors
     /// [`StateMachineError`] with the path, if the disk fails.
@@ -105,16 +109,15 @@ impl Opening<'_> {
         let directory = directory_of(self.data_directory, self.group.id);
         if matches!(directory.try_exists(), Ok(false)) {
             self.has_created.store(true, Ordering::Relaxed);
+            if self.is_on_disk {
+                create_directory(&self.states_directory())?;
+                NewMark::of(&directory).create()?;
+            }
         } else if self.has_fsynced.load(Ordering::Relaxed) {
             return Ok(directory);
         }
 
-        private_directory()
-            .recursive(true)
-            .create(&directory)
-            .map_err(|error| {
-                StateMachineError::new(format!("cannot create {}: {error}", directory.display()))
-            })?;
+        create_directory(&directory)?;
         // Once also if it existed: a killed process may have left that undone on the disk.
         fsync_states(self.data_directory)?;
         sync_directory(self.data_directory).map_err(StateMachineError::new)?;
@@ -134,18 +137,24 @@ impl Opening<'_> {
         self.data_directory.join(STATES)
     }
 
-    /// The facts that the replica's directory shows about a database that has just been opened.
-    fn standing(&self) -> Standing {
+    /// Tells the database that `machine` has just opened whether it is new, and where its copy belongs. Blocks.
+    fn place(&self, machine: &mut dyn StateMachine) -> Result<(), StateMachineError> {
         let directory = directory_of(self.data_directory, self.group.id);
-        if !directory.is_dir() {
-            Standing::Unknown
-        } else if bytes_within(&directory) == 0 {
-            Standing::Blank
-        } else if self.has_created.load(Ordering::Relaxed) {
-            Standing::Created
+        let mark = NewMark::of(&directory);
+
+        let is_new = if lacks_records(machine) {
+            mark.is_new(machine, || bytes_within(&directory) == 0)?
         } else {
-            Standing::Unknown
+            mark.remove()?;
+            false
+        };
+        // A lone node may wait long for its peers, and then get a different database. A tenant begins at once, and must be cheap.
+        if is_new && self.group.id == GroupId::default() {
+            mark.fsync()?;
         }
+
+        place_database(machine, self.data_directory, is_new);
+        Ok(())
     }
 
     fn block_on(
@@ -176,7 +185,7 @@ impl Opener {
                 opening.group.id,
             );
             let view = state.view();
-            Ok((Box::new(Sessions::new(TypedAdapter(state))), view))
+            Ok((Box::new(with_stored_first_state(TypedAdapter(state))), view))
         });
         let shape = Shape::of_program::<S::Command, S::Response>(S::RETIRED_FIELDS);
 
@@ -193,7 +202,7 @@ impl Opener {
     ) -> Self {
         let open: Arc<Open> = Arc::new(move |opening| {
             let (machine, reader) = open(opening).map_err(StateMachineError::new)?;
-            let machine = Sessions::new(TypedAdapter(machine));
+            let machine = with_stored_first_state(TypedAdapter(machine));
             Ok((Box::new(machine), Arc::new(reader)))
         });
         let shape = Shape::of_program::<M::Command, M::Response>(retired_fields);
@@ -207,7 +216,6 @@ impl Opener {
         let open: Arc<Open> = Arc::new(move |opening| {
             let (machine, reader) = open(opening).map_err(StateMachineError::new)?;
             let machine = Durable::open(machine)?;
-            place_database(&machine, opening.data_directory, &|| opening.standing());
             Ok((Box::new(machine), Arc::new(reader)))
         });
         let shape = Shape::of_program::<M::Command, M::Response>(&[]);
@@ -225,7 +233,8 @@ impl Opener {
         let open: Arc<Open> = Arc::new(move |opening| {
             opening.block_on(async {
                 let (machine, reader) = open(opening).await.map_err(StateMachineError::new)?;
-                let machine = Sessions::new(TypedAdapter(Async::new(machine, &Handle::current())));
+                let machine = TypedAdapter(Async::new(machine, &Handle::current()));
+                let machine = with_stored_first_state(machine);
                 Ok::<Opened, _>((Box::new(machine), Arc::new(reader)))
             })
         });
@@ -244,7 +253,6 @@ impl Opener {
             opening.block_on(async {
                 let (machine, reader) = open(opening).await.map_err(StateMachineError::new)?;
                 let machine = Durable::open_async(machine).await?;
-                place_database(&machine, opening.data_directory, &|| opening.standing());
                 Ok::<Opened, _>((Box::new(machine), Arc::new(reader)))
             })
         });
@@ -367,10 +375,17 @@ impl StateMachines for Machines {
             data_directory,
             has_fsynced: &self.0.has_fsynced,
             has_created: &has_created,
+            is_on_disk: opener.is_on_disk,
             runtime: self.0.runtime.as_ref(),
         };
 
-        let (machine, view) = (opener.open)(opening).inspect_err(|_| {
+        let opened = (opener.open)(opening).and_then(|(mut machine, view)| {
+            if opener.is_on_disk {
+                opening.place(machine.as_mut())?;
+            }
+            Ok((machine, view))
+        });
+        let (machine, view) = opened.inspect_err(|_| {
             // A host declines such a replica, and so never deletes it.
             if has_created.load(Ordering::Relaxed)
                 && let Err(error) = remove_directory(data_directory, group.id)
@@ -390,6 +405,9 @@ impl StateMachines for Machines {
 
     fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {
         self.close_view(group.id);
+        if self.0.opener.is_on_disk {
+            remove_copies_of_new_database(&self.0.data_directory, group.id)?;
+        }
         if self.0.opener.is_custom {
             remove_directory(&self.0.data_directory, group.id)?;
         }
@@ -415,8 +433,16 @@ fn bytes_within(directory: &Path) -> u64 {
     sizes.sum()
 }
 
+fn create_directory(directory: &Path) -> Result<(), StateMachineError> {
+    let created = private_directory().recursive(true).create(directory);
+    created.map_err(|error| {
+        StateMachineError::new(format!("cannot create {}: {error}", directory.display()))
+    })
+}
+
 fn remove_directory(data_directory: &Path, group: GroupId) -> Result<(), StateMachineError> {
     let directory = directory_of(data_directory, group);
+    NewMark::of(&directory).remove()?;
     match fs::remove_dir_all(&directory) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(StateMachineError::new(format!(
             "cannot remove {}: {error}",
@@ -441,32 +467,6 @@ fn directory_of(data_directory: &Path, group: GroupId) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_database_that_is_created_with_its_directory_is_known_to_be_new() {
-        let place = tempfile::tempdir().unwrap();
-        let standing_after = |group: u64, open: fn(Opening<'_>)| {
-            let opening = Opening {
-                group: &GroupInfo::new(GroupId::new(group), ""),
-                data_directory: place.path(),
-                has_fsynced: &AtomicBool::new(false),
-                has_created: &AtomicBool::new(false),
-                runtime: None,
-            };
-            open(opening);
-            opening.standing()
-        };
-        let only_ask = |opening: Opening<'_>| drop(opening.directory().unwrap());
-        let write = |opening: Opening<'_>| {
-            fs::write(opening.directory().unwrap().join("rows"), "none").unwrap();
-        };
-
-        assert_eq!(standing_after(1, |_| ()), Standing::Unknown);
-        assert_eq!(standing_after(1, write), Standing::Created);
-        assert_eq!(standing_after(1, write), Standing::Unknown);
-        assert_eq!(standing_after(2, only_ask), Standing::Blank);
-        assert_eq!(standing_after(2, only_ask), Standing::Blank);
-    }
 
     #[test]
     fn a_failed_opening_removes_only_a_directory_that_it_has_created() {

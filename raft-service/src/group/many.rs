@@ -45,8 +45,8 @@ pub struct Groups<S> {
 }
 
 impl<S: Replicated> Groups<S> {
-    /// Groups whose states are in memory. `initial` makes a group's state before its first command, which must be the same on
-    /// every host.
+    /// Groups whose states are in memory. `initial` makes a group's state before its first command. A group stores the result
+    /// of its first leader: see [`Group::in_memory`].
     pub fn in_memory(initial: impl Fn(&GroupInfo) -> S + Send + Sync + 'static) -> Self {
         Self::opened_by(Opener::in_memory(initial))
     }

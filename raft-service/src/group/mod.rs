@@ -11,6 +11,7 @@ mod link;
 mod machines;
 mod many;
 mod names;
+mod new_database;
 mod one;
 mod outlived;
 mod remote;

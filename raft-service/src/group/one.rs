@@ -57,8 +57,11 @@ pub struct Group<S> {
 }
 
 impl<S: Replicated> Group<S> {
-    /// A group whose state is in memory. `initial` makes the state before the first command, which must be the same on every
-    /// node.
+    /// A group whose state is in memory. `initial` makes the state before the first command.
+    ///
+    /// Every node calls `initial` at each start, but the group begins with the result of its first leader, and stores that in its log.
+    /// So the state may have a random key, and a later change of `initial` affects only new groups. A state whose snapshot
+    /// [does not load](Replicated#a-snapshot-that-does-not-load) cannot be stored, and must be the same on every node.
     pub fn in_memory(initial: impl Fn() -> S + Send + Sync + 'static) -> Self {
         Self::opened_by(Opener::in_memory(move |_| initial()))
     }
@@ -81,8 +84,8 @@ impl<M: TypedStateMachine, R: Send + Sync + 'static> Group<Machine<M, R>> {
     ///
     /// `open` is called at each start of the replica, and may block. It returns a new machine with the state before the first
     /// command, and the value through which [reads](Group::read) reach that state, such as an `Arc<RwLock<_>>` that the machine
-    /// shares. The replica then restores its latest snapshot and applies its log. A machine whose state survives a restart
-    /// needs [`Group::on_disk`] instead.
+    /// shares. The replica then restores its latest snapshot, or the [first state](Group::in_memory) of its group, and applies its log.
+    /// A machine whose state survives a restart needs [`Group::on_disk`] instead.
     ///
     /// This machine uses cluster time, a fencing token and a streamed snapshot:
     ///

@@ -303,16 +303,18 @@ pub struct InMemory<S> {
     state: Arc<RwLock<S>>,
     loading: Arc<Loading>,
     group: GroupId,
+    /// Whether the next snapshot is that of a service's initial state. It is taken at the start, when no command can wait for it.
+    is_starting: bool,
 }
 
 impl<S> InMemory<S> {
     /// A machine with this initial state.
     pub fn new(state: S) -> Self {
-        Self::of_service(
-            state,
-            Arc::new(Loading::new(type_name::<S>())),
-            GroupId::default(),
-        )
+        let loading = Arc::new(Loading::new(type_name::<S>()));
+        Self {
+            is_starting: false,
+            ..Self::of_service(state, loading, GroupId::default())
+        }
     }
 
     /// A machine whose service names its build.
@@ -322,6 +324,7 @@ impl<S> InMemory<S> {
             state,
             loading,
             group,
+            is_starting: true,
         }
     }
 
@@ -332,6 +335,7 @@ impl<S> InMemory<S> {
             state: Arc::clone(&self.state),
             loading: Arc::clone(&self.loading),
             group: self.group,
+            is_starting: false,
         }
     }
 
@@ -384,8 +388,10 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        // The snapshot of a frozen copy needs a further thread, which would slow the creation of a tenant.
+        let is_starting = std::mem::take(&mut self.is_starting);
         let state = self.read();
-        if let Some(frozen) = state.frozen_copy() {
+        if !is_starting && let Some(frozen) = state.frozen_copy() {
             return Ok(self.codec().snapshot_of_copy(frozen));
         }
 
@@ -407,6 +413,7 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
+        self.is_starting = false;
         *self.write() = self.codec().restore(from)?;
         Ok(())
     }

@@ -9,6 +9,7 @@
 mod async_machines;
 mod dev;
 mod edits;
+mod first_state;
 mod held_back;
 mod large_commands;
 mod outside_database;

@@ -6,6 +6,7 @@
 
 mod bootstrap;
 mod divergence;
+mod first_state;
 mod lost_leader;
 mod priority;
 mod slow_disk;

@@ -221,6 +221,7 @@ impl Raft {
     pub(crate) fn keep_hosting(&mut self, former: Self) {
         self.state.hosting = former.state.hosting;
         self.state.compaction = former.state.compaction;
+        self.state.first_state = former.state.first_state;
     }
 
     /// Limits the proposals that are not applied to this many bytes, beside the group's own limit.

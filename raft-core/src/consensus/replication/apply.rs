@@ -159,7 +159,8 @@ impl NodeState {
         let through = self.until_jump(self.committed.min(self.log.durable()));
         entries.retain(|entry| entry.index() <= through);
         let is_next = entries.first().is_some_and(|first| first.index() == next);
-        if !self.apply.is_restoring() && is_next {
+        // A healing may have begun too, and its copy must have the state that is replaced.
+        if !self.apply.is_restoring() && !self.apply.is_paused() && is_next {
             self.apply.hand_over(entries.into(), out);
         }
         self.pump_apply(out);
@@ -177,6 +178,7 @@ impl NodeState {
 
     pub(crate) fn on_applied(&mut self, index: LogIndex, out: &mut Effects) {
         self.apply.applied_through(index);
+        self.release_first_state(index);
         self.release_reads(out);
         self.pump_apply(out);
         // An idle group has no heartbeats that would note the next part of a backlog.

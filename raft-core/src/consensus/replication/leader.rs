@@ -64,8 +64,7 @@ impl Leader {
 
     /// Begins to lead: appends the first entry of the term, and sends a heartbeat at once.
     pub(crate) fn begin(&mut self, state: &mut NodeState, out: &mut Effects) {
-        let first = self.first_payload(state);
-        self.append_own(state, first, out);
+        self.append_first_entries(state, out);
         let heartbeat = state.now + state.config.heartbeat_interval;
         state.timers.set(Timer::Heartbeat, heartbeat);
         // This node now confirms the reads for which it has asked other leaders.

@@ -22,6 +22,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::dedup::Seen;
+use bytes::Bytes;
+
 use self::disk_speed::{SlowHistory, Unhashed};
 use self::log_view::LogView;
 use self::memberships::Memberships;
@@ -110,6 +112,8 @@ pub(crate) struct NodeState {
     pub(crate) greeted_by: Vec<NodeId>,
     /// Whether an operator has told this node to found a group of one.
     pub(crate) may_found_alone: bool,
+    /// Set while this node may have to provide the group's first state (`first_state`).
+    pub(crate) first_state: Option<Box<OwnFirstState>>,
     /// The entry since which this node no longer belongs to the group, if it knows of one.
     pub(crate) removed: Option<LogId>,
     /// The incarnation of this node that has the vote in place of the present one, as it was last reported.
@@ -130,6 +134,14 @@ pub(crate) struct NodeState {
     pub(crate) undelivered_at: Unhashed<Option<Timestamp>>,
     /// Whether this node has stopped, because going on would lose data.
     pub(crate) halted: bool,
+}
+
+/// The state that this node's machine has made itself (`first_state`).
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct OwnFirstState {
+    pub(crate) snapshot: Bytes,
+    /// The latest entry with a part of a first state that is not the last part, or the origin.
+    pub(crate) unfinished: LogId,
 }
 
 /// An entry after which the log continues at a much later index (`jump`).

@@ -15,11 +15,11 @@
 use super::Replica;
 use super::output::Output;
 use crate::consensus::{Event, Integrity};
+use crate::entry::first_state::BOOTSTRAP;
 use crate::id::{LogIndex, NodeId};
 use crate::node::verification::first_state::{Choice, Database, FirstState, Offer, Undecided};
 use crate::node::verification::message::{Need, RemedyMessage};
 use crate::node::workers::jobs::Job;
-use crate::state_machine::ownership::BOOTSTRAP;
 
 impl Replica {
     /// Whether this replica waits for its first state.
@@ -104,9 +104,10 @@ impl Replica {
             return Err(Undecided::Awaits(awaited));
         }
 
-        let own = self.identity.node;
-        match self.first_state().database {
-            Some(database) => self.first_state().choose(term, (own, database), offers),
+        let (own, is_tenant) = (self.identity.node, self.is_hosted);
+        let first_state = self.first_state();
+        match first_state.database {
+            Some(database) => first_state.choose(term, (own, database), offers, is_tenant),
             None => Err(Undecided::Awaits(vec![own])),
         }
     }

@@ -23,6 +23,7 @@
 
 use std::sync::Arc;
 
+use super::first_state::{is_named_alone, offer_first_state};
 use super::outlived::{adopt_state, has_outlived_log};
 use super::scan::{Scan, lacks_nothing};
 use super::state_repair::machine_behind;
@@ -160,7 +161,8 @@ pub(crate) fn recover(
     let (mut log, stable) = (stores.log, stores.stable);
     let former = FormerIncarnations::load(stable.as_ref())?;
 
-    let binding = || binding(spec, identity, is_hosted, former.as_ref(), &snapshots);
+    let began_empty = matches!(&former, Some(former) if former.stores_were_empty);
+    let binding = || binding(spec, identity, is_hosted, began_empty, &*log, &snapshots);
     let ownership = bind_ownership(machine.as_ref(), binding)?;
 
     let mut lacks_state = machine.is_stand_in();
@@ -227,12 +229,11 @@ pub(crate) fn recover(
     applier.spool_into(&snapshots, spooled.zip(base_end));
     let command_versions = applier.learn_versions().map_err(StartError::StateMachine)?;
     begin_tracked(&mut applier, state, kept.or(ahead), builds.as_deref_mut())?;
-
-    if bounds.purged != stored.purged {
-        tracing::info!(base = %bounds.purged, "the log continues after the snapshot");
-        log.purge_prefix(bounds.purged)?;
-        log.sync()?;
+    if base.is_none() && !lacks_state {
+        offer_first_state(&mut applier, &mut recovery, is_hosted);
     }
+
+    continue_log(log.as_mut(), stored.purged, bounds.purged)?;
     let restore_check = applier.restore_check().map_err(StartError::StateMachine)?;
     if knows_all_snapshots {
         snapshots.remove_unfinished();
@@ -254,6 +255,20 @@ pub(crate) fn recover(
         command_versions,
         builds,
     })
+}
+
+/// Lets a log that begins after `purged` begin after `base`, if that is a different entry. Blocks.
+fn continue_log(
+    log: &mut dyn LogStore,
+    purged: ChainLink,
+    base: ChainLink,
+) -> Result<(), StoreError> {
+    if base != purged {
+        tracing::info!(%base, "the log continues after the snapshot");
+        log.purge_prefix(base)?;
+        log.sync()?;
+    }
+    Ok(())
 }
 
 /// Begins to collect the stored data. A host's limit on cached entries reaches only running replicas, and all of them start
@@ -278,13 +293,13 @@ fn begin_recovery(
 /// Tells a user's database which replica it belongs to. `None` for any other machine.
 fn bind_ownership(
     machine: &dyn StateMachine,
-    binding: impl FnOnce() -> Binding,
+    binding: impl FnOnce() -> Result<Binding, StoreError>,
 ) -> Result<Option<Arc<Ownership>>, StartError> {
     let check = machine.restore_check();
     let ownership = check.and_then(|check| check.capabilities.ownership);
     if let Some(ownership) = &ownership {
         let rejected = |error| StartError::StateMachine(StopReason::StateMachine(Arc::new(error)));
-        ownership.bind(binding()).map_err(rejected)?;
+        ownership.bind(binding()?).map_err(rejected)?;
     }
     Ok(ownership)
 }
@@ -293,18 +308,19 @@ fn binding(
     spec: &ReplicaSpec,
     replica: Identity,
     is_hosted: bool,
-    former: Option<&FormerIncarnations>,
+    began_empty: bool,
+    log: &dyn LogStore,
     snapshots: &NodeSnapshots,
-) -> Binding {
-    let names_it_alone = |membership: &Membership| membership.voters().iter().eq([&spec.node]);
-    Binding {
+) -> Result<Binding, StoreError> {
+    // On a host it is the membership of the group's creation, and no statement of an operator.
+    let configured = spec.initial_membership.as_ref().filter(|_| !is_hosted);
+    Ok(Binding {
         replica,
-        began_empty: former.is_some_and(|former| former.stores_were_empty),
+        began_empty,
         is_hosted,
-        // On a host it is the membership of the group's creation, and no statement of an operator.
-        is_named_alone: !is_hosted && spec.initial_membership.as_ref().is_some_and(names_it_alone),
+        is_named_alone: is_named_alone(spec.node, configured, log)?,
         data_directory: snapshots.data_directory(),
-    }
+    })
 }
 
 /// As [`begin_with`], and tells the tracker of builds.

@@ -77,21 +77,25 @@ impl Database {
             (Some(own), Some(other), Some(is_equal)) => is_equal && own.size == other.size,
             (_, _, Some(is_equal)) => is_equal,
             // Both decline snapshots, as during a first bulk load, so neither could replace the other.
-            (None, None, None) => self.standing.rank() == chosen.standing.rank(),
+            (None, None, None) => self.is_new() == chosen.is_new(),
             (_, _, None) => false,
         }
     }
 
-    /// Whether the group must not begin with either of two databases of one rank. Other bytes alone are no reason, because the
-    /// snapshots of one state may vary.
-    fn conflicts_with(self, other: Self) -> bool {
-        // The snapshots of empty databases may vary in size too, as when they are compressed.
-        let are_created = (self.standing, other.standing) == (Standing::Created, Standing::Created);
-        let differ = match self.has_digest_of(other) {
-            Some(is_equal) => !is_equal,
-            None => !are_created && self.size() != other.size(),
-        };
-        differ && !self.is_same_as(other)
+    /// Whether two databases are equal: by their digests, or without digests by their bytes. Two that decline their snapshots too
+    /// cannot be compared, and must still be able to begin.
+    fn is_equal_to(self, other: Self) -> bool {
+        let has_same_bytes = self.snapshot == other.snapshot;
+        match self.has_digest_of(other) {
+            // Neither could be made more like the other by its snapshot.
+            Some(false) => has_same_bytes && self.snapshot.is_some(),
+            Some(true) => true,
+            None => has_same_bytes,
+        }
+    }
+
+    fn is_new(self) -> bool {
+        matches!(self.standing, Standing::New | Standing::Blank)
     }
 
     /// `None` unless both have digests that can be compared.
@@ -134,30 +138,26 @@ impl Choice {
 }
 
 impl FirstState {
-    /// Chooses among the databases of all voters, unless two of the highest rank conflict.
+    /// Chooses among the databases of all voters, if a fact tells which one is right.
     pub(crate) fn choose(
         &mut self,
         term: Term,
         leader: (NodeId, Database),
         mut voters: Vec<(NodeId, Database)>,
+        is_tenant: bool,
     ) -> Result<Choice, Undecided> {
         voters.push(leader);
-        let databases = || voters.iter().map(|(_, database)| *database);
-
-        // Among equal ranks the last one wins, which saves a transfer of the leadership.
-        let best = databases().max_by_key(|database| database.standing.rank());
-        let best = best.unwrap_or(leader.1);
-        let rivals = || databases().filter(|other| other.standing.rank() == best.standing.rank());
-        if rivals().any(|one| rivals().any(|other| one.conflicts_with(other))) {
+        let databases = Vec::from_iter(voters.iter().map(|(_, database)| *database));
+        let Some(best) = first_of_group(&databases, is_tenant) else {
             voters.sort_unstable_by_key(|(voter, _)| *voter);
             return Err(Undecided::Differ(voters));
-        }
+        };
 
         // The message of an earlier choice may still be under way. So that choice stands while a voter could act on it.
         let earlier = self.chosen.filter(|choice| choice.term == term);
         let database = earlier
             .map(Choice::database)
-            .filter(|earlier| databases().any(|offered| offered.is_same_as(*earlier)))
+            .filter(|earlier| databases.iter().any(|offered| offered.is_same_as(*earlier)))
             .unwrap_or(best);
 
         let choice = Choice {
@@ -170,6 +170,38 @@ impl FirstState {
         self.chosen = Some(choice);
         Ok(choice)
     }
+}
+
+/// The database with which a group begins. The leader's is the last one. `None` if the group waits for its operator.
+///
+/// | the databases | the group begins with |
+/// |---|---|
+/// | are equal | any of them |
+/// | that were there before are equal, and the others are new | the former |
+/// | are all new, and are a tenant's or have snapshots of one size | the leader's |
+///
+/// The operator ends a wait by making them equal, or by naming one.
+fn first_of_group(databases: &[Database], is_tenant: bool) -> Option<Database> {
+    let those = |holds: fn(&Database) -> bool| {
+        let found = Vec::from_iter(databases.iter().copied().filter(holds));
+        Some(found).filter(|found| !found.is_empty())
+    };
+    let are_equal = |some: &[Database]| {
+        let equals_all = |one: &Database| some.iter().all(|other| one.is_equal_to(*other));
+        some.iter().all(equals_all)
+    };
+
+    let named = those(|database| database.standing == Standing::Named);
+    if let Some(former) = named.or_else(|| those(|database| !database.is_new())) {
+        // The last one saves a transfer of the leadership.
+        return former.last().copied().filter(|_| are_equal(&former));
+    }
+
+    // A lone node's database counts as new also if it is elsewhere, and the program has only made a different file beside it.
+    let of_leader = *databases.last()?;
+    let has_its_size =
+        |other: &Database| other.size().is_some() && other.size() == of_leader.size();
+    (is_tenant || are_equal(databases) || databases.iter().all(has_its_size)).then_some(of_leader)
 }
 
 impl Undecided {
@@ -207,9 +239,14 @@ impl Undecided {
 
 impl fmt::Display for Database {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.size() {
-            Some(size) => write!(f, "a snapshot of {size} bytes")?,
+        match self.snapshot {
+            Some(ContentDigest { size, checksum }) => {
+                write!(f, "a snapshot of {size} bytes with CRC {checksum:08x}")?;
+            }
             None => f.write_str("declines its snapshot")?,
+        }
+        if self.is_new() {
+            f.write_str(", new")?;
         }
         match self.digest {
             Some(digest) => write!(f, ", digest {:08x}", digest.sum >> 96),
@@ -249,10 +286,14 @@ mod tests {
     }
 
     /// Whether each voter keeps its database, or `None` if the group does not begin. The last one leads.
-    fn kept_by(first_state: &mut FirstState, databases: [Database; 3]) -> Option<[bool; 3]> {
+    fn kept_by(
+        first_state: &mut FirstState,
+        databases: [Database; 3],
+        is_tenant: bool,
+    ) -> Option<[bool; 3]> {
         let mut voters = Vec::from_iter((1..).map(NodeId::new).zip(databases));
         let leader = voters.pop().unwrap();
-        let choice = first_state.choose(TERM, leader, voters).ok()?;
+        let choice = first_state.choose(TERM, leader, voters, is_tenant).ok()?;
 
         let kept = databases.map(|database| database.is_same_as(choice.database()));
         assert_eq!(choice.is_of_leader, kept[2]);
@@ -260,7 +301,11 @@ mod tests {
     }
 
     fn kept(databases: [Database; 3]) -> Option<[bool; 3]> {
-        kept_by(&mut FirstState::default(), databases)
+        kept_by(&mut FirstState::default(), databases, false)
+    }
+
+    fn kept_by_tenant(databases: [Database; 3]) -> Option<[bool; 3]> {
+        kept_by(&mut FirstState::default(), databases, true)
     }
 
     #[test]
@@ -271,9 +316,12 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_whose_bytes_alone_differ_gets_a_snapshot() {
-        let databases = [bytes(7, 1), bytes(7, 2), bytes(7, 2)];
-        assert_eq!(kept(databases), Some([false, true, true]));
+    fn without_digests_the_bytes_decide() {
+        assert_eq!(kept([bytes(7, 2); 3]), Some([true; 3]));
+
+        let of_one_size = [bytes(7, 1), bytes(7, 2), bytes(7, 2)];
+        assert_eq!(kept(of_one_size), None);
+        assert_eq!(kept_by_tenant(of_one_size), None);
     }
 
     #[test]
@@ -286,24 +334,41 @@ mod tests {
         assert_eq!(beside(bytes(7, 1).with_digest(1, 5)), Some(true));
         assert_eq!(beside(declined().with_digest(1, 5)), Some(true));
         assert_eq!(beside(bytes(8, 1).with_digest(1, 5)), Some(false));
-        assert_eq!(beside(bytes(7, 1).with_digest(2, 6)), Some(false));
+        assert_eq!(beside(bytes(7, 1).with_digest(2, 6)), None);
+        assert_eq!(beside(bytes(7, 0).with_digest(2, 6)), Some(true));
         assert_eq!(beside(bytes(8, 1).with_digest(2, 5)), None);
     }
 
     #[test]
     fn a_new_database_counts_for_nothing() {
-        let [created, blank] = [Standing::Created, Standing::Blank];
-        let beside_new = |old| kept([old, bytes(9, 0).with(created), declined().with(blank)]);
-        assert_eq!(beside_new(bytes(7, 0)), Some([true, false, false]));
-        assert_eq!(beside_new(declined()), Some([true, false, false]));
+        let [new, blank] = [Standing::New, Standing::Blank];
+        let beside_new = |old| [old, bytes(9, 0).with(new), declined().with(blank)];
+        for kept in [kept, kept_by_tenant] {
+            assert_eq!(kept(beside_new(bytes(7, 0))), Some([true, false, false]));
+            assert_eq!(kept(beside_new(declined())), Some([true, false, false]));
+            assert_eq!(
+                kept([bytes(7, 0), bytes(7, 1), bytes(7, 1).with(new)]),
+                None
+            );
+        }
+    }
 
-        let all = |standing| kept([7, 8, 9].map(|size| bytes(size, 0).with(standing)));
-        assert_eq!(all(created), Some([false, false, true]));
-        // Nothing shows that these databases are in the new directories.
-        assert_eq!(all(blank), None);
+    #[test]
+    fn new_databases_begin_with_the_leaders_if_they_are_a_tenants_or_have_one_size() {
+        let seeded = |size, seed: u8| {
+            let database = bytes(size, seed.into()).with_digest(1, seed.into());
+            database.with(Standing::New)
+        };
+        let of_leader = Some([false, false, true]);
 
-        let with_rows = [1, 2, 2].map(|sum| declined().with_digest(1, sum).with(created));
-        assert_eq!(kept(with_rows), None);
+        assert_eq!(kept([1, 2, 3].map(|seed| seeded(7, seed))), of_leader);
+        let of_three_sizes = [seeded(7, 1), seeded(8, 2), seeded(9, 3)];
+        assert_eq!(kept(of_three_sizes), None);
+        assert_eq!(kept_by_tenant(of_three_sizes), of_leader);
+        assert_eq!(kept([7, 8, 9].map(|size| seeded(size, 1))), of_leader);
+
+        let declining = [1, 2, 3].map(|sum| declined().with_digest(1, sum).with(Standing::New));
+        assert_eq!(kept(declining), None);
     }
 
     #[test]
@@ -322,7 +387,10 @@ mod tests {
     #[test]
     fn an_earlier_choice_of_the_term_stands_while_it_is_on_offer() {
         let mut first_state = FirstState::default();
-        let mut choose = |sums: [u32; 3]| kept_by(&mut first_state, sums.map(|sum| bytes(7, sum)));
+        let mut choose = |sums: [u32; 3]| {
+            let databases = sums.map(|sum| bytes(7, sum).with(Standing::New));
+            kept_by(&mut first_state, databases, false)
+        };
 
         assert_eq!(choose([1, 2, 2]), Some([false, true, true]));
         assert_eq!(choose([1, 2, 3]), Some([false, true, false]));
@@ -337,7 +405,7 @@ mod tests {
             checksum: 1,
         };
         let old = Database::of_snapshot(snapshot);
-        let new = old.with_digest(1, 5).with(Standing::Created);
+        let new = old.with_digest(1, 5).with(Standing::New);
 
         let released = codec::encode("offer", &(TERM, Some(snapshot))).unwrap();
         let offer: Offer = codec::decode_grown("offer", &released).unwrap();
@@ -348,7 +416,7 @@ mod tests {
         let released = codec::encode("choice", &(TERM, snapshot, true, true)).unwrap();
         let choice: Choice = codec::decode_grown("choice", &released).unwrap();
         assert!(new.is_same_as(choice.database()));
-        let choice = FirstState::default().choose(TERM, (NodeId::new(1), new), Vec::new());
+        let choice = FirstState::default().choose(TERM, (NodeId::new(1), new), Vec::new(), true);
         let sent = codec::encode("choice", &choice.unwrap()).unwrap();
         assert!(sent.starts_with(&released));
     }

@@ -7,6 +7,7 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 
+use super::beginning::Beginning;
 use super::jobs::{Frozen, Job, OpenRestore, Progress, Replaced};
 use super::load_progress::SnapshotLoad;
 use super::replacing::make_snapshot;
@@ -54,6 +55,8 @@ pub struct Applier {
     pub(super) is_for_purge: bool,
     /// That snapshot also waits until this index is applied.
     pub(super) first_snapshot: LogIndex,
+    /// Set until a machine in memory has the first state of its group.
+    pub(super) beginning: Option<Box<Beginning>>,
     /// Set if the machine's database may be older than the replica.
     pub(crate) ownership: Option<Arc<Ownership>>,
     /// Whether a later state has replaced a backup in the log. Nothing is applied until that state is
@@ -147,6 +150,7 @@ impl Applier {
             is_delayed: false,
             is_for_purge: false,
             first_snapshot: LogIndex::ZERO,
+            beginning: None,
             ownership: None,
             is_overtaken: false,
             batch: Vec::new(),
@@ -202,7 +206,7 @@ impl Applier {
 
     /// Whether no snapshot may be taken at the moment.
     pub fn holds_snapshots_up(&self) -> bool {
-        self.is_overtaken || self.gathering.is_open()
+        self.is_overtaken || self.gathering.is_open() || self.is_within_first_state()
     }
 
     /// Does the jobs in order. Adjacent commands are applied in one call.
@@ -341,6 +345,7 @@ impl Applier {
         data.end();
 
         self.kept = None;
+        self.beginning = None;
         self.changed_at = meta.id().index;
         self.position = Position::after(&meta.header);
         // No snapshot with a state ends within a restoration.
@@ -402,6 +407,8 @@ impl Applier {
             self.drop_stale_spool();
             self.freeze_delayed(progress)?;
         }
+
+        self.end_beginning_if_passed();
         Ok(())
     }
 
@@ -520,7 +527,13 @@ impl Applier {
         progress.through = Some(entry.id());
         match EntryKind::of(entry) {
             EntryKind::Blank | EntryKind::Restore(_) | EntryKind::Unknown => {}
-            EntryKind::Command(_) if self.has_kept(entry)? => self.changed_at = entry.index(),
+            EntryKind::Command(_) | EntryKind::FirstState(_) if self.has_kept(entry)? => {
+                self.changed_at = entry.index();
+            }
+            EntryKind::FirstState(part) => {
+                self.changed_at = entry.index();
+                self.take_first_state(&part, entry, progress)?;
+            }
             EntryKind::Command(command) => {
                 let (id, time, mut command) = (entry.id(), entry.time(), command.clone());
                 if entry.is_of_first_format() {

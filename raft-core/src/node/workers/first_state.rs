@@ -4,10 +4,11 @@ use std::sync::atomic::AtomicBool;
 
 use super::applier::{Applier, failed};
 use super::jobs::Progress;
+use crate::entry::first_state::BOOTSTRAP;
 use crate::id::FoundingId;
 use crate::node::error::StopReason;
 use crate::node::verification::first_state::Database;
-use crate::state_machine::ownership::{BOOTSTRAP, Ownership, Standing};
+use crate::state_machine::ownership::{Ownership, Standing};
 use crate::state_machine::{Body, StateMachine};
 
 impl Applier {

@@ -2,6 +2,7 @@
 //! threads, and the simulator does it in simulated time.
 
 pub(crate) mod applier;
+mod beginning;
 pub(crate) mod checking;
 pub(crate) mod completion;
 pub(crate) mod copying;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::host::GroupState;
 use raft_core::id::ClusterId;
-use raft_core::internal::states::{Standing, place_database};
+use raft_core::internal::states::place_database;
 use raft_core::node::{Node, Status};
 use raft_core::typed::Durable;
 use raft_core::{Membership, ReadMode, codec};
@@ -113,10 +113,10 @@ async fn only_a_database_that_may_have_rows_is_replaced_with_a_warning() {
     let directory = tempfile::tempdir().unwrap();
     let (mut cluster, _tills) = start_all([700]).await;
 
-    for (node, standing) in [(2, Standing::Created), (3, Standing::Unknown)] {
+    for (node, is_new) in [(2, true), (3, false)] {
         let till = filled(1234);
         let machine = Durable::open(till.clone()).unwrap();
-        place_database(&machine, directory.path(), &|| standing);
+        place_database(&machine, directory.path(), is_new);
         cluster.disks.insert(node, Disk::default());
         cluster
             .start_by(node, |cluster, _| cluster.builder_that_joins(node, machine))

@@ -110,6 +110,10 @@ fn line(entry: &Entry, describe: DescribeCommand) -> Line {
         EntryKind::Command(bytes) => ("command", told(bytes, describe)),
         EntryKind::Verification(_) => ("verification", "a comparison of the states".to_owned()),
         EntryKind::Restore(_) => ("restoration", "a part of a backup".to_owned()),
+        EntryKind::FirstState(_) => (
+            "first_state",
+            "the state before the first command".to_owned(),
+        ),
         _ => ("unknown", "of a later version".to_owned()),
     };
     Line {

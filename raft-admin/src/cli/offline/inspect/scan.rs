@@ -113,7 +113,7 @@ impl Scan {
                 counts.memberships += 1;
                 self.membership = Some(Members::of(entry.id(), membership));
             }
-            // The entry has a later version.
+            // The entry has the first state, or a later version.
             _ => {}
         }
 

@@ -1,13 +1,14 @@
 //! Random databases, and random steps of an operator who never gives a row up. Every row that has existed must be served, or still
-//! be in a database or a copy.
+//! be in a database or a copy. A group must begin if its databases allow that, and otherwise must not.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raft_core::change::MembershipChange;
-use raft_test_support::{cluster_test, is_hosted, sampled};
+use raft_test_support::{cluster_test, is_hosted, sampled, until};
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_pcg::Pcg64Mcg;
-use tokio::time::advance;
+use tokio::time::{advance, timeout};
 
 use super::site::{Program, Rows, Site};
 
@@ -15,6 +16,8 @@ struct Run {
     site: Site,
     dice: Dice,
     existed: Rows,
+    /// Whether the group has to begin. `None` after a step that may have changed the answer.
+    must_begin: Option<bool>,
     /// The seed and the steps, for a failure's message.
     story: Vec<String>,
 }
@@ -25,22 +28,39 @@ struct Dice {
 }
 
 const STEPS: usize = 5;
+/// The leader backs off after each snapshot that was declined.
+const BEGINS_WITHIN: Duration = Duration::from_secs(25);
 /// The rows of the former program's leader.
 const CURRENT: [u64; 3] = [1, 2, 3];
 
 #[cluster_test(start_paused = true)]
 async fn every_row_that_has_existed_is_served_or_in_a_database_or_in_a_copy() {
-    for seed in 0..sampled(24, 400) {
+    let runs = sampled(24, 400);
+    let mut begun = 0;
+    for seed in 0..runs {
         let mut run = Run::start(seed).await;
         for _ in 0..STEPS {
             run.step().await;
         }
-        run.check().await;
+        begun += u64::from(run.check().await);
 
         for id in run.site.ids() {
             run.site.crash(id).await;
         }
     }
+
+    // A group that never begins loses no row either.
+    assert!(2 * begun > runs, "only {begun} of {runs} groups began");
+}
+
+/// Whether initial voters begin with these databases, each with whether it is new.
+fn may_begin(program: Program, databases: &[(Rows, bool)]) -> bool {
+    let former = databases.iter().filter(|(_, is_new)| !is_new);
+    let former = BTreeSet::from_iter(former.map(|(rows, _)| rows));
+    let size = |(rows, _): &(Rows, bool)| serde_json::to_string(rows).unwrap().len();
+    let has_one_size = program.pads || BTreeSet::from_iter(databases.iter().map(size)).len() == 1;
+
+    former.len() == 1 || (former.is_empty() && (is_hosted() || has_one_size))
 }
 
 impl Run {
@@ -58,6 +78,15 @@ impl Run {
         let databases = Vec::from_iter((0..voters).map(|_| dice.database()));
 
         let mut site = Site::prepare(program, &databases);
+        let known = Vec::from_iter(
+            databases
+                .iter()
+                .map(|rows| (rows.clone(), dice.below(2) == 0)),
+        );
+        for (id, _) in (1..).zip(&known).filter(|(_, (_, is_new))| *is_new) {
+            site.mark_new(id);
+        }
+
         let is_slow = dice.below(2) == 0;
         for id in site.ids() {
             site.tables(id).is_slow = is_slow;
@@ -66,9 +95,10 @@ impl Run {
 
         Self {
             story: vec![format!(
-                "seed {seed}: {program:?} on {databases:?}; slow: {is_slow}"
+                "seed {seed}: {program:?} on {known:?}; slow: {is_slow}"
             )],
             existed: databases.into_iter().flatten().collect(),
+            must_begin: Some(may_begin(program, &known)),
             site,
             dice,
         }
@@ -113,6 +143,10 @@ impl Run {
     async fn restart(&mut self, id: u64, is_alone: bool) -> String {
         // A node that was never added has empty stores, and would wait to bootstrap a group of its own.
         let is_alone = is_alone && id <= 3 && !is_hosted();
+        if is_alone {
+            self.must_begin = None;
+        }
+
         self.site.crash(id).await;
         self.site
             .start_with(id, is_alone.then_some(id).as_slice())
@@ -124,6 +158,7 @@ impl Run {
         let id = self.site.ids().len() as u64 + 1;
         let rows = self.dice.database();
         self.existed.extend(&rows);
+        self.must_begin = None;
         self.site.put_database(id, rows.clone());
         self.site.join(id).await;
         format!("join {id} on {rows:?}")
@@ -131,6 +166,7 @@ impl Run {
 
     /// The node dies. If the group lets it go, it returns later with its database and an empty data directory.
     async fn remove(&mut self, id: u64) -> String {
+        self.must_begin = None;
         self.site.crash(id).await;
         let result = self.site.change(MembershipChange::new().remove(id)).await;
         match result {
@@ -150,6 +186,7 @@ impl Run {
         }
 
         self.existed = self.site.kept_rows();
+        self.must_begin = self.must_begin.map(|_| true);
         for id in self.site.ids() {
             self.site.restart(id).await;
         }
@@ -163,9 +200,18 @@ impl Run {
         "end the exports".to_owned()
     }
 
-    async fn check(&self) {
+    /// Returns whether the group has begun.
+    async fn check(&self) -> bool {
         self.end_exports();
         let site = &self.site;
+        if self.must_begin == Some(true) {
+            let served = timeout(
+                BEGINS_WITHIN,
+                until(async || site.served(1).await, Option::is_some),
+            );
+            assert!(served.await.is_ok(), "it does not begin: {:#?}", self.story);
+        }
+
         let served =
             futures_util::future::join_all(site.ids().into_iter().map(|id| site.served(id)));
         let served = Vec::from_iter(served.await.into_iter().flatten());
@@ -176,12 +222,17 @@ impl Run {
 
         // An insert that has timed out may be applied between two reads.
         let known = |rows: &Rows| Rows::from_iter(rows.intersection(&self.existed).copied());
-        let states = std::collections::BTreeSet::from_iter(served.iter().map(known));
+        let states = BTreeSet::from_iter(served.iter().map(known));
         assert!(
             states.len() <= 1,
             "the members serve {served:?}: {:#?}",
             self.story
         );
+
+        let has_begun = !served.is_empty();
+        let is_wrong = has_begun && self.must_begin == Some(false);
+        assert!(!is_wrong, "it began by a guess: {:#?}", self.story);
+        has_begun
     }
 }
 

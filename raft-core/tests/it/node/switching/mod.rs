@@ -11,7 +11,7 @@ use raft_core::host::GroupState;
 use raft_core::id::LogIndex;
 use raft_core::node::ChangeMembershipError;
 use raft_test_support::{
-    GROUP, add_voter, assert_matches, assert_says, cluster_test, soon, succeeds, until,
+    GROUP, add_voter, assert_matches, assert_says, cluster_test, is_hosted, soon, succeeds, until,
 };
 
 use self::site::{Program, Rows, Site};
@@ -88,16 +88,11 @@ async fn voters_whose_databases_differ_join_the_one_that_is_restarted_alone() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn databases_of_one_size_begin_with_a_copy_unless_their_digests_differ() {
-    let databases = [current(), Rows::new(), stale()];
+async fn a_stale_database_of_equal_size_does_not_begin() {
+    let databases = [stale(), current(), stale()];
     let site = Site::start(PADS, &databases).await;
-    let served = until(async || site.served(1).await, Option::is_some).await;
-    let served = served.unwrap();
-    assert_all_serve(&site, &served).await;
-    for (id, rows) in (1..).zip(databases.clone()) {
-        let replaced = Some(rows).filter(|rows| *rows != served);
-        assert_eq!(site.copies(id), replaced.into_iter().collect());
-    }
+    site.obstacle("512 bytes with CRC").await;
+    assert_eq!(site.served(1).await, None);
 
     let with_digest = Program {
         has_digest: true,
@@ -105,6 +100,57 @@ async fn databases_of_one_size_begin_with_a_copy_unless_their_digests_differ() {
     };
     let site = Site::start(with_digest, &databases).await;
     site.obstacle(", digest ").await;
+}
+
+async fn start_with_new(program: Program, databases: &[Rows], new: &[u64]) -> Site {
+    let mut site = Site::prepare(program, databases);
+    new.iter().for_each(|id| site.mark_new(*id));
+    site.bootstrap().await;
+    site
+}
+
+#[cluster_test(start_paused = true)]
+async fn new_databases_give_way_to_those_that_were_there_before() {
+    let databases = [stale(), current(), Rows::new()];
+    let site = start_with_new(PADS, &databases, &[1, 3]).await;
+
+    assert_all_serve(&site, &current()).await;
+    assert_eq!(site.copies(1), [stale()].into());
+}
+
+#[cluster_test(start_paused = true)]
+async fn new_databases_with_seeded_rows_begin_with_one_of_them() {
+    let program = Program {
+        has_digest: true,
+        ..Program::default()
+    };
+    let of_one_size = [7, 8, 9].map(|seed| Rows::from([seed]));
+    let of_three_sizes = [7, 80, 900].map(|seed| Rows::from([seed]));
+
+    for (databases, begins) in [(of_one_size, true), (of_three_sizes, is_hosted())] {
+        let site = start_with_new(program, &databases, &[1, 2, 3]).await;
+        if begins {
+            let served = until(async || site.served(1).await, Option::is_some).await;
+            assert!(databases.contains(served.as_ref().unwrap()));
+            assert_all_serve(&site, &served.unwrap()).await;
+        } else {
+            site.obstacle(", new").await;
+        }
+    }
+}
+
+#[cluster_test(
+    start_paused = true,
+    lone = "a hosted group has no configuration of its own"
+)]
+async fn the_operator_can_choose_among_new_databases() {
+    let databases = [stale(), current(), Rows::new()];
+    let mut site = start_with_new(Program::default(), &databases, &[1, 2, 3]).await;
+    site.obstacle("only itself").await;
+
+    site.crash(2).await;
+    site.start_with(2, &[2]).await;
+    assert_all_serve(&site, &current()).await;
 }
 
 #[cluster_test(start_paused = true)]

@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use raft_core::change::MembershipChange;
 use raft_core::consensus::RoleName;
-use raft_core::internal::states::{Standing, place_database};
+use raft_core::internal::states::place_database;
 use raft_core::node::{ChangeMembershipError, Node};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::DigestView;
@@ -45,6 +45,8 @@ pub(super) struct Tables {
 struct Database {
     program: Program,
     tables: Arc<Mutex<Tables>>,
+    /// Whether a service would know that it began with its replica.
+    is_new: bool,
 }
 
 pub(super) struct Site {
@@ -103,8 +105,14 @@ impl Site {
         let database = Database {
             program: self.program,
             tables: Arc::new(Mutex::new(tables)),
+            is_new: false,
         };
         self.databases.insert(id, database);
+    }
+
+    /// Lets the database of a stopped node count as new.
+    pub(super) fn mark_new(&mut self, id: u64) {
+        self.databases.get_mut(&id).unwrap().is_new = true;
     }
 
     /// Starts a node on its disk, without an initial membership.
@@ -115,7 +123,11 @@ impl Site {
     /// `voters` is the initial membership of a lone node.
     pub(super) async fn start_with(&mut self, id: u64, voters: &[u64]) {
         let machine = Durable::open(self.databases[&id].clone()).unwrap();
-        place_database(&machine, &self.data_directory(id), &|| Standing::Unknown);
+        place_database(
+            &machine,
+            &self.data_directory(id),
+            self.databases[&id].is_new,
+        );
 
         let build = |cluster: &Cluster, _| {
             let builder = cluster.builder_that_joins(id, machine);
@@ -225,9 +237,12 @@ impl Site {
 
     /// The rows of each copy that a node has kept.
     pub(super) fn copies(&self, id: u64) -> BTreeSet<Rows> {
-        let files = fs::read_dir(self.data_directory(id).join("replaced"));
-        let paths = files.into_iter().flatten().map(|file| file.unwrap().path());
-        paths
+        let folder = self.data_directory(id).join("replaced");
+        let folders = [folder.join(format!("g{}.new", GROUP.get())), folder];
+        let files = folders.into_iter().flat_map(fs::read_dir).flatten();
+        files
+            .map(|file| file.unwrap().path())
+            .filter(|path| path.is_file())
             .filter(|path| path.extension().is_some_and(|name| name != "tmp"))
             .map(|path| serde_json::from_slice(&fs::read(path).unwrap()).unwrap())
             .collect()

@@ -1,0 +1,69 @@
+//! Stores the first state of a group in memory: a leader appends its own, right after the bootstrap (rule 444).
+//!
+//! ```text
+//! | 1: initial membership | 2: bootstrap | 3 and on: parts of the first state | commands ...
+//! ```
+//!
+//! The entries share their messages and their fsync with the bootstrap, and every replay meets them before the first command. A leader
+//! appends all parts at once. So a log lacks the state only if it ends with the bootstrap, or with a part that is not the last, and then
+//! the next leader begins with its own state. A log that continues with anything else is that of a group without a stored first state.
+
+use bytes::Bytes;
+
+use crate::consensus::effect::Effects;
+use crate::consensus::state::NodeState;
+use crate::consensus::state::role::Leader;
+use crate::entry::Entry;
+use crate::entry::first_state::{BOOTSTRAP, FirstStatePart};
+use crate::entry::kind::EntryKind;
+use crate::id::{ChainLink, LogIndex};
+
+impl NodeState {
+    /// These entries are appended, and this node may still have to provide the first state.
+    #[cold]
+    pub(crate) fn note_first_state_parts(&mut self, entries: &[Entry]) {
+        let is_unfinished = |entry: &&Entry| matches!(EntryKind::of(entry), EntryKind::FirstState(part) if !part.is_last());
+        if let Some(own) = &mut self.first_state
+            && let Some(part) = entries.iter().rfind(is_unfinished)
+        {
+            own.unfinished = part.id();
+        }
+    }
+
+    /// Frees this node's own first state if no leader can need it any more.
+    #[inline]
+    pub(crate) fn release_first_state(&mut self, applied: LogIndex) {
+        self.first_state
+            .take_if(|own| applied > own.unfinished.index.max(BOOTSTRAP));
+    }
+
+    /// This node's own first state, if that has to come next in the log.
+    fn missing_first_state(&self) -> Option<Bytes> {
+        let own = self.first_state.as_ref()?;
+        let last = self.log.last().id;
+        let is_missing = last.index == BOOTSTRAP || last == own.unfinished;
+        // A group that began with a backup has a snapshot before its bootstrap.
+        let is_whole = self.log.base() == ChainLink::ORIGIN;
+        (is_missing && is_whole).then(|| own.snapshot.clone())
+    }
+}
+
+impl Leader {
+    /// Appends the entries with which this leader's term begins. It serves no read before the last of them is committed.
+    pub(crate) fn append_first_entries(&mut self, state: &mut NodeState, out: &mut Effects) {
+        // A blank entry would hide from the next leader that the state is missing.
+        if state.is_founding() || state.missing_first_state().is_none() {
+            let first = self.first_payload(state);
+            self.append_own(state, first, out);
+        }
+
+        if let Some(snapshot) = state.missing_first_state() {
+            let config = &state.config;
+            let bytes_max = config.entry_bytes_max.min(config.append_bytes_max);
+            for part in FirstStatePart::split(&snapshot, bytes_max) {
+                self.append_own(state, part.payload(), out);
+            }
+            self.first = state.log.last().id.index;
+        }
+    }
+}
