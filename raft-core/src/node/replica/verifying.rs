@@ -275,6 +275,9 @@ impl Replica {
             self.verifying().recorded = applied.recorded;
             if findings.is_complete() && findings.at == self.remedies().digested_at {
                 self.schedule.note_compared(findings.at);
+            } else if !findings.is_complete() && !findings.suspects.is_empty() {
+                // The suspects count as compared, and ask no more. In an idle group only the schedule is left to heal them.
+                self.schedule.note_change(findings.at, self.now);
             }
             self.on_findings(*findings);
         }

@@ -97,15 +97,18 @@ impl Round {
         let Stage::Asking { at, heard, awaited } = &mut self.stage else {
             return;
         };
-        let mut is_awaited = |entry| entry == *at && awaited.remove(&from).is_some();
+        let is_awaited = |entry| entry == *at && awaited.contains_key(&from);
 
         match reply {
             DigestMessage::Statement(entry, statement) if is_awaited(entry) => {
                 heard.answers.insert(from, (incarnation, statement.answer));
                 heard.builds.insert(from, statement.build);
+                awaited.remove(&from);
             }
             DigestMessage::Answer(entry, answer) if is_awaited(entry) => {
                 heard.answers.insert(from, (incarnation, answer));
+                // It may have overtaken the statement, without which nobody is healed. That has until the next question.
+                awaited.insert(from, QUESTIONS_MAX);
             }
             DigestMessage::Working(entry) if entry == *at => {
                 awaited.entry(from).and_modify(|questions| *questions = 0);
