@@ -44,6 +44,7 @@ impl Heard {
                 .suspects
                 .retain(|suspect| self.is_corrupt(suspect.node));
         }
+        keep_voters_in_service(&mut findings, membership);
 
         let mut members = verification.members.iter();
         conclusion.is_complete = verification.is_unanimous()
@@ -136,6 +137,20 @@ impl Heard {
     }
 }
 
+/// If every voter has diverged, the majority that has outvoted them was removed. No state is better than theirs any longer.
+fn keep_voters_in_service(findings: &mut Findings, membership: &Membership) {
+    let has_diverged = |id: &NodeId| {
+        let mut suspects = findings.suspects.iter();
+        suspects.any(|suspect| suspect.node == *id && suspect.has_diverged)
+    };
+
+    if membership.voters().iter().all(has_diverged) {
+        for suspect in &mut findings.suspects {
+            suspect.has_diverged = false;
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -187,6 +202,19 @@ mod tests {
             let findings = concluded(&heard(states), Findings::default());
             assert_eq!(to_heal(&findings), expected, "{states}");
         }
+    }
+
+    #[test]
+    fn voters_that_have_all_diverged_from_former_members_serve_and_are_healed() {
+        let mut former = concluded(&heard("abc"), Findings::default());
+        for suspect in &mut former.suspects {
+            suspect.has_diverged = true;
+        }
+
+        let findings = concluded(&heard("abc"), former);
+        let mut suspects = findings.suspects.iter();
+        assert!(suspects.all(|suspect| !suspect.has_diverged));
+        assert_eq!(to_heal(&findings), [2, 3]);
     }
 
     #[test]
