@@ -1,7 +1,7 @@
 //! Only a node with a vote, a complete state and a working disk campaigns, and not right after a pause.
 
 use raft_core::consensus::RoleName;
-use raft_core::internal::sim::stall_timeout;
+use raft_core::internal::sim::{has_diverged, stall_timeout};
 
 use super::step::{Moment, Says, Step, Took};
 use super::watched::Watched;
@@ -10,7 +10,7 @@ use super::{CheckResult, broken};
 impl Step<'_> {
     /// A node campaigns when it has heard no leader for too long, if it has a vote in its newest membership, or
     /// in one that is in force until that is committed. It may be the only node that can lead (thesis §4.2.2).
-    /// One that waits for an upgrade leaves the first timeouts to the others.
+    /// One that has diverged, or waits for an upgrade, leaves the first timeouts to the others.
     pub(crate) fn campaigns_when_due(&self, is_outdated: bool) -> CheckResult {
         let Moment {
             local,
@@ -31,6 +31,7 @@ impl Step<'_> {
         let own = membership.priority(self.node);
         let mut voters = membership.voters().union(membership.outgoing());
         let defers = is_outdated
+            || has_diverged(self.raft)
             || self.raft.is_drained()
             || voters.any(|voter| membership.priority(*voter) > own);
         let must = self.raft.has_any_vote()

@@ -82,7 +82,7 @@ fn become_equal(cluster: &mut Cluster) -> CheckResult {
             write_at_leader(cluster)?;
         }
         if found.is_some() && waited % VERIFY_TIMEOUTS == 0 {
-            // Nothing is healed until a rollout has ended, and a node starts with the newer program now.
+            // Nothing is healed until a rollout has ended, and any start may bring the newer program.
             if cluster.has_mixed_versions() {
                 restart_all(cluster);
             }
