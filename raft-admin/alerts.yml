@@ -99,7 +99,7 @@ groups:
           summary: The state of node {{ $labels.member }} of {{ $labels.job }} differed at entry {{ $value | printf "%.0f" }}, and was replaced.
           action: >-
             Its copy is in the folder `replaced` of that node's data directory. `raftctl status` prints the command that brings it back.
-            Find the cause, and then roll out a fix, or run `raftctl dismiss-healings`. See docs/operate/repair.md#after-a-mismatch.
+            Find the cause, and then roll out a fix, or run `raftctl dismiss`. See docs/operate/repair.md#after-a-mismatch.
       - alert: RaftHostHasHealedGroups
         expr: raft_host_findings{finding="healed"} > 0
         labels: { severity: warning }
@@ -107,7 +107,7 @@ groups:
           summary: States differed and were replaced in {{ $value }} groups that host {{ $labels.node }} of {{ $labels.job }} leads.
           action: >-
             `raftctl groups --finding healed` lists them. `raftctl status --group GROUP` names the members, and prints the commands that
-            bring their copies back. Find the cause, and then roll out a fix, or run `raftctl dismiss-healings`. See
+            bring their copies back. Find the cause, and then roll out a fix, or run `raftctl dismiss`. See
             docs/operate/repair.md#after-a-mismatch.
       - alert: RaftMemberWaitsForUpgrade
         expr: >-

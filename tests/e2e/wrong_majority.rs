@@ -40,7 +40,7 @@ async fn a_healing_is_reported_everywhere_until_it_is_dismissed_and_holds_up_no_
         let done = async |command| succeeds(&raftctl_at(&url, command).await);
         mentions(
             &status,
-            &["its state differed at entry", "dismiss-healings"],
+            &["its state differed at entry", "`raftctl dismiss`"],
         );
         done("wait healthy --tolerance 1").await;
         done("can-stop 2 --within 30s").await;
@@ -59,10 +59,10 @@ async fn a_healing_is_reported_everywhere_until_it_is_dismissed_and_holds_up_no_
 
         if is_hosted {
             mentions(&done("groups --finding healed").await, &["acme"]);
-            done("dismiss-healings --groups acme --dry-run").await;
+            done("dismiss --groups acme --dry-run").await;
             mentions(&done("status --group acme").await, &["was healed"]);
         }
-        done("dismiss-healings").await;
+        done("dismiss").await;
 
         let status_now = until(
             async || done("status").await,
@@ -72,7 +72,7 @@ async fn a_healing_is_reported_everywhere_until_it_is_dismissed_and_holds_up_no_
         assert!(!status_now.contains("warning"), "{status_now}");
         let copy = printed_restore(&status).split(' ').nth(1).unwrap();
         assert!(std::fs::exists(copy).unwrap(), "{copy}");
-        done("dismiss-healings").await;
+        done("dismiss").await;
         cluster.shutdown().await.unwrap();
     }
 }

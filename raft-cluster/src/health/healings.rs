@@ -153,7 +153,7 @@ pub(super) fn of_hosts(
 
 fn remedy(group: Option<u64>) -> String {
     format!(
-        "find the cause ({AFTER_A_MISMATCH}). This report ends with the next build, or with `raftctl dismiss-healings{}`",
+        "find the cause ({AFTER_A_MISMATCH}). This report ends with the next build, or with `raftctl dismiss{}`",
         group_flag(group)
     )
 }
@@ -187,7 +187,7 @@ mod tests {
         for words in [
             "node 3 was healed: its state differed at entry 8",
             "`raftctl restore /data/copy --raw --above 11`",
-            "`raftctl dismiss-healings`",
+            "`raftctl dismiss`",
             "the digest is faulty",
         ] {
             assert!(text.contains(words), "{text}");

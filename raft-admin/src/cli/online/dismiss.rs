@@ -21,12 +21,12 @@ const ROUTE: &str = "/dismiss-healings";
 /// A member whose state differs is healed, and `status` reports that until the build changes. Use this command if the cause needs
 /// no new build, such as a faulty disk. The copies of the replaced states stay. On hosts, without --group: in every group.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct DismissHealings {
+pub(crate) struct Dismiss {
     #[command(flatten)]
     options: BulkOptions,
 }
 
-impl DismissHealings {
+impl Dismiss {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         block_on(async || dismiss(&self.options.open().await?, &self.options).await)?
     }

@@ -23,7 +23,7 @@ mod wait;
 pub use client::{AdminClient, ClientProof};
 pub(crate) use commands::OnlineCommand;
 pub(crate) use debug::DebugBundle;
-pub(crate) use dismiss::DismissHealings;
+pub(crate) use dismiss::Dismiss;
 pub(crate) use hosts::HostCommand;
 pub(crate) use token::Token;
 pub(crate) use verify::Verify;

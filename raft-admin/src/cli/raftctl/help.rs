@@ -36,7 +36,7 @@ pub(super) const SECTIONS: [(&str, &[&str]); 7] = [
         "Diagnosis and repair commands",
         &[
             "verify",
-            "dismiss-healings",
+            "dismiss",
             "debug",
             "snapshot",
             "restart-group",

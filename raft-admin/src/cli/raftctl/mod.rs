@@ -12,7 +12,7 @@ use crate::cli::failure::Failure;
 use crate::cli::offline::backups::Backups;
 use crate::cli::offline::{OfflineCommand, WithConfig};
 use crate::cli::online::{
-    CanStop, DebugBundle, DismissHealings, HostCommand, OnlineCommand, Token, Verify, Wait,
+    CanStop, DebugBundle, Dismiss, HostCommand, OnlineCommand, Token, Verify, Wait,
 };
 use crate::cli::terminal::complain;
 
@@ -35,7 +35,7 @@ enum Command {
     CanStop(CanStop),
     Wait(Wait),
     Verify(Verify),
-    DismissHealings(DismissHealings),
+    Dismiss(Dismiss),
     Debug(DebugBundle),
     Token(Token),
     Backups(Backups),
@@ -84,7 +84,7 @@ impl Raftctl {
             Command::CanStop(command) => command.run(),
             Command::Wait(command) => command.run(),
             Command::Verify(command) => command.run(),
-            Command::DismissHealings(command) => command.run(),
+            Command::Dismiss(command) => command.run(),
             Command::Debug(command) => command.run(),
             Command::Token(command) => command.run(),
             Command::Backups(command) => command.run(),
