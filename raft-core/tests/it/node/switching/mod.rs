@@ -215,6 +215,7 @@ async fn a_node_that_cannot_write_the_copy_stops_and_keeps_its_database() {
 async fn without_only_holder() -> (Site, u64) {
     let mut site = Site::prepare(PADS, &[[1].into(), [2].into(), [3].into()]);
     for id in site.ids() {
+        site.mark_new(id);
         site.tables(id).is_slow = true;
     }
     site.bootstrap().await;
