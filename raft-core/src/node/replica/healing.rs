@@ -225,10 +225,17 @@ impl Replica {
         }
         request.work = Some(Work::Sending);
 
-        let was_taking = self.is_taking_snapshot();
         let base = copy.copied_at.max(self.verifying().recorded);
         self.send_state(member, base);
-        if !was_taking && self.is_taking_snapshot() {
+    }
+
+    /// A snapshot begins. Whatever its occasion, it may be the one that a member is healed with.
+    pub(super) fn digest_for_healing(&mut self) {
+        let is_awaited = self.verifying.as_ref().is_some_and(|verifying| {
+            let mut requests = verifying.remedies.requests.values();
+            requests.any(|request| request.need == Need::Heal)
+        });
+        if is_awaited {
             self.output(Output::Apply(Job::DigestSnapshot));
         }
     }

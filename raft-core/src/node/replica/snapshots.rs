@@ -138,6 +138,7 @@ impl Replica {
     fn begin_snapshot(&mut self, job: Job) {
         self.latency.snapshot_begun(self.now);
         self.output(Output::Apply(job));
+        self.digest_for_healing();
     }
 
     /// A view of the state was frozen, or there is no state yet.
