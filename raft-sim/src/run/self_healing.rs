@@ -1,6 +1,7 @@
 //! Runs whose state machines diverge during the faults. Afterwards the replicas must become equal. Then, without faults, they
 //! diverge once more: with nobody who asks for a comparison, with the leader lost in a healing, or by a faulty digest.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use super::liveness::heal;
 use super::serving::write_at_leader;
 use crate::check::{Broken, CheckResult, SERVED, broken, has_reported_copy, is_in_service};
 use crate::faults::stray_states::{StrayStates, ask_for_verification, stray};
+use crate::node::SimNode;
 use crate::operator::tidying::tidy_up;
 use crate::plan::Plan;
 use crate::plan::hosting::Hosting;
@@ -47,7 +49,12 @@ pub(super) fn run(cluster: &mut Cluster) -> CheckResult {
     }
 
     cluster.are_clients_silent = true;
-    cluster.each_group(become_equal)?;
+    for group in cluster.group_ids() {
+        if !cluster.within(group, become_equal)? {
+            cluster.count("groups that need a recovery");
+            return Ok(());
+        }
+    }
     cluster.are_clients_silent = false;
     if !heal(cluster, &mut chance)? {
         return Ok(());
@@ -67,13 +74,15 @@ pub(super) fn run(cluster: &mut Cluster) -> CheckResult {
     }
 }
 
-/// A comparison that a fault has delayed may postpone the next one for hours, so an operator helps after a while.
-fn become_equal(cluster: &mut Cluster) -> CheckResult {
+/// A comparison that a fault has delayed may postpone the next one for hours, so an operator helps after a while. Returns
+/// false if the group needs a recovery.
+fn become_equal(cluster: &mut Cluster) -> Result<bool, Broken> {
     let mut waited = 0;
     wait(cluster, EQUAL, TIMEOUTS_MAX, |cluster| {
         waited += 1;
         tidy_up(cluster)?;
-        if cluster.group.is_doomed() || !cluster.group.checks.has_begun() {
+        if cluster.group.is_doomed() || !cluster.group.checks.has_begun() || needs_recovery(cluster)
+        {
             return Ok(None);
         }
 
@@ -90,7 +99,29 @@ fn become_equal(cluster: &mut Cluster) -> CheckResult {
         }
         Ok(found)
     })?;
-    have_reported_copies(cluster)
+    have_reported_copies(cluster)?;
+    Ok(!needs_recovery(cluster))
+}
+
+/// Whether the leader has diverged, and so sends no snapshot, while lost disks have left no quorum that can do without one.
+fn needs_recovery(cluster: &Cluster) -> bool {
+    let leader = cluster.newest_leader();
+    let Some(leader) = leader.filter(|leader| sim::has_diverged(leader)) else {
+        return false;
+    };
+
+    let membership = leader.membership();
+    let can_follow = |node: &SimNode| {
+        !cluster.is_lost(node.id)
+            && cluster.group.is_recorded(node.id, &membership)
+            && node.disk.durable().last() >= leader.purged()
+    };
+    let lacks_quorum = |voters: &BTreeSet<NodeId>| {
+        let nodes = voters.iter().filter_map(|id| cluster.group.nodes.get(id));
+        2 * nodes.filter(|node| can_follow(node)).count() <= voters.len()
+    };
+    lacks_quorum(membership.voters())
+        || (membership.is_joint() && lacks_quorum(membership.outgoing()))
 }
 
 /// One command makes the states differ, and nothing else happens. The schedule must find that, and then end.
@@ -137,7 +168,10 @@ fn lose_leader(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
         })?;
         cluster.schedule(Duration::ZERO, Happening::Restart(leader));
     }
-    become_equal(cluster)
+    match become_equal(cluster)? {
+        true => Ok(()),
+        false => broken(SERVED, "no disk is lost, and no quorum is left".to_owned()),
+    }
 }
 
 /// The digests differ whatever the states are. The group must find that out, and then let all members serve.

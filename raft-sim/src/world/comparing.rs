@@ -13,7 +13,7 @@ use crate::check::CheckResult;
 const COPY_FAILURE: u64 = 150_000;
 
 impl Cluster {
-    pub(super) fn digest(&mut self, id: NodeId, job: Box<DigestJob>) {
+    pub(super) fn digest(&mut self, id: NodeId, job: DigestJob) {
         // A host pauses for hundreds of times as long as a digest has taken, so most are short.
         let after = match self.hosting.has_programs || self.strikes(250_000) {
             true => self.a_while(3),

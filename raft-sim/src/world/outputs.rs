@@ -50,7 +50,7 @@ impl Cluster {
                     Some(Completion::Tried(tried))
                 });
             }
-            Output::Digest(job) => self.digest(id, job),
+            Output::Digest(job) => self.digest(id, *job),
             Output::KeepCopy(order) => self.keep_copy(id, order),
             Output::Event(event) => self.on_event(id, &event)?,
             Output::ReadLog(read, through) => {

@@ -21,7 +21,6 @@ fn assert_healed(run: fn(u64) -> Result<Report, Box<Violation>>) {
             }
         }
     }
-    println!("{:?} with {:?}", total.time, total.counts);
     assert!(violations.is_empty(), "{}", violations.join("\n\n"));
 
     // Runs in which nothing is healed prove nothing.
