@@ -56,9 +56,9 @@ impl Watched {
     }
 
     /// Writes a line each second.
-    async fn keep_busy(&self, seconds: usize) {
-        for number in 0..seconds {
-            self.cluster.write_at_leader(number..number + 1).await;
+    async fn keep_busy(&self, seconds: u64) {
+        for _ in 0..seconds {
+            self.cluster.write_at_leader(0..1).await;
             sleep(Duration::from_secs(1)).await;
         }
     }
@@ -69,10 +69,11 @@ impl Watched {
     fn was_compared_at(&mut self, expected: &[u64], delay_max: u64) {
         let since = std::mem::replace(&mut self.since, Instant::now());
         let records = self.comparisons.take().into_iter();
-        let times = Vec::from_iter(records.map(|(time, _)| (time - since).as_secs_f64()));
+        let times = Vec::from_iter(records.map(|(time, _)| time - since));
 
-        let is_near = |(time, expected): (&f64, &u64)| {
-            (*expected..=expected + delay_max).contains(&(time.round() as u64))
+        let is_near = |(time, expected): (&Duration, &u64)| {
+            (*expected..=expected + delay_max)
+                .contains(&(*time + Duration::from_millis(500)).as_secs())
         };
         let is_as_expected =
             times.len() == expected.len() && times.iter().zip(expected).all(is_near);
@@ -231,6 +232,6 @@ async fn a_slow_digest_takes_at_most_a_hundredth_of_the_time() {
 
     // A host leaves room for the comparisons that the other two may lead.
     let second = if is_hosted() { 70 } else { 30 };
-    group.keep_busy(second as usize + 8).await;
+    group.keep_busy(second + 8).await;
     group.was_compared_at(&[10, second], 4);
 }
