@@ -15,9 +15,8 @@ use raft_core::state_machine::DigestView;
 use raft_core::store::Stores;
 use raft_core::{Committed, Config, SnapshotView, StateMachine, StateMachineError};
 use raft_test_support::{
-    Backend, Book, Cluster, Disk, Gate, Recorder, Variant, snapshots_in, soon, succeeds, until,
+    Backend, Book, Cluster, Disk, Gate, Recorder, Variant, snapshots_in, succeeds, until,
 };
-use tokio::time::sleep;
 
 /// The nodes whose ids follow this record a line of their own. The others record [`COMMON`].
 const DIFFER_ON: &str = "differ on ";
@@ -171,19 +170,6 @@ impl Diverging {
     pub(super) async fn differ_on(&self, nodes: &str) {
         let leader = self.node(self.leader().await);
         succeeds(leader.propose(differ_on(nodes))).await;
-    }
-
-    /// Proposes 10 commands a second for this time, whichever node leads. Returns those that are acknowledged.
-    pub(super) async fn load(&self, seconds: u32, command: impl Fn(u32) -> String) -> Vec<String> {
-        let mut acknowledged = Vec::new();
-        for command in (0..10 * seconds).map(command) {
-            let leader = self.node(self.leader().await);
-            if soon(leader.propose(command.clone())).await.is_ok() {
-                acknowledged.push(command);
-            }
-            sleep(Duration::from_millis(100)).await;
-        }
-        acknowledged
     }
 
     pub(super) async fn verify(&self) -> Verification {

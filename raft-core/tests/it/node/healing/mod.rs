@@ -15,11 +15,25 @@ use raft_core::node::{NodeEvent, ReadError, ReadMode, Status};
 use raft_core::sessions::Sessions;
 use raft_core::typed::Durable;
 use raft_test_support::{
-    Cluster, Recorder, Shelf, assert_matches, cluster_test, fails, id, snapshot_of, succeeds, until,
+    Cluster, Recorder, Shelf, assert_matches, cluster_test, fails, id, snapshot_of, soon, succeeds,
+    until,
 };
 use tokio::time::sleep;
 
 use self::diverging::{COMMON, Diverging, differ_on, lines_in_copy, own_line, with_data_directory};
+
+/// Proposes 10 commands a second for this time, whichever node leads. Returns those that are acknowledged.
+async fn load(group: &Diverging, seconds: u32, command: impl Fn(u32) -> String) -> Vec<String> {
+    let mut acknowledged = Vec::new();
+    for command in (0..10 * seconds).map(command) {
+        let leader = group.node(group.leader().await);
+        if soon(leader.propose(command.clone())).await.is_ok() {
+            acknowledged.push(command);
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    acknowledged
+}
 
 #[cluster_test(start_paused = true)]
 async fn a_minority_keeps_a_copy_and_takes_the_state_of_the_majority() {
@@ -73,8 +87,8 @@ async fn under_load_the_copy_is_exactly_the_replaced_state_and_no_write_is_lost(
         sleep(Duration::from_secs(2)).await;
         gate.open();
     };
-    let load = group.load(15, |number| format!("line {number}"));
-    let (written, ()) = tokio::join!(load, slow_copy);
+    let writes = load(&group, 15, |number| format!("line {number}"));
+    let (written, ()) = tokio::join!(writes, slow_copy);
     assert_eq!(written.len(), 150);
 
     let report = group.all_report(1).await;
@@ -141,7 +155,7 @@ async fn a_program_that_keeps_diverging_is_healed_at_doubling_pauses_and_keeps_t
     group
         .set_config(|config| config.verify_interval = interval)
         .await;
-    group.load(90, |_| differ_on("3")).await;
+    load(&group, 90, |_| differ_on("3")).await;
 
     let (times, healings): (Vec<_>, Vec<_>) = group.healings.take().into_iter().unzip();
     let pauses = times.windows(2).map(|pair| pair[1] - pair[0]);
@@ -167,7 +181,7 @@ async fn finds_faulty_digest(salted: &[u64], load_seconds: u32) -> Diverging {
     let mut alarms = Recorder::new(|event| matches!(event, NodeEvent::FaultyDigest).then_some(()));
     alarms.watch_all(&group).await;
 
-    group.load(load_seconds, |_| COMMON.into()).await;
+    load(&group, load_seconds, |_| COMMON.into()).await;
     if load_seconds > 0 {
         assert!(group.status(1).await.has_faulty_digest);
     }
@@ -175,7 +189,7 @@ async fn finds_faulty_digest(salted: &[u64], load_seconds: u32) -> Diverging {
         group.shows(node, |status| status.has_faulty_digest).await;
     }
 
-    group.load(25, |_| COMMON.into()).await;
+    load(&group, 25, |_| COMMON.into()).await;
     group.verify().await;
     sleep(Duration::from_secs(3)).await;
     group.all_report(salted.len()).await;
