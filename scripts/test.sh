@@ -17,7 +17,7 @@ slowest=(
   # Clusters of many hosts.
   whole_cluster:: simulation::cluster:: simulation::large_state::
   # Thousands of repetitions, or minutes of heartbeats on a paused clock.
-  year:: oracle:: thousands_of_reconnects broken_stores::disk:: round_trips:: corrupt_state::
+  node::healing:: node::schedule:: year:: oracle:: thousands_of_reconnects broken_stores::disk:: round_trips:: corrupt_state::
   # Further runs of a conformance suite on the same backend.
   conformance::hosted:: conformance::mounted:: conformance::plaintext:: small_segments::
 )

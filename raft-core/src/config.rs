@@ -184,7 +184,8 @@ pub struct Config {
     pub snapshots_retained: usize,
     /// The pause after which the leader [verifies](crate::node::Node::verify) again that all members have the same
     /// state, also in an idle group. A new leader begins at a random time within the first interval. At least the
-    /// election timeout. Default off, because every member reads its whole state each time.
+    /// election timeout. Default off, because every member reads its whole state each time. A group that has applied commands is
+    /// compared anyway, at intervals that double up to a day.
     #[serde(with = "optional_duration", skip_serializing_if = "Option::is_none")]
     pub verify_interval: Option<Duration>,
 }

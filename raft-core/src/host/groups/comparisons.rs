@@ -1,33 +1,16 @@
 //! Gives the scheduled comparisons their turns, so that all together take at most a hundredth of the time.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::driver::Driver;
 use super::slots::Hosted;
 use super::state::Groups;
-use crate::node::requests::request::ReplicaKey;
 use crate::time::Timestamp;
-
-#[derive(Debug, Default)]
-pub(super) struct Comparisons {
-    queue: VecDeque<ReplicaKey>,
-    /// The replica whose comparison has begun last, until its cost is known.
-    current: Option<ReplicaKey>,
-    /// No comparison begins earlier.
-    free_at: Timestamp,
-}
 
 /// The pause after a comparison is this many times its cost.
 const PAUSE_FACTOR: u32 = 100;
 /// A replica that stops tells no cost, so the next one begins after this time. A longer comparison is charged when it ends.
 const TURN_MAX: Duration = Duration::from_secs(60);
-
-impl Comparisons {
-    pub(super) fn deadline(&self) -> Option<Timestamp> {
-        (!self.queue.is_empty()).then_some(self.free_at)
-    }
-}
 
 impl<D: Driver> Groups<D> {
     /// At the end of a replica's turn.
@@ -62,6 +45,11 @@ impl<D: Driver> Groups<D> {
             None => self.now.max(comparisons.free_at),
         };
         comparisons.free_at = from + cost.saturating_mul(factor);
+    }
+
+    pub(super) fn comparisons_deadline(&self) -> Option<Timestamp> {
+        let comparisons = &self.comparisons;
+        (!comparisons.queue.is_empty()).then_some(comparisons.free_at)
     }
 
     /// Begins the next comparison, if it is time.

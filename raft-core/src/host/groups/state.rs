@@ -9,7 +9,6 @@ use rand_pcg::Pcg64Mcg;
 use tokio::sync::Notify;
 
 use super::agenda::Agenda;
-use super::comparisons::Comparisons;
 use super::copy_index::CopyIndex;
 use super::driver::Driver;
 use super::neighbor::Neighbor;
@@ -136,6 +135,16 @@ pub struct Settings {
 pub(super) struct Changes {
     pub(super) signal: Arc<Notify>,
     pub(super) groups: BTreeSet<GroupId>,
+}
+
+/// The scheduled comparisons of the groups that this host leads.
+#[derive(Debug, Default)]
+pub(super) struct Comparisons {
+    pub(super) queue: VecDeque<ReplicaKey>,
+    /// The replica whose comparison has begun last, until its cost is known.
+    pub(super) current: Option<ReplicaKey>,
+    /// No comparison begins earlier.
+    pub(super) free_at: Timestamp,
 }
 
 /// A walk over all slots, in slices.

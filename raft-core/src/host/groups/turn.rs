@@ -145,7 +145,7 @@ impl<D: Driver> Groups<D> {
         }
 
         let replicas = self.deadlines.first().map(|(at, _)| *at);
-        let replicas = earliest([replicas, self.comparisons.deadline()]);
+        let replicas = earliest([replicas, self.comparisons_deadline()]);
         let sweep = self.sweep_deadline();
         if self.lone.is_some() {
             let due = sweep.or(replicas);

@@ -7,7 +7,6 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 
-use super::beginning::Beginning;
 use super::jobs::{Frozen, Job, OpenRestore, Progress, Replaced};
 use super::load_progress::SnapshotLoad;
 use super::replacing::make_snapshot;
@@ -79,6 +78,17 @@ pub struct Applier {
     pub(super) may_wait: bool,
     /// The entry at which it has halted, and the reason, for people.
     pub(crate) unknown_entry: Option<Box<str>>,
+}
+
+/// The time before a machine has the first state of its group.
+#[derive(Debug, Default)]
+pub(super) struct Beginning {
+    /// The snapshot of the state that the machine has made itself.
+    pub(super) own: Option<Bytes>,
+    /// The parts so far of a state that has several.
+    pub(super) gathered: Vec<u8>,
+    /// The entry with the last of those parts, or zero.
+    pub(super) gathered_through: LogIndex,
 }
 
 /// The position of the state machine's state. The header of its next snapshot says the same.

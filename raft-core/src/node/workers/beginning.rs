@@ -2,25 +2,14 @@
 
 use bytes::Bytes;
 
-use super::applier::Applier;
+use super::applier::{Applier, Beginning};
 use super::jobs::Progress;
 use crate::entry::Entry;
 use crate::entry::first_state::{BOOTSTRAP, FirstStatePart};
-use crate::id::{LogId, LogIndex};
+use crate::id::LogId;
 use crate::node::error::StopReason;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{Fuse, StateMachine};
-
-/// The time before a machine has the first state of its group.
-#[derive(Debug, Default)]
-pub(super) struct Beginning {
-    /// The snapshot of the state that the machine has made itself.
-    own: Option<Bytes>,
-    /// The parts so far of a state that has several.
-    gathered: Vec<u8>,
-    /// The entry with the last of those parts, or zero.
-    gathered_through: LogIndex,
-}
 
 impl Applier {
     /// Takes a snapshot of a machine that has applied nothing. `None` unless the machine wants its first state stored. May block.
