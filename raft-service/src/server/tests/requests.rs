@@ -212,9 +212,10 @@ async fn a_key_takes_one_entry_at_any_member_of_an_idle_group_and_lasts_for_its_
             node.status().await.unwrap().raft.last.index
         };
         let key = IdempotencyKey::new(format!("order-{number}"));
-        let before = last_index().await;
 
         pass(15).await;
+        // A comparison may have followed the last command. A read would tell the member the group's time.
+        let before = node.status().await.unwrap().raft.last.index;
         assert_eq!(group.execute_keyed(key, 1).await.unwrap(), number);
         assert_eq!(last_index().await, before.next());
 
