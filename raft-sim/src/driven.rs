@@ -147,6 +147,11 @@ impl Driven {
         Some((identity, self.cluster.raft(node.id)?.status()))
     }
 
+    /// The commands that all nodes together have written to their logs.
+    pub fn commands_written(&self) -> usize {
+        self.cluster.group.commands_written
+    }
+
     /// The members that have not caught up, as far as a node knows.
     pub fn catching_up(&self, id: u64) -> Vec<NodeId> {
         let raft = self.cluster.raft(id.into());

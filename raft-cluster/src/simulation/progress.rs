@@ -208,13 +208,7 @@ fn check_repetitions(group: &mut Group) -> Outcome {
     let follower = follower.ok_or("bootstrap: no follower")?;
     group.sim.break_link(follower, leader, SLOW_LINK);
 
-    let last = |group: &Group| {
-        group
-            .sim
-            .status(leader)
-            .map_or(0, |it| it.1.last.index.get())
-    };
-    let before = last(group);
+    let before = group.sim.commands_written();
     for _ in 0..20 {
         let _caller = group.sim.write_bytes(follower, LARGE);
         group.run_for(7 * SECOND / 10)?;
@@ -222,9 +216,9 @@ fn check_repetitions(group: &mut Group) -> Outcome {
     // Each duplicate that the network makes takes 2 s too. All 20 commands would take 26 s more.
     group.run_for(14 * SECOND)?;
 
-    let drained = last(group);
+    let drained = group.sim.commands_written();
     group.run_for(30 * SECOND)?;
-    match last(group) - drained {
+    match group.sim.commands_written() - drained {
         0 if drained > before => Ok(()),
         late => Err(format!(
             "{RECOVERS}: {late} commands were still on their way"

@@ -39,6 +39,8 @@ pub(crate) struct Group {
     pub(crate) sent_once: SentOnce,
     /// The checker of comparisons and healings.
     pub(crate) healings: Healings,
+    /// The commands that all replicas together have written to their logs.
+    pub(crate) commands_written: usize,
     /// Whether no replica can keep a copy of its state, so that none is healed.
     pub(crate) copies_fail: bool,
     /// The leader that began the last change of the membership.
@@ -103,6 +105,7 @@ impl Group {
             group_time: GroupTime::default(),
             sent_once: SentOnce::default(),
             healings: Healings::default(),
+            commands_written: 0,
             copies_fail: false,
             changed_by: None,
             futures: Futures::default(),

@@ -167,6 +167,12 @@ impl Cluster {
         let kinds = write.append.iter().map(EntryKind::of);
         let compares = kinds.filter(|kind| matches!(kind, EntryKind::Verification(_)));
         self.group.healings.entries_written += compares.count() as u64;
+        let commands = write
+            .append
+            .iter()
+            .map(EntryKind::of)
+            .filter(|kind| matches!(kind, EntryKind::Command(_)));
+        self.group.commands_written += commands.count();
 
         if self.group.rigor == Rigor::Forked {
             return Ok(());
