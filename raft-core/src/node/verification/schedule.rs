@@ -115,6 +115,13 @@ impl Schedule {
         self.wait(now);
     }
 
+    /// The comparison has ended. If this member has digested nothing, it has only waited, as in a partition, and that costs nothing.
+    pub(crate) fn abandon_timing(&mut self) {
+        if std::mem::take(&mut self.is_timed) {
+            self.cost = Some(Duration::ZERO);
+        }
+    }
+
     /// This member has done its part of the comparison that it has begun.
     pub(crate) fn stop_timing(&mut self, now: Timestamp) {
         if std::mem::take(&mut self.is_timed) {
@@ -145,6 +152,18 @@ mod tests {
 
         assert_eq!(times[..4], [10, 20, 40, 80]);
         assert_eq!(times[299] - times[298], PAUSE_MAX.as_secs());
+    }
+
+    #[test]
+    fn a_comparison_that_fails_before_its_digest_costs_nothing() {
+        let mut schedule = Schedule::default();
+        schedule.begin(Timestamp::ZERO);
+        schedule.is_timed = true;
+
+        schedule.abandon_timing();
+        schedule.stop_timing(Timestamp::from_millis(9_000));
+
+        assert_eq!(schedule.cost, Some(Duration::ZERO));
     }
 
     #[test]
