@@ -72,7 +72,7 @@ pub(super) fn outlook(report: Option<&NodeReport>) -> String {
             printable::line(obstacle)
         ),
         None => format!(
-            "it is healed once all members are up and run the same build. If this lasts, see {AFTER_A_MISMATCH}"
+            "it is healed once all members are up and run the same build, and up to an hour after its last healing. If this lasts, see {AFTER_A_MISMATCH}"
         ),
     }
 }

@@ -242,7 +242,7 @@ pub(super) fn as_member(
                 "{groups} cannot rely on host {id} ({fault}): see `groups {filter} --member {id}`"
             );
             if fault == Fault::Diverged.label() {
-                format!("{line}. Its replicas are healed once all members run the same build. If this lasts, see {AFTER_A_MISMATCH}")
+                format!("{line}. Its replicas are healed once all members run the same build, and up to an hour after their last healing. If this lasts, see {AFTER_A_MISMATCH}")
             } else {
                 line
             }

@@ -330,7 +330,7 @@ pub enum ReadError {
     Stopped(StopReason),
     /// A [verification](super::Node::verify) has found that this node's state differs from that of a majority.
     #[error(
-        "this node's state has diverged from the majority: read at a different member, and run `raftctl verify` after the repair"
+        "this node's state has diverged from the majority: read at a different member until this one is healed"
     )]
     Diverged,
     /// This node's state is corrupt or lost, and the node waits for that of the leader.
@@ -476,7 +476,7 @@ pub enum SnapshotError {
     /// A [verification](super::Node::verify) has found that this node's state differs from that of a majority.
     #[error(
         "this node's state has diverged from the majority, so it gives no backups or snapshots: use a different \
-         member. The majority can be wrong, so copy this node's data before you repair it"
+         member. It keeps a copy of its state before it is healed"
     )]
     Diverged,
     /// The caller's deadline has passed. A snapshot that has begun goes on.

@@ -89,8 +89,8 @@ pub trait SnapshotStore: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// The directory with the node's data, in which the node may keep copies of a database. `None` if there is none.
-    #[doc(hidden)]
+    /// The directory with the node's data, in which the node keeps a copy of a state before it heals or replaces that.
+    /// With the default, `None`, a state that differs is only reported.
     fn data_directory(&self) -> Option<PathBuf> {
         None
     }

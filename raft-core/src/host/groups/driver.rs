@@ -18,7 +18,7 @@ use crate::node::requests::request::ReplicaKey;
 use crate::node::workers::applier::Applier;
 use crate::node::workers::completion::Completion;
 use crate::state_machine::{CommandVersions, RestoreCheck};
-use crate::store::LogReader;
+use crate::store::{LogReader, SnapshotStore};
 use crate::time::Timestamp;
 use crate::transport::Envelope;
 
@@ -53,6 +53,11 @@ pub trait Driver {
 
     /// The state machine has reported its progress.
     fn applied(&mut self, _workers: &mut Self::Workers) {}
+
+    /// Whether a replica with these snapshots has a place for the copy that precedes a healing.
+    fn has_place_for_copies(&self, _: &dyn SnapshotStore) -> bool {
+        true
+    }
 
     /// The free space of the disk at its last measurement. `None` if it is not watched.
     fn free_bytes(&self) -> Option<u64> {

@@ -35,7 +35,7 @@ use crate::node::workers::completion::Completion;
 use crate::node::workers::jobs::Job;
 use crate::node::workers::log_reader::{self, ReadJob};
 use crate::node::{SessionMeter, StartError, Status};
-use crate::store::LogReader;
+use crate::store::{LogReader, SnapshotStore};
 use crate::time::Timestamp;
 use crate::transport::{Envelope, Inbox, Transport};
 
@@ -236,6 +236,10 @@ impl Driver for Shell {
         if workers.machine == Place::Lent {
             workers.machine = Place::EventLoop;
         }
+    }
+
+    fn has_place_for_copies(&self, snapshots: &dyn SnapshotStore) -> bool {
+        self.common.directory.is_some() || snapshots.data_directory().is_some()
     }
 
     fn free_bytes(&self) -> Option<u64> {

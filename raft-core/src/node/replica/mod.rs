@@ -123,6 +123,8 @@ pub struct Replica {
     /// `None` until there is a verification, a finding, a doubt about a state or a wait for an upgrade.
     verifying: Option<Box<Verifying>>,
     schedule: Schedule,
+    /// Otherwise it can never be healed.
+    pub(crate) has_place_for_copies: bool,
     /// `None` unless the process knows its build.
     pub(crate) builds: Option<Box<BuildTracker>>,
     /// The number of snapshots that the machine still has to restore.
@@ -231,6 +233,7 @@ impl Replica {
             snapshotting: Snapshotting::new(newest_snapshot),
             verifying: None,
             schedule,
+            has_place_for_copies: true,
             builds: None,
             restores: 0,
             applied: status.applied,

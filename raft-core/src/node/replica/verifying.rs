@@ -126,7 +126,7 @@ impl Replica {
             return;
         };
         let is_asked = round.is_asked;
-        self.schedule.stop_timing(self.now);
+        self.schedule.abandon_timing();
 
         let next = self.raft.config().verify_interval.map(|it| self.now + it);
         let now = self.now;
@@ -211,6 +211,7 @@ impl Replica {
             answer: answer.clone(),
             build: tracked.or(self.verifying().digesting.build()),
             restored: self.healing().restored,
+            has_place_for_copies: self.has_place_for_copies,
         };
         self.tell_peer(
             to,

@@ -17,6 +17,8 @@ pub(super) struct Heard {
     pub(super) answers: Answers,
     /// The build of each member whose answer has room for it. `None` if the member does not know its own.
     pub(super) builds: BTreeMap<NodeId, Option<BuildId>>,
+    /// The members that have no place for a copy.
+    pub(super) unhealable: Vec<NodeId>,
     /// Whether a healed member has had a different digest than its leader, with no command in between.
     pub(super) has_faulty_digest: bool,
 }
@@ -37,7 +39,10 @@ impl Heard {
 
         let trusts_digests = !conclusion.has_faulty_digest;
         let decides = trusts_digests && (is_asked || build.is_some());
-        let verification = compare(at, membership, &self.answers, decides);
+        let mut verification = compare(at, membership, &self.answers, decides);
+        if !is_asked {
+            self.spare_unhealable(&mut verification);
+        }
         let mut findings = findings(&verification, &self.answers, &former.suspects);
         if !trusts_digests {
             findings
@@ -63,6 +68,16 @@ impl Heard {
         let is_read_by_all = self.answers.keys().all(|id| self.builds.contains_key(id));
         findings.conclusion = (is_read_by_all || conclusion.has_report()).then_some(conclusion);
         (verification, findings)
+    }
+
+    /// Only a healing tells a faulty digest from a wrong state. So without one, a correct member could be out of service permanently.
+    fn spare_unhealable(&self, verification: &mut Verification) {
+        for member in &mut verification.members {
+            let is_outvoted = member.agreement == Agreement::Diverged && member.digest.is_some();
+            if is_outvoted && self.unhealable.contains(&member.id) {
+                member.agreement = Agreement::Disputed;
+            }
+        }
     }
 
     /// The build of all members that have answered. A member without a digest need not know its own.
@@ -228,6 +243,17 @@ mod tests {
                 .all(|suspect| !suspect.has_diverged)
         );
         assert!(!findings.is_complete());
+    }
+
+    #[test]
+    fn a_member_that_can_never_be_healed_keeps_serving() {
+        let mut heard = heard("aab");
+        let has_diverged =
+            |heard: &Heard| concluded(heard, Findings::default()).suspects[0].has_diverged;
+        assert!(has_diverged(&heard));
+
+        heard.unhealable.push(NodeId::new(3));
+        assert!(!has_diverged(&heard));
     }
 
     #[test]

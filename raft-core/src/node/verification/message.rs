@@ -27,6 +27,7 @@ pub(crate) struct Statement {
     pub(crate) build: Option<BuildId>,
     /// The digest of the snapshot that has last healed the sender, right after its restore.
     pub(crate) restored: Option<(LogId, Digest)>,
+    pub(crate) has_place_for_copies: bool,
 }
 
 /// A message between a leader and a member whose state is in doubt. Add variants only at the end.

@@ -103,6 +103,9 @@ impl Round {
             DigestMessage::Statement(entry, statement) if is_awaited(entry) => {
                 heard.answers.insert(from, (incarnation, statement.answer));
                 heard.builds.insert(from, statement.build);
+                if !statement.has_place_for_copies {
+                    heard.unhealable.push(from);
+                }
                 awaited.remove(&from);
             }
             DigestMessage::Answer(entry, answer) if is_awaited(entry) => {

@@ -99,6 +99,7 @@ impl CopyOrder {
         for file in fs::read_dir(&folder).into_iter().flatten().flatten() {
             let name = file.file_name();
             if name.to_string_lossy().starts_with(&prefix) && !kept.contains(&name.as_os_str()) {
+                tracing::warn!(%group, copy = %file.path().display(), "removing a copy, because a member keeps only its first and its latest ones");
                 // The next copy removes a file that stays.
                 let _ = fs::remove_file(file.path());
             }
