@@ -83,8 +83,6 @@ pub struct Applier {
 /// The time before a machine has the first state of its group.
 #[derive(Debug, Default)]
 pub(super) struct Beginning {
-    /// The snapshot of the state that the machine has made itself.
-    pub(super) own: Option<Bytes>,
     /// The parts so far of a state that has several.
     pub(super) gathered: Vec<u8>,
     /// The entry with the last of those parts, or zero.

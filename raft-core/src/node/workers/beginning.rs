@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::applier::{Applier, Beginning};
+use super::applier::Applier;
 use super::jobs::Progress;
 use crate::entry::Entry;
 use crate::entry::first_state::{BOOTSTRAP, FirstStatePart};
@@ -25,9 +25,7 @@ impl Applier {
         let mut bytes = Vec::new();
         self.call(|machine| machine.snapshot()?.write(&mut bytes))?;
 
-        let own = Some(Bytes::from(bytes));
-        self.beginning.get_or_insert_default().own.clone_from(&own);
-        Ok(own)
+        Ok(Some(bytes.into()))
     }
 
     /// Takes the `part` in `entry`, and restores the state if that is complete.
@@ -54,14 +52,12 @@ impl Applier {
             return Ok(());
         }
 
-        let Beginning { own, gathered, .. } = *beginning;
-        if own.is_some_and(|own| own == gathered) {
-            return Ok(());
-        }
-        self.restore_first_state(&gathered).inspect_err(|_| {
-            // A replica that now waits for an upgrade has not applied this entry.
-            progress.through = Some(LogId::new(entry.term(), entry.index().previous()));
-        })
+        // Also the leader restores it, so that all members lack whatever the snapshot leaves out.
+        self.restore_first_state(&beginning.gathered)
+            .inspect_err(|_| {
+                // A replica that now waits for an upgrade has not applied this entry.
+                progress.through = Some(LogId::new(entry.term(), entry.index().previous()));
+            })
     }
 
     fn restore_first_state(&mut self, mut snapshot: &[u8]) -> Result<(), StopReason> {
@@ -89,7 +85,7 @@ impl Applier {
         })
     }
 
-    /// Frees the machine's own snapshot if the log has continued without a first state.
+    /// Frees the parts of a first state if the log has continued without its end.
     #[inline]
     pub(super) fn end_beginning_if_passed(&mut self) {
         let applied = self.position.last.id.index;

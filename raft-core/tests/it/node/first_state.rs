@@ -142,7 +142,7 @@ async fn a_sole_voter_stores_its_first_state_for_itself_and_for_later_members() 
 }
 
 #[cluster_test(start_paused = true)]
-async fn equal_initial_states_are_not_restored() {
+async fn every_member_restores_the_first_state_also_if_it_equals_its_own() {
     let mut cluster = Cluster::unstarted(3);
     let texts = [""; 3].map(Text::new);
     for (node, text) in (1..).zip(&texts) {
@@ -154,7 +154,7 @@ async fn equal_initial_states_are_not_restored() {
     assert!(
         texts
             .iter()
-            .all(|text| text.restores.load(Ordering::Relaxed) == 0)
+            .all(|text| text.restores.load(Ordering::Relaxed) == 1)
     );
 }
 
