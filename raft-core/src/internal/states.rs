@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::sessions::Sessions;
-use crate::state_machine::ownership::Ownership;
+use crate::state_machine::ownership::{Ownership, Standing};
 use crate::state_machine::{RestoreCheck, StateMachine, StateMachineError};
 use crate::store::ReadOnlySnapshots;
 
@@ -38,7 +38,19 @@ pub fn lacks_records(machine: &dyn StateMachine) -> bool {
 /// with its replica, and has not changed since.
 pub fn place_database(machine: &dyn StateMachine, data_directory: &Path, is_new: bool) {
     if let Some(ownership) = ownership_of(machine) {
-        ownership.place(data_directory.to_owned(), is_new);
+        let standing = if is_new {
+            Standing::New
+        } else {
+            Standing::Unknown
+        };
+        ownership.place(data_directory.to_owned(), standing);
+    }
+}
+
+/// As [`place_database`], if the replica's directory has no data. That does not show where the database is.
+pub fn place_blank_database(machine: &dyn StateMachine, data_directory: &Path) {
+    if let Some(ownership) = ownership_of(machine) {
+        ownership.place(data_directory.to_owned(), Standing::Blank);
     }
 }
 

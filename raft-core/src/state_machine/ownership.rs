@@ -38,7 +38,7 @@ pub(crate) enum Standing {
     /// It may be older than its replica.
     #[default]
     Unknown,
-    /// As `New`. Only release 0.1.8 sends it.
+    /// The replica's directory has no data. So the database is new, unless the machine keeps it elsewhere.
     Blank,
     /// It began with its replica, and has not changed since.
     New,
@@ -71,8 +71,8 @@ struct Facts {
     current: Option<Owner>,
     /// Whether the database is that of an earlier replica, and so counts as having no state.
     is_left_over: bool,
-    /// Whether the database began with its replica, and has not changed since.
-    is_new: bool,
+    /// Never [`Standing::Named`].
+    standing: Standing,
     is_named_alone: bool,
     group: GroupId,
     is_hosted: bool,
@@ -97,10 +97,10 @@ impl Ownership {
     }
 
     /// Notes the facts that a service knows when it has opened the database.
-    pub(crate) fn place(&self, data_directory: PathBuf, is_new: bool) {
+    pub(crate) fn place(&self, data_directory: PathBuf, standing: Standing) {
         let mut facts = self.0.lock();
         facts.data_directory = Some(data_directory);
-        facts.is_new = is_new;
+        facts.standing = standing;
     }
 
     /// Makes this replica the owner from the next transaction on. Fails for the database of a different cluster, group or node.
@@ -202,10 +202,10 @@ impl Ownership {
 
     pub(crate) fn standing(&self) -> Standing {
         let facts = self.0.lock();
-        match (facts.is_named_alone, facts.is_new) {
-            (true, _) => Standing::Named,
-            (false, true) => Standing::New,
-            (false, false) => Standing::Unknown,
+        if facts.is_named_alone {
+            Standing::Named
+        } else {
+            facts.standing
         }
     }
 
@@ -228,7 +228,8 @@ impl Ownership {
             data_directory,
             group: facts.group,
             is_hosted: facts.is_hosted,
-            is_new: facts.is_new,
+            is_new: facts.standing == Standing::New,
+            is_blank: facts.standing == Standing::Blank,
         };
         drop(facts);
         copy.keep(machine.snapshot()?, replaced_at)

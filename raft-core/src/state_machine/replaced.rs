@@ -23,6 +23,8 @@ pub(super) struct DatabaseCopy {
     pub(super) is_hosted: bool,
     /// Whether the database began with its replica.
     pub(super) is_new: bool,
+    /// Whether the replica's directory has no data. The database may be an old one elsewhere, so its copy lasts.
+    pub(super) is_blank: bool,
 }
 
 /// Hashes the bytes that pass through.
@@ -44,7 +46,7 @@ impl DatabaseCopy {
         // A machine may decline until it has its first rows, and must still be able to join.
         let group = self.group;
         let is_declined = matches!(view.body(), Body::Declined(_));
-        if self.is_new && is_declined {
+        if (self.is_new || self.is_blank) && is_declined {
             tracing::info!(%group, "the group's state replaces a new database, of which the state machine declines a copy");
             return Ok(());
         }

@@ -12,7 +12,8 @@ use parking_lot::Mutex;
 use raft_core::host::{GroupInfo, StateMachines};
 use raft_core::id::GroupId;
 use raft_core::internal::states::{
-    lacks_records, place_database, remove_copies_of_new_database, with_stored_first_state,
+    lacks_records, place_blank_database, place_database, remove_copies_of_new_database,
+    with_stored_first_state,
 };
 use raft_core::internal::stores::private_directory;
 use raft_core::store::{file_bytes, sync_directory};
@@ -137,16 +138,24 @@ impl Opening<'_> {
         self.data_directory.join(STATES)
     }
 
-    /// Tells the database that `machine` has just opened whether it is new, and where its copy belongs. Blocks.
-    fn place(&self, machine: &mut dyn StateMachine) -> Result<(), StateMachineError> {
+    /// Tells the database that `machine` has just opened whether it is new, and where its copy belongs. `had_data` says whether a lone
+    /// node's directory had any before. Blocks.
+    fn place(
+        &self,
+        machine: &mut dyn StateMachine,
+        had_data: bool,
+    ) -> Result<(), StateMachineError> {
         let directory = directory_of(self.data_directory, self.group.id);
         let mark = NewMark::of(&directory);
 
-        let is_new = if lacks_records(machine) {
-            mark.is_new(machine, || bytes_within(&directory) == 0)?
-        } else {
+        let is_new = if !lacks_records(machine) {
             mark.remove()?;
             false
+        } else if directory.is_dir() && bytes_within(&directory) == 0 {
+            place_blank_database(machine, self.data_directory);
+            return Ok(());
+        } else {
+            mark.is_new(machine, !had_data)?
         };
         // A lone node may wait long for its peers, and then get a different database. A tenant begins at once, and must be cheap.
         if is_new && self.group.id == GroupId::default() {
@@ -379,9 +388,14 @@ impl StateMachines for Machines {
             runtime: self.0.runtime.as_ref(),
         };
 
+        // After a failed first start, an operator may have moved a database there. A tenant's files are those of an interrupted opening.
+        let had_data = opener.is_on_disk
+            && group.id == GroupId::default()
+            && bytes_within(&directory_of(data_directory, group.id)) > 0;
+
         let opened = (opener.open)(opening).and_then(|(mut machine, view)| {
             if opener.is_on_disk {
-                opening.place(machine.as_mut())?;
+                opening.place(machine.as_mut(), had_data)?;
             }
             Ok((machine, view))
         });

@@ -46,24 +46,21 @@ impl<'a> NewMark<'a> {
         }
     }
 
-    /// Whether the database of `machine`, which has no records, is new. A directory without data counts as one that was just created.
-    /// Blocks.
+    /// Whether the database of `machine`, which has no records, is new. It is `unchanged_since_creation` if nobody can have put a
+    /// different one into the directory after this mark was created. Blocks.
     pub(super) fn is_new(
         &self,
         machine: &mut dyn StateMachine,
-        has_no_data: impl FnOnce() -> bool,
+        unchanged_since_creation: bool,
     ) -> Result<bool, StateMachineError> {
-        if !self.directory.is_dir() {
-            return Ok(false);
-        }
         let stored = match fs::read(&self.path) {
             Ok(stored) => stored,
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                return Err(self.failure("read", &error));
-            }
-            Err(_) if has_no_data() => Vec::new(),
-            Err(_) => return Ok(false),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
+            Err(error) => return Err(self.failure("read", &error)),
         };
+        if stored.is_empty() && !unchanged_since_creation {
+            return Ok(false);
+        }
 
         let line = format!("{HEADER} {}\n", self.fingerprint(machine)?);
         if stored.is_empty() {
@@ -73,7 +70,7 @@ impl<'a> NewMark<'a> {
         Ok(stored == line.as_bytes())
     }
 
-    /// Makes the fingerprint durable. Without it, any database counts as the new one.
+    /// Makes the fingerprint durable.
     pub(super) fn fsync(&self) -> Result<(), StateMachineError> {
         let file = File::options().write(true).open(&self.path);
         file.and_then(|file| file.sync_all())
@@ -203,7 +200,7 @@ mod tests {
             let directory = place.path().join("7");
             let mark = NewMark::of(&directory);
             let mut machine = Rows(directory.join("rows"), shows);
-            let mut is_new = || mark.is_new(&mut machine, || false).unwrap();
+            let mut is_new = || mark.is_new(&mut machine, true).unwrap();
 
             mark.create().unwrap();
             put_rows(&directory, "seed", 1);
@@ -215,19 +212,19 @@ mod tests {
     }
 
     #[test]
-    fn a_database_without_a_mark_is_new_only_if_its_directory_has_no_data() {
+    fn a_database_that_is_found_beside_no_mark_or_an_empty_one_is_not_new() {
         let place = tempfile::tempdir().unwrap();
         let directory = place.path().join("7");
         let mark = NewMark::of(&directory);
         let mut machine = Rows(directory.join("rows"), Shows::Snapshot);
-        assert!(!mark.is_new(&mut machine, || true).unwrap());
-
         put_rows(&directory, "", 1);
-        assert!(!mark.is_new(&mut machine, || false).unwrap());
-        assert!(mark.is_new(&mut machine, || true).unwrap());
+        assert!(!mark.is_new(&mut machine, true).unwrap());
 
-        // The program may create its files later.
-        assert!(mark.is_new(&mut machine, || false).unwrap());
+        // The first opening has failed, and the operator has then moved the database there.
+        mark.create().unwrap();
+        assert!(!mark.is_new(&mut machine, false).unwrap());
+
+        assert!(mark.is_new(&mut machine, true).unwrap());
         let stored = fs::read_to_string(place.path().join("7.new")).unwrap();
         assert_eq!(stored, "raft-new-database 1 snapshot 0 00000000\n");
     }

@@ -197,11 +197,18 @@ fn first_of_group(databases: &[Database], is_tenant: bool) -> Option<Database> {
         return former.last().copied().filter(|_| are_equal(&former));
     }
 
-    // A lone node's database counts as new also if it is elsewhere, and the program has only made a different file beside it.
+    // A database beside an empty directory may be an old one elsewhere, so it counts as new only while no fact contradicts that.
     let of_leader = *databases.last()?;
-    let has_its_size =
-        |other: &Database| other.size().is_some() && other.size() == of_leader.size();
-    (is_tenant || are_equal(databases) || databases.iter().all(has_its_size)).then_some(of_leader)
+    let are_known_new = databases
+        .iter()
+        .all(|database| database.standing == Standing::New);
+    let is_like_it = |other: &Database| {
+        let has_its_size = other.size().is_some() && other.size() == of_leader.size();
+        has_its_size && (are_known_new || other.has_digest_of(of_leader) != Some(false))
+    };
+
+    let is_new_tenant = is_tenant && are_known_new;
+    (is_new_tenant || are_equal(databases) || databases.iter().all(is_like_it)).then_some(of_leader)
 }
 
 impl Undecided {
@@ -369,6 +376,21 @@ mod tests {
 
         let declining = [1, 2, 3].map(|sum| declined().with_digest(1, sum).with(Standing::New));
         assert_eq!(kept(declining), None);
+    }
+
+    #[test]
+    fn an_empty_directory_does_not_let_a_database_elsewhere_be_replaced() {
+        let blank = |size, sum: u8| {
+            bytes(size, sum.into())
+                .with_digest(1, sum.into())
+                .with(Standing::Blank)
+        };
+
+        for kept in [kept, kept_by_tenant] {
+            assert_eq!(kept([blank(9, 1), blank(7, 2), blank(7, 2)]), None);
+            assert_eq!(kept([blank(7, 1), blank(7, 2), blank(7, 2)]), None);
+            assert_eq!(kept([blank(7, 2); 3]), Some([true; 3]));
+        }
     }
 
     #[test]
