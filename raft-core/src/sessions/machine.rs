@@ -110,7 +110,7 @@ impl<M: StateMachine> Sessions<M> {
         let apply = self.keeping.apply;
         let responses = apply(&mut self.machine, &taken, through, &mut self.table)?;
         self.left_at = Some(through);
-        self.meter.set(self.table.usage());
+        self.meter.set(self.table.reading());
         Ok(taken.replies(&responses))
     }
 
@@ -158,7 +158,7 @@ impl<M: DurableSessions> Sessions<M> {
     ) -> Result<Self, StateMachineError> {
         let table = saved::from_records(records)?;
         let meter = SessionMeter::default();
-        meter.set(table.usage());
+        meter.set(table.reading());
         let ownership = machine.ownership();
 
         Ok(Self {
@@ -231,7 +231,7 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
         let mut from = own.bytes(from);
         (self.keeping.restore)(&mut self.machine, &own.meta(meta), &mut from, &table)?;
         self.left_at = self.machine.last_applied();
-        self.meter.set(table.usage());
+        self.meter.set(table.reading());
         self.table = table;
         Ok(())
     }

@@ -23,6 +23,8 @@ pub(super) struct NamedTable {
     names: BTreeMap<u128, SessionId>,
     deadlines: BTreeSet<(ClusterTime, SessionId)>,
     bytes: u64,
+    /// The number of requests without a fingerprint.
+    uncompared: usize,
 }
 
 /// Named requests in the order of the log. A clone shares each chunk until one side changes it.
@@ -63,6 +65,10 @@ impl NamedTable {
         self.bytes
     }
 
+    pub(super) fn has_uncompared(&self) -> bool {
+        self.uncompared > 0
+    }
+
     pub(super) fn requests(&self) -> &NamedRequests {
         &self.requests
     }
@@ -81,6 +87,7 @@ impl NamedTable {
         self.names.insert(named.name, named.id);
         self.deadlines.insert((named.deadline, named.id));
         self.bytes += named.bytes();
+        self.uncompared += usize::from(named.fingerprint == Fingerprint::UNKNOWN);
 
         let chunk = Arc::make_mut(self.requests.0.entry(chunk_of(named.id)).or_default());
         let (Ok(at) | Err(at)) = position(chunk, named.id);
@@ -131,6 +138,7 @@ impl NamedTable {
         self.names.remove(&named.name);
         self.deadlines.remove(&(named.deadline, id));
         self.bytes -= named.bytes();
+        self.uncompared -= usize::from(named.fingerprint == Fingerprint::UNKNOWN);
         Some(named)
     }
 }

@@ -20,6 +20,7 @@ use super::request::{Call, Once};
 use super::{Sequence, SessionId};
 use crate::id::LogIndex;
 use crate::node::SessionUsage;
+use crate::state_machine::meter::Reading;
 use crate::state_machine::{StateHasher, StateMachineError};
 use crate::time::ClusterTime;
 
@@ -294,6 +295,13 @@ impl Table {
             sessions: self.sessions.len() as u64,
             named_requests: self.named.len() as u64,
             named_bytes: self.named.bytes(),
+        }
+    }
+
+    pub(super) fn reading(&self) -> Reading {
+        Reading {
+            usage: self.usage(),
+            has_uncompared_names: self.named.has_uncompared(),
         }
     }
 

@@ -22,15 +22,27 @@ pub struct SessionUsage {
 /// [`Sessions::meter`](crate::sessions::Sessions::meter), and pass it to
 /// [`NodeBuilder::session_meter`](crate::node::NodeBuilder::session_meter). Clones read the same machine.
 #[derive(Clone, Debug, Default)]
-pub struct SessionMeter(Arc<Mutex<SessionUsage>>);
+pub struct SessionMeter(Arc<Mutex<Reading>>);
+
+/// The facts about the tables after the last applied command.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Reading {
+    pub(crate) usage: SessionUsage,
+    /// Whether a named request lacks the fingerprint of its command, as those of the first format do.
+    pub(crate) has_uncompared_names: bool,
+}
 
 impl SessionMeter {
     /// The size of the tables now.
     pub fn usage(&self) -> SessionUsage {
+        self.reading().usage
+    }
+
+    pub(crate) fn reading(&self) -> Reading {
         *self.0.lock()
     }
 
-    pub(crate) fn set(&self, usage: SessionUsage) {
-        *self.0.lock() = usage;
+    pub(crate) fn set(&self, reading: Reading) {
+        *self.0.lock() = reading;
     }
 }

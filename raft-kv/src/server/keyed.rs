@@ -5,13 +5,17 @@
 //!
 //! A server of 0.1.8 that has not heard from every peer uses that name for a *reservation*, a command that changes nothing. It then
 //! applies the write under a second name. So a retry that finds a different command under the first name tries that form.
+//!
+//! A stored write of the first format has only the second name. While the group remembers one, every write takes that form.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::http::{HeaderValue, StatusCode};
 use bytes::Bytes;
 use raft_admin::server::Problem;
-use raft_core::node::Outcome;
+use raft_core::internal::program::may_have_uncompared_names;
+use raft_core::node::{Outcome, ReadMode};
 use raft_core::sessions::{NamedLimits, SessionError};
 use raft_service::NamedRequests;
 use xxhash_rust::xxh3::Xxh3;
@@ -52,10 +56,18 @@ pub(super) async fn execute(
         command,
     };
 
-    if let Some(response) = write.directly().await? {
-        return Ok(response);
-    }
-    if let Some(response) = write.after_reservation().await? {
+    let response = if needs_reservations(service).await? {
+        match write.after_reservation().await? {
+            None => write.directly().await?,
+            response => response,
+        }
+    } else {
+        match write.directly().await? {
+            None => write.after_reservation().await?,
+            response => response,
+        }
+    };
+    if let Some(response) = response {
         return Ok(response);
     }
 
@@ -66,6 +78,20 @@ pub(super) async fn execute(
         "refused",
         &text,
     ))
+}
+
+async fn needs_reservations(service: &Service) -> Result<bool, Problem> {
+    if service.has_left_reservations.load(Ordering::Relaxed) {
+        return Ok(false);
+    }
+
+    // Afterwards this replica has every stored write.
+    service.replica.read_point(ReadMode::Linearizable).await?;
+    let is_needed = may_have_uncompared_names(service.node());
+    service
+        .has_left_reservations
+        .store(!is_needed, Ordering::Relaxed);
+    Ok(is_needed)
 }
 
 impl Write<'_> {
@@ -135,6 +161,7 @@ fn not_reserved(error: SessionError) -> Problem {
 mod tests {
     use std::sync::Arc;
 
+    use raft_core::internal::sim::{Once, Request};
     use raft_core::sessions::Sessions;
     use raft_test_support::{
         Cluster, DistantTransport, cluster_test, known_leader, round_trips, succeeds,
@@ -231,5 +258,23 @@ mod tests {
                 assert_eq!(different, Err(StatusCode::UNPROCESSABLE_ENTITY));
             }
         }
+    }
+
+    #[cluster_test(start_paused = true)]
+    async fn a_stored_write_of_the_first_format_is_recognised_without_a_reservation() {
+        let (_cluster, servers) = servers().await;
+        let node = servers[0].node();
+
+        let command = transaction("Delft").encode().unwrap();
+        let once = Once {
+            token: xxh3_128(&[b"old".as_slice(), &command].concat()),
+            until: node.estimated_time().unwrap().plus(REMEMBERED),
+            sessions_max: 10_000,
+            response_bytes_max: RESPONSE_BYTES_MAX,
+        };
+        let released = Request::Once { once, command }.encode();
+        let first = node.propose(released).await.unwrap().id.index.get();
+
+        assert_eq!(put(&servers[1], "old", "Delft").await, Ok(first));
     }
 }

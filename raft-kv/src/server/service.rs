@@ -1,6 +1,7 @@
 //! The state that all handlers of the HTTP API share.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use axum::http::StatusCode;
 use raft_admin::server::Problem;
@@ -14,6 +15,8 @@ use crate::kv::SharedState;
 pub struct Service {
     pub(super) replica: Replica,
     pub(super) state: SharedState,
+    /// Whether a [keyed](super::keyed) write is known to need no reservation.
+    pub(super) has_left_reservations: AtomicBool,
 }
 
 impl Service {
@@ -23,7 +26,11 @@ impl Service {
     }
 
     pub(super) fn on(replica: Replica, state: SharedState) -> Arc<Self> {
-        Arc::new(Self { replica, state })
+        Arc::new(Self {
+            replica,
+            state,
+            has_left_reservations: AtomicBool::new(false),
+        })
     }
 
     pub(super) fn node(&self) -> &Node {
