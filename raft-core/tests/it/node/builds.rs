@@ -187,13 +187,14 @@ impl Rollout {
         self.becomes_idle().await;
     }
 
-    /// Waits for a comparison that outvotes only this member.
+    /// Waits for a comparison that outvotes only this member. On a store without a directory it stays disputed.
     async fn outvotes(&mut self, node: u64) {
         loop {
             let verification = self.next_comparison().await;
-            let diverged = members_with(Agreement::Diverged, &verification);
-            if !diverged.is_empty() {
-                return assert_eq!(diverged, [node], "{verification}");
+            let with = |agreement| members_with(agreement, &verification);
+            let outvoted = [with(Agreement::Diverged), with(Agreement::Disputed)].concat();
+            if !outvoted.is_empty() && !with(Agreement::Agrees).is_empty() {
+                return assert_eq!(outvoted, [node], "{verification}");
             }
         }
     }
