@@ -1,11 +1,13 @@
 //! The gates of a rolling upgrade stop a release whose migration fails, and let its fix pass.
 
+use std::io::Read;
 use std::process::Output;
 
 use axum::Router;
 use axum::http::Request;
+use raft_core::{SnapshotView, StateMachineError, TypedStateMachine};
 use raft_service::testing::{Build, TestCluster};
-use raft_service::{EntryMeta, Group, Problem, Replicated, Service};
+use raft_service::{EntryMeta, Group, Problem, Service};
 use raft_sqlite::include_dir::{Dir, DirEntry, File};
 use raft_sqlite::rusqlite::Connection;
 use raft_sqlite::rusqlite::functions::FunctionFlags;
@@ -82,21 +84,30 @@ async fn a_node_passes_no_gate_while_its_migration_runs() {
 
 #[tokio::test]
 async fn a_migration_that_waits_for_the_last_member_counts_only_then() {
-    /// Stands for release 0.1.3, which understands no migration.
-    #[derive(Default, Serialize, Deserialize)]
-    struct Former {}
+    /// Stands for a program that understands no migration. It declines snapshots, so the group stores no state of it.
+    struct Former;
 
-    impl Replicated for Former {
+    impl TypedStateMachine for Former {
         type Command = Sql;
         type Response = Result<(), Rejection>;
 
         fn apply(&mut self, _: EntryMeta, _: Sql) -> Self::Response {
             Ok(())
         }
+
+        fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+            Ok(SnapshotView::declined("it has no state"))
+        }
+
+        fn restore(&mut self, _: &mut dyn Read) -> Result<(), StateMachineError> {
+            Ok(())
+        }
     }
 
-    let former =
-        Build::new(|| Service::one_group("test", Group::in_memory(Former::default), Router::new()));
+    let former = Build::new(|| {
+        let group = Group::of_machine(|_| Ok((Former, ())));
+        Service::one_group("test", group, Router::new())
+    });
     let mut cluster = TestCluster::start(3, &former).await.unwrap();
 
     let failing = lone(&[("1_wrong.sql", "DROP TABLE missing")]);
