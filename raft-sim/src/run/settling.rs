@@ -1,7 +1,5 @@
 //! After the last fault and without any request, every group becomes complete, and every host idle.
 
-use std::collections::BTreeMap;
-
 use raft_core::host::HostStatus;
 use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::sim::comparison_due;
@@ -139,13 +137,13 @@ fn force_heartbeats(cluster: &mut Cluster) -> CheckResult {
     }
     cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
 
-    // The schedule may begin a comparison at any time.
-    let compared_now = comparisons(cluster);
-    let is_undisturbed = |group| compared.get(group) == compared_now.get(group);
+    // The schedule may begin a comparison at any time, and its fsyncs count for every group of the host.
+    if comparisons(cluster) != compared {
+        return Ok(());
+    }
     let after = facts(cluster, &idle);
-    let mut pairs = before.iter().zip(&after);
-    match pairs.find(|(old, new)| old != new && is_undisturbed(&old.0)) {
-        Some(((_, old), (_, new))) => broken(
+    match before.iter().zip(&after).find(|(old, new)| old != new) {
+        Some((old, new)) => broken(
             "a forced heartbeat changes nothing",
             format!("{old}; then {new}"),
         ),
@@ -153,15 +151,13 @@ fn force_heartbeats(cluster: &mut Cluster) -> CheckResult {
     }
 }
 
-/// The entries of comparisons that the replicas of each group have written.
-fn comparisons(cluster: &Cluster) -> BTreeMap<GroupId, u64> {
+/// The entries of comparisons that the replicas of all groups have written.
+fn comparisons(cluster: &Cluster) -> u64 {
     let groups = cluster.groups();
-    groups
-        .map(|group| (group.id, group.healings.entries_written))
-        .collect()
+    groups.map(|group| group.healings.entries_written).sum()
 }
 
-fn facts(cluster: &Cluster, groups: &[GroupId]) -> Vec<(GroupId, String)> {
+fn facts(cluster: &Cluster, groups: &[GroupId]) -> Vec<String> {
     let groups = cluster.groups().filter(|group| groups.contains(&group.id));
     let facts = groups
         .flat_map(|group| group.nodes.values())
@@ -179,11 +175,10 @@ fn facts(cluster: &Cluster, groups: &[GroupId]) -> Vec<(GroupId, String)> {
                 status.applied,
             );
             let syncs = node.disk.durable().stamp.syncs;
-            let fact = format!(
+            Some(format!(
                 "group {} on host {} has {own:?} after {syncs} fsyncs, and knows {peers:?}",
                 node.group, node.id
-            );
-            Some((node.group, fact))
+            ))
         });
     facts.collect()
 }
