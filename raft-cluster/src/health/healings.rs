@@ -60,7 +60,7 @@ fn shell_word(text: &str) -> String {
     }
 }
 
-/// What happens to a member whose state differs. `report` is its own.
+/// Describes the next step for a member whose state differs, from the `report` of that member.
 pub(super) fn outlook(report: Option<&NodeReport>) -> String {
     if report.is_some_and(|report| report.is_healing) {
         return "it is being healed, so wait".to_owned();

@@ -28,7 +28,7 @@ pub(crate) struct Capabilities {
     pub(crate) is_on_disk: bool,
     /// Set if the machine's database may have data from before its replica.
     pub(crate) ownership: Option<Arc<Ownership>>,
-    /// Whether the machine makes its state anew at each start, and wants that of the first leader stored instead.
+    /// Whether the log stores the initial state of the first leader, because the machine computes its own at each start.
     pub(crate) stores_first_state: bool,
     /// Set if the machine has sessions.
     pub(crate) replay: Option<BeginReplay>,
