@@ -108,7 +108,6 @@
 //! | recover from a lost quorum | [`recover`] |
 //! | run many groups in one process | [`host`] |
 //! | write a store or a transport | [`store`], [`transport`], [`wire`] |
-//! | run the protocol without threads or IO | [`consensus`] |
 //!
 //! The manual is the folder `docs` of the repository. Begin with `docs/start/getting-started.md`;
 //! `docs/internals/architecture.md` follows a write through the code. The documentation search also knows the names
