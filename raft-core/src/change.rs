@@ -21,6 +21,8 @@ use crate::membership::{Goal, Member, Membership, Priority};
 /// The last voter that can serve does not leave at all, for example while the others wait for an upgrade. A change that leaves
 /// only voters without a state is rejected, even if the voter that leaves is dead.
 ///
+/// A member that answers the leader gets a new address only if it is reached there: see [`ChangeError::StillAnswers`].
+///
 /// A change is rejected if the running voters could not commit after it. While a change waits for a new voter,
 /// the [membership](Membership::goal) shows its goal. It is aborted when it has made no progress for 1,000
 /// election timeouts. It is also aborted by a change that removes a voter that does not answer, or that only removes such members.
@@ -31,6 +33,8 @@ pub struct MembershipChange {
     unchanged_since: Option<LogId>,
     kind: Kind,
     pub(crate) accepts_loss: bool,
+    /// The members that the leader has reached at the new address that this change gives them.
+    pub(crate) reached: Vec<NodeId>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -75,6 +79,19 @@ pub enum ChangeError {
     /// An address is malformed, too long, or the address of a different member.
     #[error(transparent)]
     InvalidAddress(AddressError),
+    /// The member still answers the leader, and nothing or a different process answers at its new address. With that address,
+    /// the group would lose the member, or give its place to that process.
+    #[error(
+        "node {node} still answers, but not at {address}: check that address. If a different machine is to take the place of \
+         node {node}, stop the old one first. If it is a further member, give it an ID of its own"
+    )]
+    #[non_exhaustive]
+    StillAnswers {
+        /// The member.
+        node: NodeId,
+        /// The address that the change would give it.
+        address: String,
+    },
     /// The voters that are running would not form a quorum of the new membership. A voter that is removed and
     /// added in one change counts only after the change is committed.
     #[error(
@@ -181,7 +198,7 @@ impl MembershipChange {
         self
     }
 
-    /// Changes the address of a member.
+    /// Changes the address of a member. One that still answers the leader must be [reached there](ChangeError::StillAnswers).
     ///
     /// A change that only sets addresses is accepted while a different one is in progress, unless that removes one of these
     /// members or is in its joint step. It takes effect at once, but its caller gets the outcome of the other change.
@@ -247,6 +264,24 @@ impl MembershipChange {
     pub(crate) fn removes_any(&self, is_meant: impl Fn(NodeId) -> bool) -> bool {
         let removes = |step: &Step| matches!(step, Step::Remove(node) if is_meant(*node));
         self.steps.iter().any(removes)
+    }
+
+    /// The members of `current` that this change moves to an address at which the leader has not reached them, with that address.
+    /// A member that the change removes and adds again is a new one.
+    pub(crate) fn unchecked_moves<'a>(
+        &'a self,
+        current: &Membership,
+    ) -> impl Iterator<Item = (NodeId, &'a str)> {
+        let moves = self.steps.iter().filter_map(|step| match step {
+            Step::SetAddress(node, address) => Some((*node, address.as_str())),
+            _ => None,
+        });
+        moves.filter(|(node, address)| {
+            let member = current.members().get(node);
+            member.is_some_and(|member| member.address != *address)
+                && !self.reached.contains(node)
+                && !self.removes_any(|removed| removed == *node)
+        })
     }
 
     /// Checks that the change does not make `current` grow beyond `members_max`. The time does not depend on the excess.

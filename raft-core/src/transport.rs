@@ -10,6 +10,8 @@
 //! - Let `stop` return promptly, even if a peer does not answer.
 //! - Return `AddressForm::HostPort` from `address_form` if the addresses are `HOST:PORT`. Before you report a member's new address,
 //!   check that no different process answers at the address from `set_members`.
+//! - If you reject a node for its later recovery epoch, call [`Inbox::later_epoch`], and take this node's own epoch from
+//!   [`Inbox::identity`].
 //! - If you keep messages in order, say so in `TransportBackend::delivery` of `raft-conformance`, and the suite tests it.
 //!
 //! A transport serves only lone nodes until it implements [`Transport::start_host`] and [`Transport::send_envelope`]. A host sends
@@ -20,11 +22,13 @@ mod host;
 mod inbox;
 mod incoming;
 mod outgoing;
+mod probe;
 
 pub use host::{Envelope, HOST_MESSAGE_BYTES_MAX, HostIdentity};
 pub use inbox::{Inbound, Inbox, InboxReceiver, Stopped};
 pub use incoming::{IncomingSnapshot, SnapshotReceiver};
 pub use outgoing::{OutboundSnapshot, SnapshotPart, SnapshotParts};
+pub use probe::AddressProbe;
 
 use std::io;
 
@@ -109,6 +113,15 @@ pub trait Transport: Send + Sync + 'static {
         let _ = configured;
     }
 
+    /// Finds out whether a running member is reached at a new address, before a membership change gives it that address.
+    /// Never waits, and confirms or drops `probe` within the time that connecting may take. May be called on any thread.
+    ///
+    /// By default nothing is confirmed, so a member gets a new address only while it is stopped, or by
+    /// [stating it](Inbox::address_stated).
+    fn probe_address(&self, probe: AddressProbe) {
+        drop(probe);
+    }
+
     /// The form of the addresses that the transport dials. The node rejects a new address of a different form.
     fn address_form(&self) -> AddressForm {
         AddressForm::Opaque
@@ -186,6 +199,10 @@ impl Transport for Box<dyn Transport> {
 
     fn set_fallback_addresses(&self, configured: &[Peer]) {
         (**self).set_fallback_addresses(configured);
+    }
+
+    fn probe_address(&self, probe: AddressProbe) {
+        (**self).probe_address(probe);
     }
 
     fn address_form(&self) -> AddressForm {

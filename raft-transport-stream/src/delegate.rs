@@ -12,7 +12,7 @@ macro_rules! delegate_transport {
             use raft_core::membership::Peer;
             use raft_core::message::Message;
             use raft_core::transport::{
-                Envelope, HostIdentity, Inbox, OutboundSnapshot, Transport,
+                AddressProbe, Envelope, HostIdentity, Inbox, OutboundSnapshot, Transport,
             };
 
             impl Transport for $transport {
@@ -42,6 +42,10 @@ macro_rules! delegate_transport {
 
                 fn set_fallback_addresses(&self, configured: &[Peer]) {
                     self.shared.set_fallback_addresses(configured);
+                }
+
+                fn probe_address(&self, probe: AddressProbe) {
+                    self.shared.probe_address(probe);
                 }
 
                 fn address_form(&self) -> AddressForm {

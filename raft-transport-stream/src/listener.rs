@@ -375,7 +375,7 @@ impl IncomingStreams {
             let text = format!("a message for group {}", message.group);
             return Err(LinkError::refused(RefusalReason::WrongGroup, &text));
         }
-        if self.context.is_host {
+        if self.context.is_host || link.is_of_former_epoch() {
             // The replica may have been removed or replaced since the handshake.
             handshake::answer_in_group(&self.context, hello)?;
         }

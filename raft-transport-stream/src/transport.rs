@@ -13,7 +13,8 @@ use raft_core::internal::tasks::keep_running;
 use raft_core::membership::Peer;
 use raft_core::message::Message;
 use raft_core::transport::{
-    Envelope, HOST_MESSAGE_BYTES_MAX, HostIdentity, Inbox, OutboundSnapshot, Transport,
+    AddressProbe, Envelope, HOST_MESSAGE_BYTES_MAX, HostIdentity, Inbox, OutboundSnapshot,
+    Transport,
 };
 use raft_core::wire::Lane;
 use tokio::runtime::Handle;
@@ -185,7 +186,7 @@ impl Transport for StreamTransport {
 
     fn send(&self, to: &Peer, message: Message) {
         if let State::Running(running) = &mut *self.state() {
-            running.send(to, running.context.local.epoch, message);
+            running.send(to, running.context.identity().epoch, message);
         }
     }
 
@@ -208,9 +209,17 @@ impl Transport for StreamTransport {
         }
     }
 
+    fn probe_address(&self, probe: AddressProbe) {
+        if let State::Running(running) = &*self.state() {
+            let context = Arc::clone(&running.context);
+            let probing = async move { context.probe_address(probe).await };
+            running.context.tasks.spawn(probing);
+        }
+    }
+
     fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {
         if let State::Running(running) = &*self.state() {
-            let replica = (running.context.local, running.context.inbox.clone());
+            let replica = (running.context.identity(), running.context.inbox.clone());
             running.send_snapshot(replica, to, snapshot);
         }
     }

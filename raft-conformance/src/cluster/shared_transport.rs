@@ -7,7 +7,9 @@ use raft_core::Identity;
 use raft_core::address::AddressForm;
 use raft_core::membership::Peer;
 use raft_core::message::Message;
-use raft_core::transport::{Envelope, HostIdentity, Inbox, OutboundSnapshot, Transport};
+use raft_core::transport::{
+    AddressProbe, Envelope, HostIdentity, Inbox, OutboundSnapshot, Transport,
+};
 
 pub(super) struct SharedTransport(pub(super) Arc<dyn Transport>);
 
@@ -42,6 +44,10 @@ impl Transport for SharedTransport {
 
     fn address_form(&self) -> AddressForm {
         self.0.address_form()
+    }
+
+    fn probe_address(&self, probe: AddressProbe) {
+        self.0.probe_address(probe);
     }
 
     fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {

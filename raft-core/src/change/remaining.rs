@@ -41,6 +41,7 @@ impl MembershipChange {
                 unchanged_since: self.unchanged_since.or(Some(at)),
                 kind: super::Kind::Steps,
                 accepts_loss: self.accepts_loss,
+                reached: Vec::new(),
             }),
         }
     }

@@ -10,7 +10,7 @@ use super::reasons::{LeadershipReason, Obstacle};
 use crate::change::ChangeError;
 use crate::entry::Entries;
 use crate::hard_state::HardState;
-use crate::id::{ChainLink, FoundingId, Incarnation, LogId, LogIndex, NodeId, Term};
+use crate::id::{ChainLink, FoundingId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::membership::Membership;
 use crate::message::{ForwardId, Message, ReadId};
 use crate::snapshot::SnapshotMeta;
@@ -238,6 +238,8 @@ pub struct Write {
     pub append: Entries,
     /// Record that the repair of rebuilt stores is over ([`crate::FormerIncarnations::is_repaired`]).
     pub repaired: bool,
+    /// Store this recovery epoch in the node's identity. Later writes must not reach the disk before it.
+    pub epoch: Option<RecoveryEpoch>,
     /// Record why the node stops to protect its data ([`crate::store::ProtectiveStop`]). The core never sets
     /// this: the node adds it when it stops.
     pub protective_stop: Option<String>,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::change::MembershipChange;
 use crate::config::Config;
 use crate::entry::{Entry, Proposal};
-use crate::id::{LogId, LogIndex, NodeId, Term};
+use crate::id::{LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::message::{Message, ReadId};
 use crate::snapshot::SnapshotMeta;
 
@@ -134,6 +134,8 @@ pub enum Event {
         /// The new address.
         address: String,
     },
+    /// The group was recovered into this epoch, and this node, which has no data, joins it.
+    EpochJoined(RecoveryEpoch),
     /// The settings were changed. They must be [valid](Config::validate), and every
     /// [change](Config::changes_to) must be one that needs no restart.
     ConfigChanged(Box<Config>),

@@ -342,6 +342,7 @@ fn only_appends(write: &Write) -> bool {
             truncate_from: None,
             purge_through: None,
             repaired: false,
+            epoch: None,
             protective_stop: None,
         }
     )

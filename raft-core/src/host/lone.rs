@@ -165,8 +165,8 @@ impl<H> NodeBuilder<H> {
 
     /// The recovery epoch of the group that a new node joins. Default: zero, for a group that was never
     /// recovered from the loss of its quorum. Used only on stores that hold nothing, or only an initial
-    /// membership of an earlier epoch. If it is not zero, an initial membership is not stored. A node that is
-    /// started without it [learns it](Node::later_epoch) from the group.
+    /// membership of an earlier epoch. If it is not zero, an initial membership is not stored. Rarely needed,
+    /// because a node without data learns the epoch from the group.
     pub fn recovery_epoch(mut self, epoch: RecoveryEpoch) -> Self {
         self.parts.spec.epoch = epoch;
         self

@@ -16,7 +16,7 @@ use crate::id::{ClusterId, GroupId, NodeId, RecoveryEpoch};
 use crate::membership::Peer;
 use crate::message::Message;
 use crate::transport::{
-    Envelope, HostIdentity, Inbox, OutboundSnapshot, SnapshotReceiver, Transport,
+    AddressProbe, Envelope, HostIdentity, Inbox, OutboundSnapshot, SnapshotReceiver, Transport,
 };
 
 /// Connects nodes of one process, and can disconnect them: for tests, for benchmarks without a network, and
@@ -78,7 +78,7 @@ struct Attached {
     port: u64,
     cluster: ClusterId,
     /// `None` for a host.
-    replica: Option<Family>,
+    lone: Option<Identity>,
     inbox: Inbox,
     runtime: Handle,
 }
@@ -172,7 +172,7 @@ impl Transport for NetworkTransport {
     /// `InvalidInput` if `local` is the identity of another node, or outside a tokio runtime.
     fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()> {
         let node = HostIdentity::new(local.cluster, local.node);
-        self.attach(node, Some((local.group, local.epoch)), inbox)
+        self.attach(node, Some(local), inbox)
     }
 
     fn start_host(&self, local: HostIdentity, inbox: Inbox) -> io::Result<()> {
@@ -185,6 +185,11 @@ impl Transport for NetworkTransport {
 
     fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {
         self.stream(to.id, None, snapshot);
+    }
+
+    /// This network finds a node by its ID, at any address.
+    fn probe_address(&self, probe: AddressProbe) {
+        probe.confirm();
     }
 
     fn send_envelope(&self, to: &Peer, envelope: Envelope) {
@@ -222,7 +227,7 @@ impl NetworkTransport {
         self.port.load(Ordering::Acquire)
     }
 
-    fn attach(&self, local: HostIdentity, replica: Option<Family>, inbox: Inbox) -> io::Result<()> {
+    fn attach(&self, local: HostIdentity, lone: Option<Identity>, inbox: Inbox) -> io::Result<()> {
         if local.node != self.id {
             let (own, other) = (self.id, local.node);
             let text = format!("the transport of node {own} was given to node {other}");
@@ -235,7 +240,7 @@ impl NetworkTransport {
         let attached = Attached {
             port,
             cluster: local.cluster,
-            replica,
+            lone,
             inbox,
             runtime,
         };
@@ -257,10 +262,10 @@ impl NetworkTransport {
         let state = self.switch.read();
         let route = state.route(self.id, self.port(), to);
         let is_delivered = route.is_ok_and(|(sender, receiver)| {
-            let Some(family @ (_, epoch)) = family.or(sender.replica) else {
+            let Some(family @ (_, epoch)) = family.or(sender.family()) else {
                 return false;
             };
-            match (sender.replica, receiver.replica) {
+            match (sender.lone, receiver.lone) {
                 (None, None) => {
                     !state.loses(&message) && receiver.inbox.try_deliver_envelope(epoch, message)
                 }
@@ -278,10 +283,10 @@ impl NetworkTransport {
         let state = self.switch.read();
         let route = state.route(self.id, self.port(), to);
         let is_delivered = route.is_ok_and(|(sender, receiver)| {
-            if receiver.replica.is_some() {
+            if receiver.lone.is_some() {
                 sender.inbox.lone_node(to);
             }
-            receiver.replica.is_none() && receiver.inbox.try_host_message(self.id, data)
+            receiver.lone.is_none() && receiver.inbox.try_host_message(self.id, data)
         });
         self.switch.count(is_delivered);
     }
@@ -292,7 +297,7 @@ impl NetworkTransport {
         let Some(sender) = self.switch.read().attached_at(from, port).cloned() else {
             return; // The sender has stopped and needs no outcome.
         };
-        let Some((family, inbox)) = replica.or(sender.replica.zip(Some(sender.inbox))) else {
+        let Some((family, inbox)) = replica.or(sender.family().zip(Some(sender.inbox))) else {
             return;
         };
         let (term, last) = (snapshot.term, snapshot.meta.id());
@@ -312,9 +317,15 @@ impl NetworkTransport {
 }
 
 impl Attached {
+    /// The current family of a lone node. `None` for a host.
+    fn family(&self) -> Option<Family> {
+        let identity = self.inbox.identity(self.lone?);
+        Some((identity.group, identity.epoch))
+    }
+
     /// The inbox of the replica that hears this family. One of an earlier epoch is told what a handshake would tell it.
     fn inbox_of(&self, (group, epoch): Family) -> Option<Cow<'_, Inbox>> {
-        let (own, inbox) = match self.replica {
+        let (own, inbox) = match self.family() {
             Some((own, own_epoch)) => {
                 (own == group).then_some((own_epoch, Cow::Borrowed(&self.inbox)))?
             }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::backup::{BackupRejection, ForeignBackup};
+use crate::change::ChangeError;
 use crate::config::ConfigError;
 use crate::consensus::{ChangeRefusal, Fault, RecoveryError, Refusal, TransferError};
 use crate::hard_state::Identity;
@@ -442,6 +443,26 @@ pub enum ChangeMembershipError {
         /// The new voter.
         node: NodeId,
     },
+}
+
+impl ChangeMembershipError {
+    /// Whether the same change may succeed if it is requested again, here later or at the leader. Repeat it with
+    /// [`ensure_membership`](super::Node::ensure_membership), because a change that has begun may be complete by then.
+    ///
+    /// `false` if the change itself is wrong, if it was aborted, or if somebody must act first, for example by starting a voter.
+    pub fn is_retryable(&self) -> bool {
+        use ChangeError::{InProgress, Joint};
+        matches!(
+            self,
+            Self::LeadershipLost { .. }
+                | Self::Stopped(_)
+                | Self::Refused(
+                    ChangeRefusal::NotLeader(_)
+                        | ChangeRefusal::NotReady
+                        | ChangeRefusal::Invalid(InProgress { .. } | Joint)
+                )
+        )
+    }
 }
 
 /// The reason why a leadership transfer is not known to have succeeded.

@@ -11,9 +11,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::backup::BackupDescription;
 use super::clock::Clock;
-use super::error::{
-    ChangeMembershipError, ReadError, SnapshotError, StopReason, TransferLeadershipError,
-};
+use super::error::{ReadError, SnapshotError, StopReason, TransferLeadershipError};
 use super::events::{EVENTS_MAX, EventStream, NodeEvent, Signals};
 use super::program::HookSlot;
 use super::replica::published::{DELEGATED, Published};
@@ -28,11 +26,10 @@ use super::status::Status;
 use super::watched::Watched;
 use super::workers::loan::Loan;
 use super::workers::shared_replay::Replays;
-use crate::change::MembershipChange;
 use crate::config::{Config, SettingChange};
 use crate::consensus::{Leadership, TransferTarget};
 use crate::hard_state::Identity;
-use crate::id::{FoundingId, LogId, LogIndex, NodeId, RecoveryEpoch};
+use crate::id::{FoundingId, LogIndex, NodeId, RecoveryEpoch};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::CommandVersions;
 use crate::state_machine::meter::SessionMeter;
@@ -131,7 +128,10 @@ impl Node {
 
     /// Cluster, group, node, incarnation and recovery epoch.
     pub fn identity(&self) -> Identity {
-        self.shared.identity
+        let started = self.shared.identity;
+        let joined = self.shared.published.later_epoch.get();
+        let epoch = joined.unwrap_or(started.epoch);
+        Identity { epoch, ..started }
     }
 
     /// The address at which the transport listens, with the port that the system chose. `None` if it has
@@ -404,26 +404,6 @@ impl Node {
         Ok((description, data))
     }
 
-    /// Changes the membership, and returns the entry of the final membership when that is committed. Only
-    /// the leader does this; a later leader completes the change.
-    ///
-    /// New voters are learners until they have the log, and a working voter leaves only when they have applied it. So a new voter that
-    /// cannot be reached, or whose state machine hangs, delays the change: abort it with [`MembershipChange::abort`]. New addresses must have the transport's
-    /// [form](crate::address::AddressForm).
-    ///
-    /// # Errors
-    /// [`ChangeMembershipError`]. It says whether the change has begun.
-    #[doc(alias("propose_conf_change", "ProposeConfChange", "reconfigure"))]
-    pub async fn change_membership(
-        &self,
-        change: MembershipChange,
-    ) -> Result<LogId, ChangeMembershipError> {
-        let (reply, answer) = oneshot::channel();
-        self.ask(Request::Change(change, reply), answer)
-            .await
-            .unwrap_or_else(|reason| Err(ChangeMembershipError::Stopped(reason)))
-    }
-
     /// Transfers the leadership, and returns the new leader when it leads (thesis §3.10). The target has one
     /// election timeout to catch up and find a quorum, and another to be elected. Proposals are rejected during
     /// that second phase, and accepted again if the transfer fails.
@@ -473,10 +453,9 @@ impl Node {
         self.shared.signals.stopped().await
     }
 
-    /// Resolves when this node has no data, and a node of a later recovery epoch has dialed it: the group was
-    /// recovered at some time (see `docs/operate/recover.md`), and this disk is new. Shut the node down, and
-    /// start it on the same stores with [that epoch](super::NodeBuilder::recovery_epoch). It then gets its data
-    /// like any member with an empty disk. For a node that has data, this resolves only when the node stops.
+    /// Resolves when this lone node has joined a later recovery epoch, with that epoch. A node does so by itself if it has no data,
+    /// and its group was recovered at some time (see `docs/operate/recover.md`). For any other node, this resolves only when the
+    /// node stops.
     ///
     /// # Errors
     /// The reason why the node stopped, if the node stops before.

@@ -36,6 +36,8 @@ struct Lanes {
     bulk_bytes_max: AtomicU32,
     groups: RwLock<Recipients>,
     is_new_to_network: AtomicBool,
+    /// The recovery epoch that a lone node has joined since its start, or zero.
+    joined_epoch: AtomicU64,
 }
 
 type Recipients = BTreeMap<GroupId, Arc<Recipient>>;
@@ -187,6 +189,7 @@ impl Inbox {
             bulk_bytes_max: AtomicU32::new(bytes_max),
             groups: RwLock::default(),
             is_new_to_network: AtomicBool::new(false),
+            joined_epoch: AtomicU64::new(0),
         });
         let receiver = InboxReceiver {
             control: control_receiver,
@@ -348,10 +351,26 @@ impl Inbox {
     }
 
     /// Tells the node that a node of its cluster and group has dialed it, and was rejected because it has this
-    /// later recovery epoch. A node without data can then [join that epoch](crate::node::Node::later_epoch).
+    /// later recovery epoch. A node without data then joins that epoch, which changes its [identity](Inbox::identity).
     pub fn later_epoch(&self, epoch: RecoveryEpoch) {
         // If the lane is full, this is lost. The other node dials again.
         self.hint(Inbound::LaterEpoch(epoch));
+    }
+
+    /// The current identity of the lone node whose transport was started as `started`. The two differ only after the node has
+    /// joined a [later recovery epoch](Inbox::later_epoch). Use this one in each handshake, and close connections that were made
+    /// with an earlier one.
+    pub fn identity(&self, started: Identity) -> Identity {
+        let joined = RecoveryEpoch::new(self.lanes.joined_epoch.load(Ordering::Relaxed));
+        let epoch = joined.max(started.epoch);
+        Identity { epoch, ..started }
+    }
+
+    /// Changes the lone node's [identity](Inbox::identity). For the node, and for tests of transports.
+    #[doc(hidden)]
+    pub fn join_epoch(&self, epoch: RecoveryEpoch) {
+        let joined = &self.lanes.joined_epoch;
+        joined.store(epoch.get(), Ordering::Relaxed);
     }
 
     /// Tells the node that the receiver of a snapshot has confirmed `confirmed` bytes of it, more than

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::reload::{Reloaded, reload};
 use raft_core::consensus::TransferTarget;
-use raft_core::id::{GroupId, RecoveryEpoch};
+use raft_core::id::GroupId;
 use raft_core::internal::cluster::StateRepair;
 use raft_core::{Config, Node, ReadMode, StopReason};
 
@@ -25,8 +25,6 @@ pub(super) enum Instance {
 pub(super) enum Cause {
     /// The service was told to stop, or its host has stopped.
     Stop,
-    /// The node has no data, and its cluster has this recovery epoch.
-    LaterEpoch(RecoveryEpoch),
     NodeStopped(StopReason),
     /// A peer has shown that this program misreads the data.
     WrongProgram(Failure),
@@ -51,10 +49,7 @@ impl Instance {
 
     async fn watch(&self) -> Cause {
         match self {
-            Self::Node(node) => match node.later_epoch().await {
-                Ok(epoch) => Cause::LaterEpoch(epoch),
-                Err(reason) => Cause::NodeStopped(reason),
-            },
+            Self::Node(node) => Cause::NodeStopped(node.stopped().await),
             Self::Host(replicas, tuning) => {
                 // Both end with the host.
                 tokio::select! {
@@ -119,7 +114,6 @@ impl Instance {
         stopped.or_fail(|| format!("node {} did not stop cleanly", config.id))?;
 
         match cause {
-            Cause::LaterEpoch(epoch) => Err(End::LaterEpoch(epoch)),
             Cause::WrongProgram(failure) => Err(End::Failed(failure)),
             Cause::Stop | Cause::NodeStopped(_) => Ok(()),
         }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_backends::OpenError;
-use raft_core::id::RecoveryEpoch;
 use raft_core::internal::cluster::{BadState, REPAIRS_MAX, StateRepair};
 use raft_core::internal::stores::without_remedy;
 use raft_core::store::StoreError;
@@ -25,8 +24,6 @@ pub(super) enum End {
     CorruptStores(String),
     /// Only the state is corrupt or lost.
     CorruptState(StateRepair),
-    /// The node has no data, and its cluster has this recovery epoch.
-    LaterEpoch(RecoveryEpoch),
 }
 
 /// The repairs of a node's state, across its starts.
@@ -53,14 +50,6 @@ impl End {
                 tracing::warn!("node {}: {repair}", config.id);
                 await_closed(config).await;
                 repairs.prepare(repair, config)
-            }
-            Self::LaterEpoch(later) => {
-                tracing::info!(
-                    "node {} starts again, to join recovery epoch {later}",
-                    config.id
-                );
-                await_closed(config).await;
-                Ok(())
             }
         }
     }

@@ -8,7 +8,6 @@ use axum::Router;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::http::HttpLimits;
 use raft_admin::signals::stop_signal;
-use raft_core::id::RecoveryEpoch;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
@@ -73,7 +72,6 @@ struct Lasting<'a> {
     reloads: Reloads,
     limits: watch::Sender<HttpLimits>,
     port: SharedPort,
-    epoch: RecoveryEpoch,
     handles: Option<Attachment>,
     repairs: StateRepairs,
 }
@@ -190,13 +188,12 @@ impl<'a> Runtime<'a> {
             reloads,
             limits: watch::Sender::default(),
             port: SharedPort::default(),
-            epoch: RecoveryEpoch::default(),
             handles: None,
             repairs: StateRepairs::default(),
         };
         let mut retries = Retries::default();
 
-        // Only a full disk is retried without limit: the number of repairs is bounded, and each recovery epoch is joined once.
+        // Only a full disk is retried without limit: the number of repairs is bounded.
         loop {
             let served = self.serve_once(&file, &mut lasting, told_to_stop.as_mut());
             let served = Box::pin(served).await;
@@ -213,9 +210,6 @@ impl<'a> Runtime<'a> {
                 continue;
             }
 
-            if let End::LaterEpoch(later) = end {
-                lasting.epoch = later;
-            }
             end.repair(&file.config, &mut lasting.repairs).await?;
             // The file may have changed since the start. If it cannot be used now, the former settings stay.
             file = self.read(path).unwrap_or(file);
@@ -252,7 +246,6 @@ impl<'a> Runtime<'a> {
             api: &api,
             port: &mut lasting.port,
             history,
-            epoch: lasting.epoch,
             bad_state: lasting.repairs.awaited.take(),
             handles: &mut lasting.handles,
         };

@@ -37,8 +37,6 @@ pub(super) struct Start<'a> {
     pub(super) api: &'a Api,
     pub(super) port: &'a mut SharedPort,
     pub(super) history: History<'a>,
-    /// The recovery epoch that the node has learnt from its cluster.
-    pub(super) epoch: RecoveryEpoch,
     /// Set if the node is to run without its application, until it has a replacement for this state.
     pub(super) bad_state: Option<BadState>,
     pub(super) handles: &'a mut Option<Attachment>,
@@ -185,7 +183,7 @@ impl Start<'_> {
         let mut builder = Node::builder_boxed(config.id, stores, transport, machine)
             .cluster(ClusterId::from_name(&config.cluster))
             .config(config.raft.tuning.clone())
-            .recovery_epoch(self.epoch.max(RecoveryEpoch::new(config.recovery_epoch)));
+            .recovery_epoch(RecoveryEpoch::new(config.recovery_epoch));
         if let Some(members) = config.membership()? {
             builder = builder.initial_membership(members);
         }

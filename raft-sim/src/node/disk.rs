@@ -108,6 +108,8 @@ impl Hash for Disk {
                 purge_through,
                 append,
                 repaired,
+                // Only a message of a later epoch leads to this, and the simulated network carries none.
+                epoch: _,
                 protective_stop: _,
             } = write;
             (hard_state, truncate_from, purge_through, append, repaired).hash(state);

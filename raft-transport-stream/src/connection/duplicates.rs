@@ -4,8 +4,7 @@
 //! acknowledged write could exist only on the copy, and be lost with it. So a process that states a new address
 //! is heard only if no different process answers at the member's known address.
 
-use raft_core::Identity;
-use raft_core::id::NodeId;
+use raft_core::transport::AddressProbe;
 use raft_core::wire::{Hello, Lane, RefusalReason};
 use tokio::time::{Instant, timeout};
 
@@ -39,7 +38,8 @@ impl Context {
         let mut dispute = contact.dispute.lock().await;
         let (rivals, lasts) = (contact.rivals_of(claimed), self.config.idle_timeout.0);
         for address in &rivals {
-            match self.answer_at(local, node, address).await {
+            let hello = self.hello(local, node, Lane::Snapshot);
+            match self.answer_at(&hello, address).await {
                 None => continue,
                 // One process can have both addresses, for example behind a NAT.
                 Some(answer) if answer.is_stated && answer.address == claimed => return Ok(()),
@@ -75,12 +75,31 @@ impl Context {
         }
     }
 
-    /// The answer to a probe, if `node` answers at `address`.
-    async fn answer_at(&self, local: Identity, node: NodeId, address: &str) -> Option<Hello> {
+    /// Confirms `probe` if the member answers at its new address, and no different process at its old one.
+    pub(crate) async fn probe_address(&self, probe: AddressProbe) {
+        // A host tells the incarnation of its replica only to a lone node of that group.
+        let hello = Hello::new(probe.local, probe.node, Lane::Snapshot);
+        let (at_new, at_old) = tokio::join!(
+            self.answer_at(&hello, &probe.new_address),
+            self.answer_at(&hello, &probe.old_address),
+        );
+
+        let is_member = |answer: &Hello| answer.from.incarnation == probe.incarnation;
+        let Some(at_new) = at_new.filter(is_member) else {
+            return;
+        };
+        // A copy of the member's disk has its incarnation, but tells a different address as its own.
+        let is_copy = at_old.is_some_and(|old| is_member(&old) && old.address != at_new.address);
+        if !is_copy {
+            probe.confirm();
+        }
+    }
+
+    /// The answer to a probe, if the node that `hello` names answers at `address`.
+    async fn answer_at(&self, hello: &Hello, address: &str) -> Option<Hello> {
         let probe = async {
-            let hello = self.hello(local, node, Lane::Snapshot);
-            let established = self.streams.dial(node, address, hello.lane).await?;
-            handshake::probe(&mut Connection::new(self, established), &hello).await
+            let established = self.streams.dial(hello.to, address, hello.lane).await?;
+            handshake::probe(&mut Connection::new(self, established), hello).await
         };
         timeout(self.config.connect_timeout.0, probe)
             .await

@@ -82,7 +82,7 @@ impl<'a> Connection<'a> {
             stream: established.stream,
             proof: established.proof,
             renewals: established.renewals,
-            local: context.local,
+            local: context.identity(),
             joins_hosts: false,
             is_detour: false,
             read: BytesMut::new(),
@@ -96,6 +96,11 @@ impl<'a> Connection<'a> {
     /// On a connection between a host and a lone node: the group of that node.
     pub(crate) fn lone_group(&self) -> Option<GroupId> {
         (self.context.is_host && !self.joins_hosts).then_some(self.local.group)
+    }
+
+    /// Whether this lone node has joined a later recovery epoch since the handshake.
+    pub(crate) fn is_of_former_epoch(&self) -> bool {
+        !self.context.is_host && self.local.epoch != self.context.identity().epoch
     }
 
     /// Accepts frames up to these limits from now on.

@@ -25,7 +25,7 @@ use crate::streams::tasks::Tasks;
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) config: TransportConfig,
-    /// Of a host, only cluster and node have a meaning.
+    /// The identity at the start: see [`Self::identity`]. Of a host, only cluster and node have a meaning.
     pub(crate) local: Identity,
     pub(crate) is_host: bool,
     /// The source of connections.
@@ -40,6 +40,11 @@ pub(crate) struct Context {
 }
 
 impl Context {
+    /// The current identity of a lone node. Its recovery epoch changes if it joins a recovered group.
+    pub(crate) fn identity(&self) -> Identity {
+        self.inbox.identity(self.local)
+    }
+
     /// The address of `peer` in the membership, or else the one that it has stated itself.
     pub(crate) fn address_of(&self, peer: &Peer) -> Option<String> {
         if peer.address.is_empty() {
@@ -53,7 +58,7 @@ impl Context {
     pub(crate) fn replica(&self, group: GroupId) -> Option<(Identity, Inbox)> {
         match self.is_host {
             true => self.inbox.of_group(group),
-            false => Some((self.local, self.inbox.clone())),
+            false => Some((self.identity(), self.inbox.clone())),
         }
     }
 

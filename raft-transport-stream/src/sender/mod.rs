@@ -176,7 +176,7 @@ impl Sender {
         let dialed = if self.context.is_host {
             host::dial(&self.context, &self.queue, to, self.lane).await
         } else {
-            let (local, seeks) = (self.context.local, None);
+            let (local, seeks) = (self.context.identity(), None);
             self.context
                 .dial(Origin { local, seeks }, to, self.lane)
                 .await
@@ -249,7 +249,7 @@ impl Sender {
                 // Waiting messages go over the connection that is answered first.
                 () = self.queue.readdressed(version), if silence.lasts() => return Ok(None),
                 () = self.queue.changed(version), if !silence.lasts() => {
-                    if !self.queue.take(version, &mut batch, WRITE_BYTES) {
+                    if link.is_of_former_epoch() || !self.queue.take(version, &mut batch, WRITE_BYTES) {
                         return Ok(None);
                     }
                     *unused_ticks = 0;

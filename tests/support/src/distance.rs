@@ -8,7 +8,9 @@ use raft_core::Identity;
 use raft_core::membership::Peer;
 use raft_core::memory::NetworkTransport;
 use raft_core::message::Message;
-use raft_core::transport::{Envelope, HostIdentity, Inbox, OutboundSnapshot, Transport};
+use raft_core::transport::{
+    AddressProbe, Envelope, HostIdentity, Inbox, OutboundSnapshot, Transport,
+};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
@@ -67,6 +69,10 @@ impl Transport for DistantTransport {
     fn send_envelope(&self, to: &Peer, envelope: Envelope) {
         let to = to.clone();
         self.later(move |transport| transport.send_envelope(&to, envelope));
+    }
+
+    fn probe_address(&self, probe: AddressProbe) {
+        self.transport.probe_address(probe);
     }
 
     fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {

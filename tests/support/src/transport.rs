@@ -10,7 +10,9 @@ use raft_core::address::AddressForm;
 use raft_core::membership::Peer;
 use raft_core::memory::NetworkTransport;
 use raft_core::message::Message;
-use raft_core::transport::{Envelope, HostIdentity, Inbox, OutboundSnapshot, Transport};
+use raft_core::transport::{
+    AddressProbe, Envelope, HostIdentity, Inbox, OutboundSnapshot, Transport,
+};
 
 /// Passes messages to a network in memory.
 pub struct AlteredTransport {
@@ -57,6 +59,10 @@ impl Transport for AlteredTransport {
 
     fn send(&self, to: &Peer, message: Message) {
         self.transport.send(to, message);
+    }
+
+    fn probe_address(&self, probe: AddressProbe) {
+        self.transport.probe_address(probe);
     }
 
     fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {

@@ -252,7 +252,7 @@ impl Raft {
 impl NodeState {
     /// Records the obstacle, and reports it if it differs from the last one. `None` if there is a leader, or
     /// no reason is known.
-    pub(super) fn report_obstacle(&mut self, obstacle: Option<Obstacle>, out: &mut Effects) {
+    pub(crate) fn report_obstacle(&mut self, obstacle: Option<Obstacle>, out: &mut Effects) {
         if let Some(obstacle) = obstacle.as_ref().filter(|_| obstacle != self.obstacle) {
             out.push(Effect::Obstructed(obstacle.clone()));
         }

@@ -12,6 +12,7 @@
 
 mod departure;
 mod destruction;
+mod epoch;
 mod incarnations;
 mod lost_entries;
 mod removal;

@@ -10,7 +10,7 @@ use crate::consensus::effect::Write;
 use crate::consensus::event::Sequence;
 use crate::entry::Entries;
 use crate::hard_state::HardState;
-use crate::id::{ChainLink, LogIndex, Term};
+use crate::id::{ChainLink, LogIndex, RecoveryEpoch, Term};
 use crate::message::{Body, Message};
 use crate::queue::{ShortQueue, pop_front_if};
 use crate::time::Timestamp;
@@ -141,6 +141,11 @@ impl Pending {
         self.draft.repaired = true;
     }
 
+    /// Stages the move to a later recovery epoch.
+    pub(crate) fn stage_epoch(&mut self, epoch: RecoveryEpoch) {
+        self.draft.epoch = Some(epoch);
+    }
+
     /// Keeps `deferred` back until everything that was staged or issued so far is durable. Returns it at once
     /// if everything is durable already.
     pub(crate) fn defer(&mut self, deferred: Deferred) -> Option<Deferred> {
@@ -226,6 +231,7 @@ impl Pending {
             purge_through,
             append,
             repaired,
+            epoch,
             // The node writes it, when it stops.
             protective_stop: _,
         } = &self.draft;
@@ -234,6 +240,7 @@ impl Pending {
             || purge_through.is_some()
             || !append.is_empty()
             || *repaired
+            || epoch.is_some()
     }
 
     /// Checks that nothing staged is left after its step.

@@ -72,7 +72,6 @@ impl<D: Driver> Groups<D> {
             };
             if epoch > hosted.epoch {
                 groups.join_later_epoch(hosted, epoch);
-                hosted.replica.receive(Inbound::LaterEpoch(epoch));
             } else if epoch == hosted.epoch {
                 groups.deliver(hosted, message);
                 groups.advance(hosted);
@@ -112,6 +111,9 @@ impl<D: Driver> Groups<D> {
             return;
         };
         self.visit(key.with_serial(serial), |groups, hosted| {
+            if let Inbound::LaterEpoch(epoch) = notice {
+                return groups.join_later_epoch(hosted, epoch);
+            }
             if let Inbound::SnapshotSent { to, .. } = notice {
                 groups.snapshot_ended(hosted, to);
             }

@@ -174,6 +174,7 @@ impl Driver for Shell {
             }
             Output::Connect(to) => replica.with_peer(to, |peer| transport.connect(peer)),
             Output::Members(members) => transport.set_members(&members),
+            Output::JoinEpoch(epoch) => self.inbox.join_epoch(epoch),
             Output::Write(write) => self.log.push(LogJob::Write(workers.shared.key, write)),
             Output::Fetch(fetch) => workers.reads.push(ReadJob::Core(fetch)),
             Output::ReadLog(read, through) => {

@@ -92,8 +92,7 @@ impl Node {
         let raft = &status.raft;
         let follows = raft.leadership.leader.is_some() && !self.leads(status);
         let has_lost_data = raft.rebuilding.is_some() || raft.superseded_by.is_some();
-        let is_recovered = status.identity.epoch != RecoveryEpoch::default()
-            || self.shared.published.later_epoch.get().is_some();
+        let is_recovered = status.identity.epoch != RecoveryEpoch::default();
 
         status.has_heard_group || follows || has_lost_data || is_recovered
     }

@@ -1,14 +1,15 @@
-//! The methods by which a program that discovers its peers builds the membership.
+//! The methods that set and change the membership.
 
 use tokio::sync::oneshot;
 
-use crate::change::{MembershipChange, Remaining};
+use crate::change::{ChangeError, MembershipChange, Remaining};
 use crate::consensus::{ChangeRefusal, RoleName};
-use crate::id::LogId;
+use crate::id::{LogId, NodeId};
 use crate::membership::Membership;
-use crate::node::error::{ChangeMembershipError, FoundError, ReadError};
+use crate::node::error::{ChangeMembershipError, FoundError, ReadError, StopReason};
 use crate::node::handle::Node;
 use crate::node::requests::request::Request;
+use crate::transport::AddressProbe;
 
 impl Node {
     /// Gives a node that runs on empty stores its [initial membership](crate::node::NodeBuilder::initial_membership), for a
@@ -43,6 +44,77 @@ impl Node {
         self.ask(request, answer).await?
     }
 
+    /// Changes the membership, and returns the entry of the final membership when that is committed. Only
+    /// the leader does this; a later leader completes the change.
+    ///
+    /// New voters are learners until they have the log, and a working voter leaves only when they have applied it. So a new voter that
+    /// cannot be reached, or whose state machine hangs, delays the change: abort it with [`MembershipChange::abort`]. New addresses must have the transport's
+    /// [form](crate::address::AddressForm).
+    ///
+    /// # Errors
+    /// [`ChangeMembershipError`]. It says whether the change has begun.
+    #[doc(alias("propose_conf_change", "ProposeConfChange", "reconfigure"))]
+    pub async fn change_membership(
+        &self,
+        mut change: MembershipChange,
+    ) -> Result<LogId, ChangeMembershipError> {
+        use ChangeMembershipError::{Refused, Stopped};
+
+        let mut has_waited = false;
+        loop {
+            let (reply, answer) = oneshot::channel();
+            let result = self.ask(Request::Change(change.clone(), reply), answer);
+            let result = result.await.map_err(Stopped)?;
+            let Err(Refused(ChangeRefusal::Invalid(ChangeError::StillAnswers { node, address }))) =
+                &result
+            else {
+                return result;
+            };
+
+            if self.reaches(*node, address).await.map_err(Stopped)? {
+                change.reached.push(*node);
+            } else if std::mem::replace(&mut has_waited, true) {
+                return result;
+            } else {
+                // A member that was stopped a moment ago counts as silent only after this time.
+                let silence = self.shared.config().election_timeout;
+                self.status_within(u64::MAX, silence)
+                    .await
+                    .map_err(Stopped)?;
+            }
+        }
+    }
+
+    /// Whether the process at `address` is the one that this leader knows as `node`.
+    async fn reaches(&self, node: NodeId, address: &str) -> Result<bool, StopReason> {
+        let status = self.status_after(0).await?;
+        let raft = &status.raft;
+        let incarnation = match raft.peers.iter().find(|peer| peer.id == node) {
+            Some(peer) => peer.incarnation,
+            None => (node == raft.id).then_some(raft.incarnation),
+        };
+        let member = raft.membership.members().get(&node);
+        let Some((member, incarnation)) = member.zip(incarnation) else {
+            return Ok(false);
+        };
+
+        let (confirmation, confirmed) = oneshot::channel();
+        let probe = AddressProbe {
+            local: status.identity,
+            node,
+            incarnation,
+            old_address: member.address.clone(),
+            new_address: address.to_owned(),
+            confirmation,
+        };
+        if let Some(transport) = self.shared.host.transport() {
+            transport.probe_address(probe);
+        } else {
+            drop(probe);
+        }
+        Ok(confirmed.await.is_ok())
+    }
+
     /// As [`Node::change_membership`], but idempotent, so it is safe to repeat after any error and on any later leader.
     /// If the membership already is as `change` would leave it, nothing is written. If a change in progress leads there,
     /// the call waits for that one.
@@ -52,6 +124,9 @@ impl Node {
     /// | `add_voter` | sets its address, and promotes it | adds it |
     /// | `add_learner` | sets its address; a voter keeps its vote | adds it |
     /// | `remove` | removes it | does nothing |
+    ///
+    /// A member that still answers keeps its address, unless it is [reached at the new one](ChangeError::StillAnswers). So a second
+    /// machine with the same ID does not take its place.
     ///
     /// Only the result counts, so a change that removes a member and adds it again as it was does nothing.
     ///

@@ -1,11 +1,12 @@
 //! Checks new addresses, and acts on what the transport learns about the nodes that dial it.
 
 use super::Replica;
+use super::output::Output;
 use super::stated_addresses::change_of;
 use crate::address::AddressForm;
 use crate::change::{ChangeError, MembershipChange};
-use crate::consensus::{Event, RoleName};
-use crate::id::{LogIndex, NodeId, RecoveryEpoch};
+use crate::consensus::{Event, RaftStatus, RoleName};
+use crate::id::{NodeId, RecoveryEpoch};
 use crate::node::events::NodeEvent;
 use crate::time::Timestamp;
 
@@ -33,16 +34,38 @@ impl Replica {
     /// On a leader: checks the addresses that a change brings. The core finds every other fault of the change.
     pub(super) fn check_addresses(&self, change: &MembershipChange) -> Result<(), ChangeError> {
         let status = self.raft.status();
-        let next = change.first_step(&status.membership, status.membership_at);
-        let Some(next) = next
-            .ok()
-            .filter(|_| status.leadership.role == RoleName::Leader)
-        else {
+        if status.leadership.role != RoleName::Leader {
             return Ok(());
+        }
+
+        if let Ok(next) = change.first_step(&status.membership, status.membership_at) {
+            let form = self.stated_addresses.form;
+            let checked = form.check_members(&next, Some(&status.membership));
+            checked.map_err(ChangeError::InvalidAddress)?;
+        }
+
+        // A member that is silent counts for no quorum until it is heard again, so any address is safe for it. Nobody dials a sole
+        // member, and its address may be a placeholder.
+        let is_alone = status.membership.members().len() == 1;
+        let is_in_doubt = |(node, address): &(NodeId, &str)| {
+            !is_alone
+                && self.answers(&status, *node)
+                && !self.stated_addresses.has_stated(*node, address)
         };
-        let form = self.stated_addresses.form;
-        let checked = form.check_members(&next, Some(&status.membership));
-        checked.map_err(ChangeError::InvalidAddress)
+        match change.unchecked_moves(&status.membership).find(is_in_doubt) {
+            Some((node, address)) => Err(ChangeError::StillAnswers {
+                node,
+                address: address.to_owned(),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// On a leader: whether `node` is this one, or was heard within an election timeout.
+    fn answers(&self, status: &RaftStatus, node: NodeId) -> bool {
+        let silence = self.raft.config().election_timeout;
+        let mut peers = status.peers.iter();
+        node == status.id || peers.any(|peer| peer.id == node && peer.last_contact < silence)
     }
 
     /// Acts on members that have moved: a leader records their new addresses, and a follower tells its
@@ -59,11 +82,11 @@ impl Replica {
             }
             return;
         }
-        let (status, silence) = (self.raft.status(), self.raft.config().election_timeout);
-        self.stated_addresses.doubt_hearsay(|node| {
-            let mut peers = status.peers.iter();
-            node == status.id || peers.any(|peer| peer.id == node && peer.last_contact < silence)
-        });
+        let status = self.raft.status();
+        let members = status.membership.members().keys().copied();
+        let answering = Vec::from_iter(members.filter(|node| self.answers(&status, *node)));
+        self.stated_addresses
+            .doubt_hearsay(|node| answering.contains(&node));
         if let Some(change) = change_of(&self.stated_addresses.due(self.now)) {
             log!(self, info, ?change, "members have moved");
             // No caller waits for the answer. A refused change is requested again later.
@@ -95,17 +118,16 @@ impl Replica {
         });
     }
 
-    /// Tells the program that this node can join a recovered group, if it has nothing but an initial membership.
+    /// On a lone node: a node of a later recovery epoch has dialed. A host restarts its replica in that epoch instead.
     pub(super) fn on_later_epoch(&mut self, epoch: RecoveryEpoch) {
-        let status = self.raft.status();
-        let is_empty = status.last.index <= LogIndex::FIRST && status.snapshot.is_none();
-        if is_empty && self.published.later_epoch.get() < Some(epoch) {
-            log!(self, warn,
-                %epoch,
-                "this node has no data, and its group was recovered: it joins when it starts again with this \
-                 recovery epoch (NodeBuilder::recovery_epoch)"
-            );
-            self.published.later_epoch.replace(Some(epoch));
+        if !self.raft.may_join_epoch(epoch) {
+            return;
         }
+
+        log!(self, info, %epoch, "this node has no data, and joins the recovery epoch of its group");
+        self.identity.epoch = epoch;
+        self.published.later_epoch.replace(Some(epoch));
+        self.output(Output::JoinEpoch(epoch));
+        self.push_event(Event::EpochJoined(epoch));
     }
 }

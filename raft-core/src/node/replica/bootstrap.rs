@@ -36,8 +36,7 @@ impl Replica {
             && before.hard_state.term == Term::ZERO
             && before.rebuilding.is_none();
         // Nodes join a group that was recovered, and never bootstrap it again.
-        let is_recovered = self.identity.epoch != RecoveryEpoch::default()
-            || self.published.later_epoch.get().is_some();
+        let is_recovered = self.identity.epoch != RecoveryEpoch::default();
         if !is_empty || is_recovered {
             return Err(FoundError::Exists);
         }

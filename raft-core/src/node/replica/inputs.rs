@@ -89,6 +89,12 @@ impl Replica {
     }
 
     fn on_message(&mut self, message: Message) {
+        // It may have waited in the inbox while this node joined a later recovery epoch.
+        let is_from_leader = matches!(message.body, Body::Append { .. } | Body::Heartbeat { .. });
+        if is_from_leader && message.term < self.identity.epoch.first_term() {
+            return;
+        }
+
         let from = message.from;
         if let Body::HeartbeatReply { round, .. } = message.body {
             self.latency.heartbeat_answered(from, round, self.now);

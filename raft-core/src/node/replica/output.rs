@@ -3,7 +3,7 @@
 use tokio::sync::oneshot;
 
 use crate::consensus::Write;
-use crate::id::{LogIndex, NodeId};
+use crate::id::{LogIndex, NodeId, RecoveryEpoch};
 use crate::membership::Peer;
 use crate::message::Message;
 use crate::node::events::NodeEvent;
@@ -24,6 +24,8 @@ pub enum Output {
     Connect(NodeId),
     /// The members are at these addresses.
     Members(Vec<Peer>),
+    /// From now on, exchange messages only with the nodes of this recovery epoch.
+    JoinEpoch(RecoveryEpoch),
     /// Make the write durable. Boxed because it is the largest output, and each is moved several times.
     Write(Box<Write>),
     /// Read entries for the core.

@@ -85,6 +85,12 @@ impl StatedAddresses {
         self.note(node, address, false);
     }
 
+    /// Whether `address` is the last one that `node` has stated to this node itself.
+    pub(super) fn has_stated(&self, node: NodeId, address: &str) -> bool {
+        let stated = self.stated.get(&node);
+        stated.is_some_and(|stated| stated.first_hand.as_deref() == Some(address))
+    }
+
     /// Whether a membership that has `node` at a different address is in force, or the node has stated one before.
     pub(super) fn is_news(&self, node: NodeId, address: &str) -> bool {
         self.stated.contains_key(&node)

@@ -4,7 +4,8 @@ use std::fmt;
 
 use crate::consensus::{Sequence, Write};
 use crate::former_incarnations::FormerIncarnations;
-use crate::hard_state::HardState;
+use crate::hard_state::{HardState, Identity};
+use crate::id::RecoveryEpoch;
 use crate::store::{LogStore, ProtectiveStop, SpaceUse, StableRecord, StableStore, StoreError};
 
 /// The log store and the stable store, to which the core's [`Write`]s go.
@@ -31,7 +32,7 @@ pub struct LogWriter {
 }
 
 /// A batch of writes that is durable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Persisted {
     /// All writes through this one are durable.
     pub through: Sequence,
@@ -50,7 +51,18 @@ impl LogWriter {
     /// # Errors
     /// The error of the store. The node must stop.
     pub fn perform(&mut self, batch: &[Write]) -> Result<Persisted, StoreError> {
-        self.write(batch, false)
+        let mut persisted = Persisted::default();
+
+        // The stores must be empty when their epoch changes, so that is done between two writes.
+        for part in batch.split_inclusive(|write| write.epoch.is_some()) {
+            let written = self.write(part, false)?;
+            persisted.through = written.through;
+            persisted.log_syncs += written.log_syncs;
+            if let Some(epoch) = part.last().and_then(|write| write.epoch) {
+                self.store_epoch(epoch)?;
+            }
+        }
+        Ok(persisted)
     }
 
     /// As [`LogWriter::perform`], in a host. The writes are durable only after its next commit.
@@ -114,6 +126,13 @@ impl LogWriter {
             }
             repaired.save_with_log(self.stable.as_mut())?;
             self.log.stage()
+        })
+    }
+
+    fn store_epoch(&mut self, epoch: RecoveryEpoch) -> Result<(), StoreError> {
+        let stored = Identity::load(self.stable.as_ref())?;
+        stored.map_or(Ok(()), |identity| {
+            Identity { epoch, ..identity }.save(self.stable.as_mut())
         })
     }
 

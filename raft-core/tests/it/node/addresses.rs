@@ -72,15 +72,34 @@ async fn an_empty_disk_learns_the_epoch_of_a_recovered_group_and_joins_it() {
     cluster.write_at_leader(5..6).await;
     let change = MembershipChange::new().add_learner(3, "memory:3");
     succeeds(cluster.node(1).change_membership(change)).await;
-    // A host takes the epoch from its invitation.
+    cluster.book(3).has(6).await;
+    assert_eq!(cluster.node(3).identity().epoch, epoch);
+
+    cluster.stop_node(3).await;
+    cluster.start_node(3).await;
+    assert_eq!(cluster.node(3).identity().epoch, epoch);
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_voter_on_a_new_disk_gets_its_vote_back_long_after_a_recovery() {
+    let (mut cluster, epoch) = recovered().await;
+    cluster.start_node(1).await;
+    cluster.write_at_leader(5..6).await;
+    for id in [2, 3] {
+        cluster.disks.insert(id, Disk::default());
+        cluster.start_node(id).await;
+        let change = MembershipChange::new().add_voter(id, format!("memory:{id}"));
+        succeeds(cluster.node(1).ensure_membership(change)).await;
+    }
+
+    cluster.stop_node(3).await;
+    cluster.disks.insert(3, Disk::default());
+    cluster.start_node(3).await;
+    cluster.book(3).has(6).await;
+    succeeds(cluster.node(3).caught_up()).await;
     if !is_hosted() {
         assert_eq!(succeeds(cluster.node(3).later_epoch()).await, epoch);
-        cluster.stop_node(3).await;
-        cluster
-            .start_by(3, |it, book| it.builder(3, book).recovery_epoch(epoch))
-            .await;
     }
-    cluster.book(3).has(6).await;
 }
 
 #[cluster_test(start_paused = true)]

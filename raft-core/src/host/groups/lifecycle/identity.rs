@@ -262,7 +262,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Restarts a replica without data in the later recovery epoch that it has heard of, as the service does for a lone node.
+    /// Restarts a replica without data in the later recovery epoch that it has heard of.
     pub(in crate::host::groups) fn join_later_epoch(
         &mut self,
         hosted: &mut Hosted<D::Workers>,

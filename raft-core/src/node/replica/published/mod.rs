@@ -41,7 +41,7 @@ pub(crate) struct Published {
     pub(crate) leader_heard: AtomicU64,
     /// Changes whenever a backup replaces the state.
     pub(crate) restored: Watched<()>,
-    /// The recovery epoch that this node could join.
+    /// The recovery epoch that this node has joined since its start.
     pub(crate) later_epoch: Watched<Option<RecoveryEpoch>>,
 }
 

@@ -4,13 +4,14 @@ use std::io::Read;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::change::MembershipChange;
+use raft_core::change::{ChangeError, MembershipChange};
 use raft_core::config::Config;
 use raft_core::consensus::{ChangeRefusal, RoleName, TransferTarget};
 use raft_core::id::{ClusterId, LogId, NodeId};
 use raft_core::membership::{Membership, Peer};
 use raft_core::memory::MemoryStores;
 use raft_core::node::{ChangeMembershipError, Node, NodeEvent};
+use raft_core::recover::{force_membership, plan};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use tokio::time::timeout;
@@ -96,11 +97,21 @@ async fn start(
     founders: Option<&Membership>,
     election_timeout: Duration,
 ) -> Node {
-    let stores = MemoryStores::new().open();
+    let disk = MemoryStores::new();
+    start_on(&disk, id, transport, founders, election_timeout).await
+}
+
+async fn start_on(
+    disk: &MemoryStores,
+    id: u64,
+    transport: Carrier,
+    founders: Option<&Membership>,
+    election_timeout: Duration,
+) -> Node {
     let mut config = Config::default();
     config.election_timeout = election_timeout;
     config.disk_stall_timeout = 4 * election_timeout;
-    let mut builder = Node::builder(id, stores, transport, Counter::default())
+    let mut builder = Node::builder(id, disk.open(), transport, Counter::default())
         .cluster(ClusterId::from_name("test"))
         .config(config);
     if let Some(founders) = founders {
@@ -185,4 +196,85 @@ async fn an_empty_node_joins_a_group_and_leads_it() {
 
     timeout(PATIENCE, joined).await.expect("it never joined");
     stop(&nodes).await;
+}
+
+/// Repeats a change while it may still succeed.
+async fn ensure(leader: &Node, change: MembershipChange) -> Result<LogId, ChangeMembershipError> {
+    loop {
+        match leader.ensure_membership(change.clone()).await {
+            Err(error) if error.is_retryable() => tokio::task::yield_now().await,
+            result => return result,
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_running_voter_gets_a_new_address_only_if_it_is_reached_there() {
+    let transports: Vec<Carrier> = (1..=2).map(|id| bind(id, "127.0.0.1:0")).collect();
+    let election_timeout = Duration::from_secs(2);
+    let mut nodes = group(&transports, election_timeout).await;
+    let leader = nodes[0].clone();
+
+    let changes = async {
+        for (id, own) in (1..).zip(&transports) {
+            let transport = bind(id, "127.0.0.1:0");
+            let address = transport.listen_address().to_string();
+            nodes.push(start(id, transport, None, election_timeout).await);
+            let second = ensure(&leader, MembershipChange::new().add_voter(id, address)).await;
+            let Err(ChangeMembershipError::Refused(ChangeRefusal::Invalid(error))) = second else {
+                panic!("{second:?}");
+            };
+            assert!(matches!(error, ChangeError::StillAnswers { .. }), "{error}");
+            leader.propose("a").await.unwrap();
+
+            let alias = format!("localhost:{}", own.listen_address().port());
+            let renamed = ensure(&leader, MembershipChange::new().set_address(id, alias));
+            renamed.await.unwrap();
+            leader.propose("b").await.unwrap();
+        }
+    };
+    timeout(PATIENCE, changes).await.unwrap();
+    stop(&nodes).await;
+}
+
+#[tokio::test]
+async fn empty_nodes_that_know_each_other_join_a_recovered_group() {
+    let election_timeout = Duration::from_secs(2);
+    let transports: Vec<Carrier> = (1..=3).map(|id| bind(id, "127.0.0.1:0")).collect();
+    let address = |index: usize| transports[index].listen_address().to_string();
+    let initial = Membership::of_voters((1_u64..).zip((0..3).map(address))).unwrap();
+    let alone = Membership::of_voters([(1, address(0))]).unwrap();
+
+    let joined = async {
+        let disk = MemoryStores::new();
+        let former = bind(1, "127.0.0.1:0");
+        let former = start_on(&disk, 1, former, Some(&alone), Duration::from_millis(200)).await;
+        former.found().await.unwrap();
+        former.propose("a").await.unwrap();
+        former.shutdown().await.unwrap();
+        let plan = plan(&disk.open(), alone).unwrap();
+        force_membership(&mut disk.open(), &plan).unwrap();
+
+        // Nodes 2 and 3 connect to each other in the first epoch, because they try to bootstrap.
+        let mut nodes = Vec::new();
+        for (id, transport) in (2..).zip(&transports[1..]) {
+            nodes.push(start(id, transport.clone(), Some(&initial), election_timeout).await);
+        }
+        nodes.iter().for_each(Node::campaign);
+        let survivor = start_on(&disk, 1, transports[0].clone(), None, election_timeout).await;
+        survivor.caught_up().await.unwrap();
+
+        let change = MembershipChange::new()
+            .add_voter(2, address(1))
+            .add_voter(3, address(2));
+        ensure(&survivor, change).await.unwrap();
+        stop(&[survivor]).await;
+
+        for node in &nodes {
+            node.caught_up().await.unwrap();
+            assert_eq!(node.identity().epoch, plan.epoch);
+        }
+        stop(&nodes).await;
+    };
+    timeout(PATIENCE, joined).await.unwrap();
 }

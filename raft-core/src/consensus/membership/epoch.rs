@@ -1,0 +1,37 @@
+//! Lets a node without data join a group that was recovered from the loss of its quorum.
+//!
+//! Nodes of different recovery epochs reject each other, and a new disk begins in epoch zero. Without data it has nothing of
+//! that epoch to bring along, so it takes the later epoch of a node that dials it.
+
+use crate::consensus::Raft;
+use crate::consensus::effect::Effects;
+use crate::id::{LogIndex, RecoveryEpoch};
+
+impl Raft {
+    /// Whether `epoch` is later than this node's, and this node has no more than an initial membership. A node that
+    /// follows a leader may be about to get data from it.
+    pub(crate) fn may_join_epoch(&self, epoch: RecoveryEpoch) -> bool {
+        let state = &self.state;
+        let is_empty =
+            state.log.last().id.index <= LogIndex::FIRST && state.committed == LogIndex::ZERO;
+        epoch > state.epoch && is_empty && self.leader().is_none()
+    }
+
+    /// Discards the initial membership, because nobody bootstraps a recovered group again.
+    pub(crate) fn on_epoch_joined(&mut self, epoch: RecoveryEpoch, out: &mut Effects) {
+        assert!(
+            self.may_join_epoch(epoch),
+            "node {} cannot join recovery epoch {epoch}",
+            self.state.id
+        );
+        self.become_follower(self.state.term(), None, out);
+
+        let state = &mut self.state;
+        if state.log.last().id.index == LogIndex::FIRST {
+            state.truncate(LogIndex::FIRST, out);
+        }
+        state.epoch = epoch;
+        state.pending.stage_epoch(epoch);
+        state.report_obstacle(None, out);
+    }
+}

@@ -1,0 +1,31 @@
+//! The question whether a member is reached at a new address.
+
+use tokio::sync::oneshot;
+
+use crate::hard_state::Identity;
+use crate::id::{Incarnation, NodeId};
+
+/// Asks a transport whether the process at a member's new address is that member. Dropping it means no.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct AddressProbe {
+    /// The replica that asks. The member has the same cluster, group and recovery epoch.
+    pub local: Identity,
+    /// The member. It may be the replica that asks.
+    pub node: NodeId,
+    /// The incarnation in which the member answers. A process with a different data directory has a different one.
+    pub incarnation: Incarnation,
+    /// The address in the membership.
+    pub old_address: String,
+    /// The address to check.
+    pub new_address: String,
+    pub(crate) confirmation: oneshot::Sender<()>,
+}
+
+impl AddressProbe {
+    /// The member answers at the new address.
+    pub fn confirm(self) {
+        // Fails if the caller has gone.
+        let _ = self.confirmation.send(());
+    }
+}
