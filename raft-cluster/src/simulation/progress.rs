@@ -83,21 +83,35 @@ fn check_step_down(group: &mut Group) -> Outcome {
     Ok(())
 }
 
-/// A stream delivers nothing after a lost packet, so the leader learns of the loss only from the end of its connections.
+/// A stream delivers nothing after a lost packet, so the leader learns of the loss only from the end of its connections. Some
+/// followers may no longer reach it at all, because their handshakes need large packets too.
 fn check_blocked_stream(group: &mut Group) -> Outcome {
     group.begin()?;
+    // The hosts first balance their leaders.
+    group.run_for(20 * SECOND)?;
     let (leader, _) = group.leader().ok_or("bootstrap: no leader")?;
-    break_links_from(group, leader, LinkFault::LaneDown);
-    write_large(group, 1, SECOND)?;
+    let mut followers = group.ids();
+    followers.retain(|id| *id != leader);
 
-    // Two suffice, unless a lost heartbeat makes a peer seem down just then, so that the count begins again.
-    for _ in 0..6 {
-        for peer in group.ids().into_iter().filter(|id| *id != leader) {
-            group.sim.time_out_connection(leader, peer);
+    break_links_from(group, leader, LinkFault::LaneDown);
+    if group.chance().coin() {
+        for unheard in followers.iter().take(followers.len() / 2) {
+            group.cuts.extend([(leader, *unheard), (*unheard, leader)]);
         }
-        group.run_for(5 * SECOND)?;
+        group.sim.set_cuts(&group.cuts);
+        group.events.push("unheard");
+    }
+    write_large(group, 1, 10 * SECOND)?;
+
+    // One suffices, unless a lost heartbeat makes a peer seem down just then.
+    for round in 0..6 {
+        for peer in &followers {
+            group.sim.time_out_connection(leader, *peer);
+        }
+        group.run_for(3 * SECOND)?;
 
         if group.leader().is_some_and(|(id, _)| id != leader) {
+            group.events.extend((round == 0).then_some("first timeout"));
             return Ok(());
         }
     }
@@ -279,8 +293,9 @@ fn a_leader_that_loses_large_messages_makes_way() {
 
 #[test]
 fn a_leader_whose_connections_keep_timing_out_makes_way() {
-    holds(Layout::Lone, check_blocked_stream, 4, &[]);
-    holds(Layout::Hosts, check_blocked_stream, 4, &[]);
+    let events = ["unheard", "first timeout"];
+    holds(Layout::Lone, check_blocked_stream, 6, &events);
+    holds(Layout::Hosts, check_blocked_stream, 6, &events);
 }
 
 #[test]

@@ -74,7 +74,7 @@ impl Raft {
                     self.close_jump(*jump, index, out);
                 }
                 self.state.on_applied(index, out);
-                self.if_leader(|leader, _| leader.on_applied(index));
+                self.if_leader(|leader, state| leader.on_applied(state, index));
 
                 let first = self.role.as_leader().map(|leader| leader.first);
                 let knows_commit = first.is_some_and(|first| first <= self.state.committed);
@@ -117,6 +117,7 @@ impl Raft {
             Event::TransferRequested(to) => self.on_transfer_requested(to, out),
             Event::CampaignRequested => self.on_campaign_requested(out),
             Event::MemberMoved { node, address } => self.pass_on_address(node, address, out),
+            Event::EpochJoined(epoch) => self.on_epoch_joined(epoch, out),
             Event::ConfigChanged(config) => self.on_config_changed(*config, out),
         }
     }

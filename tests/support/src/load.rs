@@ -1,13 +1,17 @@
 //! Slow state machines, and clients that arrive at a fixed rate and give up. Both need a paused clock.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use raft_core::Stores;
 use raft_core::state_machine::Committed;
 use raft_core::typed::block_on;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use crate::hooks::{LogWrite, before_log_write};
 use crate::machines::{Altered, Book};
 
 /// The time after which a client of [`offer`] leaves.
@@ -27,6 +31,22 @@ pub fn slow_machine(cost: impl Fn(&[Committed]) -> Duration + Send + 'static) ->
         }
     });
     machine
+}
+
+/// A hook for stores whose log takes `millis` for each fsync, whatever its size.
+pub fn slow_fsyncs(millis: &Arc<AtomicU64>) -> impl Fn(Stores) -> Stores + Send + Sync + use<> {
+    let (runtime, millis) = (Handle::current(), Arc::clone(millis));
+    move |stores| {
+        let (runtime, millis) = (runtime.clone(), Arc::clone(&millis));
+        before_log_write(stores, move |write| {
+            let time = Duration::from_millis(millis.load(Ordering::Relaxed));
+            if matches!(write, LogWrite::Sync) && !time.is_zero() {
+                // Fails if the test has ended.
+                let _ = block_on(&runtime, async { sleep(time).await });
+            }
+            Ok(())
+        })
+    }
 }
 
 /// The cost of a machine that takes this many milliseconds for each command.

@@ -3,6 +3,7 @@
 //! Heartbeats have their own lane, so contact does not show that entries arrive. Nor does a number of entries show how long they
 //! take. The health verdict, the admission of proposals and the leader's own fitness therefore rest on this time.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::consensus::Raft;
@@ -55,8 +56,34 @@ impl Leader {
             || self.age_after(state, progress.matched) >= Duration::from_millis(BEHIND_MILLIS)
     }
 
-    /// Entries for `peer` have not arrived, or their connection broke, at the time `at`.
-    pub(super) fn note_lost_entries(&mut self, state: &NodeState, peer: NodeId, at: Timestamp) {
+    /// `peer` has rejected entries, because earlier ones have not arrived.
+    pub(super) fn note_gap(&mut self, state: &NodeState, peer: NodeId) {
+        self.note_lost_entries(state, peer, state.now..state.now);
+    }
+
+    /// The connection to `peer` broke at the time `at`. A stream delivers nothing after a lost packet, and breaks only when that
+    /// has lasted. So the loss covers all the time for which the commit has waited without an arrival.
+    pub(super) fn note_broken_connection(
+        &mut self,
+        state: &NodeState,
+        peer: NodeId,
+        at: Timestamp,
+    ) {
+        let Some(progress) = self.peers.get(&peer) else {
+            return;
+        };
+
+        let awaited = progress.matched.max(state.committed);
+        let since = match awaited < state.log.last().id.index {
+            true => self.append_times.0.after(awaited),
+            false => at,
+        };
+        let since = since.max(progress.last_progress).min(at);
+        self.note_lost_entries(state, peer, since..at);
+    }
+
+    /// Entries for `peer` were lost throughout the time `during`.
+    fn note_lost_entries(&mut self, state: &NodeState, peer: NodeId, during: Range<Timestamp>) {
         let Some(progress) = self.peers.get_mut(&peer) else {
             return;
         };
@@ -64,29 +91,33 @@ impl Leader {
         // The lane of a node that is down fails too.
         if !state.has_heard(progress) || progress.matched >= state.log.last().id.index {
             progress.losses.0 = Losses::default();
-        } else if self.append_times.0.after(progress.matched) <= at {
+        } else if self.append_times.0.after(progress.matched) <= during.end {
             let losses = &mut progress.losses.0;
-            let first = *losses.first_at.get_or_insert(at);
+            let first = *losses.first_at.get_or_insert(during.start);
             let timeout = state.config.stall_timeout() + state.overload_allowance();
-            losses.are_lasting |= at.since(first) >= timeout;
+            losses.are_lasting |= during.end.since(first.min(during.start)) >= timeout;
         }
     }
 
-    /// Whether this leader must step down, because its entries keep getting lost on their way to a quorum, and the other voters
-    /// could go on without it. A slow link loses nothing, so its leader stays however long an entry takes.
+    /// Whether this leader must step down, because it commits nothing while its entries keep getting lost. A slow link loses nothing,
+    /// so its leader stays however long an entry takes.
+    ///
+    /// A voter that this leader does not hear may still reach the others, for example if its handshake with this node needs a large
+    /// packet. So the leader stays only if no quorum can do without it.
     pub(super) fn cannot_deliver(&self, state: &NodeState) -> bool {
         let heard = |voter| {
             let progress = self.counted_progress(state, voter);
             progress.filter(|progress| state.has_heard(progress))
         };
-        let gets_entries = |voter| {
-            voter == state.id || heard(voter).is_some_and(|peer| !peer.losses.0.are_lasting)
-        };
+        let loses = |voter| heard(voter).map(|peer| peer.losses.0.are_lasting);
+        let gets_entries = |voter| voter == state.id || loses(voter) == Some(false);
 
         let membership = state.membership();
+        let mut voters = membership.voters().union(membership.outgoing());
         state.committed < state.log.last().id.index
+            && voters.any(|voter| loses(*voter) == Some(true))
             && !quorum::has_majority(membership, gets_entries)
-            && quorum::has_majority(membership, |voter| heard(voter).is_some())
+            && quorum::has_majority(membership, |voter| voter != state.id)
     }
 }
 
@@ -147,7 +178,16 @@ impl NodeState {
     pub(crate) fn forget_placed(&mut self) {
         let (term, commit) = (self.term(), self.heard_commit());
         let is_over = |placed: &PlacedForward| placed.term != term || placed.last <= commit;
-        while self.forwards.placed.0.pop_front_if(is_over).is_some() {}
+        while let Some(placed) = self.forwards.placed.0.pop_front_if(is_over) {
+            if placed.term == term {
+                self.note_delivered(placed.bytes);
+            }
+        }
+    }
+
+    /// Proposals of this size are no longer under way, because they are committed.
+    pub(crate) fn note_delivered(&mut self, bytes: usize) {
+        self.delivered_bytes.0 = self.delivered_bytes.0.saturating_add(bytes);
     }
 
     /// The time and the size of each message with commands that the present leader has not committed.
@@ -190,7 +230,7 @@ impl Raft {
     /// A connection between this host and that of `peer` broke at the time `at`. A repetition changes nothing.
     pub(crate) fn note_broken_connection(&mut self, peer: NodeId, at: Timestamp) {
         if let Role::Leader(leader) = &mut self.role {
-            leader.note_lost_entries(&self.state, peer, at);
+            leader.note_broken_connection(&self.state, peer, at);
         } else if self.leadership().leader == Some(peer) {
             let unanswered = &mut self.state.forwards.unanswered.0;
             unanswered.take_if(|it| it.since <= at);
@@ -214,5 +254,16 @@ impl Raft {
     pub(crate) fn bytes_under_way(&self) -> usize {
         let forwarded = self.state.uncommitted_forwards().map(|(_, bytes)| bytes);
         self.unapplied_bytes() + forwarded.sum::<usize>()
+    }
+
+    /// Whether this node has given up waiting for forwarded commands that may still be on their way.
+    pub(crate) fn has_unanswered_forwards(&self) -> bool {
+        self.state.unanswered().is_some()
+    }
+
+    /// The size of the proposals that were under way and are committed, since the last call, in bytes.
+    pub(crate) fn take_delivered_bytes(&mut self) -> usize {
+        self.state.forget_placed();
+        std::mem::take(&mut self.state.delivered_bytes.0)
     }
 }

@@ -216,9 +216,10 @@ impl Leader {
     /// The state machine has applied everything through `applied`, so there is room for further proposals.
     /// Only entries on this node's disk are applied (rule 46). So this limit bounds what waits for the state
     /// machine, and also what waits for the disk.
-    pub(crate) fn on_applied(&mut self, applied: LogIndex) {
+    pub(crate) fn on_applied(&mut self, state: &mut NodeState, applied: LogIndex) {
         while let Some((_, bytes)) = self.unapplied.pop_front_if(|(last, _)| *last <= applied) {
             self.unapplied_bytes -= bytes;
+            state.note_delivered(bytes);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Lets only as many proposals into the log as a quorum can store and the state machine can apply soon (rules 398 and 419).
 //!
 //! An entry must be applied even if its caller has left, so a long backlog in the log would be an outage. Each member limits its own
-//! proposals by the pace of its own machine, and admits none while commits are late. The others wait outside the log.
+//! proposals by the pace of its own machine, and after a late commit also by the rate of commits. The others wait outside the log.
 //! Entries of the library itself never wait.
 
 use std::time::Duration;
@@ -52,7 +52,7 @@ impl Replica {
     #[inline]
     pub(crate) fn share_links(&mut self, busy_replicas: usize) {
         if let Some(held) = &mut self.held {
-            held.busy_replicas = busy_replicas;
+            held.window.busy_replicas = busy_replicas;
         }
     }
 
@@ -79,6 +79,7 @@ impl Replica {
 
     /// Rejects the held proposals whose callers have given up.
     pub(super) fn expire_held(&mut self) {
+        self.measure_commits();
         if let Some(held) = &mut self.held {
             held.committed(self.raft.term_and_commit().1, self.now);
             self.counters.proposals_refused += held.expire(self.now);
@@ -139,11 +140,26 @@ impl Replica {
             return usize::MAX;
         }
 
+        self.measure_commits();
         let (is_late, wait_max) = (self.is_commit_late(), self.commit_wait_max());
         let held = self.held.as_deref_mut();
-        match held.and_then(|held| held.bytes_after_late_commit(is_late, wait_max, self.now)) {
+        match held.and_then(|held| held.window.bytes_max(is_late, wait_max, self.now)) {
+            // The size of forwarded commands without an answer is unknown.
+            Some(_) if is_late && self.raft.has_unanswered_forwards() => 0,
             Some(limit) => limit.saturating_sub(self.raft.bytes_under_way()),
             None => usize::MAX,
+        }
+    }
+
+    #[inline]
+    fn measure_commits(&mut self) {
+        if self.held.is_none() {
+            return;
+        }
+
+        let (bytes, wait_max) = (self.raft.take_delivered_bytes(), self.commit_wait_max());
+        if let Some(held) = &mut self.held {
+            held.window.committed(bytes, wait_max, self.now);
         }
     }
 
@@ -188,6 +204,11 @@ impl Replica {
                 bytes += proposal.len();
                 call.proposals.push((proposal, responder));
             }
+        }
+
+        if self.held.is_none() {
+            // The measurement begins now, and the time of earlier commits is unknown.
+            self.raft.take_delivered_bytes();
         }
         self.held.get_or_insert_default().hold(call, self.now);
     }

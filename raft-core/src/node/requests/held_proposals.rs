@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::commit_window::CommitWindow;
 use super::pending_proposals::Responder;
 use crate::consensus::Conditions;
 use crate::entry::Proposal;
@@ -28,10 +29,8 @@ pub(crate) struct HeldProposals {
     commit_time: Duration,
     /// The entry whose commit is being timed, and the time of its append.
     timed: Option<(LogIndex, Timestamp)>,
-    /// The last time at which a commit was late.
-    late_at: Option<Timestamp>,
-    /// The number of busy replicas that share the links of this one's host. Zero on a lone node.
-    pub(crate) busy_replicas: usize,
+    /// Limits the bytes that go to a slow quorum.
+    pub(crate) window: CommitWindow,
 }
 
 /// The proposals of one call, which enter the log together. They have one caller and one deadline.
@@ -43,11 +42,6 @@ pub(crate) struct Call {
 
 /// One search looks at this many calls, so that a long line does not delay the event loop.
 const SEARCHED_MAX: usize = 8_192;
-
-/// After a late commit, proposals of this size may be under way: a second's worth on a link of 2 Mbit/s.
-const BYTES_AFTER_LATE_COMMIT: usize = 256 << 10;
-/// That size doubles this often while no commit is late, and then has no limit.
-const DOUBLINGS_MAX: u32 = 8;
 
 impl HeldProposals {
     pub(crate) fn is_empty(&self) -> bool {
@@ -140,24 +134,6 @@ impl HeldProposals {
         2 * self.commit_time
     }
 
-    /// The size of the proposals that may be under way, if a commit is late or was so recently. A commit is late after `wait_max`.
-    /// The size grows step by step, because all that have gathered meanwhile would make the next backlog.
-    pub(crate) fn bytes_after_late_commit(
-        &mut self,
-        is_late: bool,
-        wait_max: Duration,
-        now: Timestamp,
-    ) -> Option<usize> {
-        if is_late {
-            self.late_at = Some(now);
-            return Some(0);
-        }
-
-        let since = now.since(self.late_at?);
-        let doublings = (0..DOUBLINGS_MAX).find(|step| since < (step + 1) * wait_max)?;
-        Some((BYTES_AFTER_LATE_COMMIT << doublings).div_ceil(self.busy_replicas.max(1)))
-    }
-
     /// A proposal of this node has become the entry at `index`.
     pub(crate) fn appended(&mut self, index: LogIndex, now: Timestamp) {
         self.timed.get_or_insert((index, now));
@@ -210,27 +186,6 @@ impl Call {
     fn fail(self, error: &ProposeError) {
         for (_, responder) in self.proposals {
             responder.answer(Err(error.clone()));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_busy_replicas_of_a_host_share_the_bytes_after_a_late_commit() {
-        let second = Duration::from_secs(1);
-        let mut held = HeldProposals::default();
-        assert_eq!(
-            held.bytes_after_late_commit(true, second, Timestamp::ZERO),
-            Some(0)
-        );
-
-        for (busy_replicas, expected) in [(0, 256 << 10), (64, 4 << 10), (1 << 20, 1)] {
-            held.busy_replicas = busy_replicas;
-            let bytes = held.bytes_after_late_commit(false, second, Timestamp::ZERO);
-            assert_eq!(bytes, Some(expected));
         }
     }
 }

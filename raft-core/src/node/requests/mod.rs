@@ -4,6 +4,7 @@
 
 pub(crate) mod call_batch;
 pub(crate) mod check_config;
+pub(crate) mod commit_window;
 mod forwarding;
 pub(crate) mod held_proposals;
 pub(crate) mod loss_hook;

@@ -1,6 +1,8 @@
 //! More commands than the state machine can apply. The paused clock waits for its thread only on Linux.
 #![cfg(target_os = "linux")]
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +14,7 @@ use raft_core::node::{Node, Outcome, ProposeError, ProposeOptions, ReadMode};
 use raft_core::state_machine::Committed;
 use raft_test_support::{
     CLIENT_TIMEOUT, Cluster, assert_matches, cluster_test, each_takes, offer, offer_with_timeouts,
-    slow_machine, soon, succeeds, successes,
+    slow_fsyncs, slow_machine, soon, succeeds, successes,
 };
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -75,6 +77,34 @@ async fn a_peak_is_served_at_the_pace_of_the_machine_and_leaves_no_backlog() {
     assert_eq!(status.raft.leadership.term, term);
     assert!(status.counters.proposals_refused > 600, "{status:?}");
     assert!(status.raft.last.index.get() < 440, "{status:?}");
+}
+
+#[cluster_test(
+    start_paused = true,
+    lone = "a host's fsync is not that of a replica's log"
+)]
+async fn a_slow_fsync_rejects_no_load_that_group_commit_can_take() {
+    let fsync_millis = Arc::new(AtomicU64::new(0));
+    let mut cluster = Cluster::unstarted(3);
+    for id in 1..=3 {
+        let hook = slow_fsyncs(&fsync_millis);
+        cluster
+            .start_by(id, |cluster, book| cluster.builder(id, book).stores(hook))
+            .await;
+    }
+    cluster.bootstrapped().await;
+
+    let value = Bytes::from(vec![b'x'; 50_000]);
+    let write = |number: usize| {
+        let (node, value) = (cluster.node(number as u64 % 3 + 1).clone(), value.clone());
+        let options = ProposeOptions::new().forward();
+        async move { node.propose_with(value, options).await.is_ok() }
+    };
+    for millis in [700, 1_200] {
+        fsync_millis.store(millis, Ordering::Relaxed);
+        let seconds = soon(offer_with_timeouts(&[(20, 20)], |_| 8 * SECOND, write)).await;
+        assert_eq!(successes(&seconds), 400, "{millis}: {seconds:?}");
+    }
 }
 
 #[cluster_test(start_paused = true)]
