@@ -192,6 +192,12 @@ impl Driven {
         self.disks.repairing.borrow().contains(&id.into())
     }
 
+    /// Whether a running node has reported that it was removed from the group.
+    pub fn knows_removal(&self, id: u64) -> bool {
+        let raft = self.cluster.raft(id.into());
+        raft.is_some_and(raft_core::consensus::Raft::is_removed)
+    }
+
     /// The address of a node.
     pub fn address(&self, id: u64) -> String {
         self.cluster.address(id.into())

@@ -16,6 +16,7 @@ mod group;
 mod host_advice;
 mod host_api;
 mod large_state;
+mod members;
 mod progress;
 mod ready;
 mod slow_moves;

@@ -298,7 +298,7 @@ impl Raft {
     }
 
     /// Whether this node has learnt of its removal, and so campaigns only rarely.
-    pub(crate) fn is_removed(&self) -> bool {
+    pub fn is_removed(&self) -> bool {
         self.state.removed.is_some()
     }
 

@@ -4,11 +4,15 @@
 //! whose membership no longer contains the node. The node then reports its removal once, and campaigns only
 //! rarely. The word of one member is enough, because a mistake does no harm: the node still answers every
 //! message, and counts as a member again when it hears a leader.
+//!
+//! A node that restarts may have its removal in its log, and not know that it is committed. It is told in the same way. A
+//! learner never campaigns, so it asks by a pre-vote that no member can grant.
 
 use crate::consensus::Raft;
 use crate::consensus::effect::{Effect, Effects};
 use crate::consensus::state::NodeState;
-use crate::id::{LogId, NodeId};
+use crate::id::{LogId, NodeId, Term};
+use crate::message::{Body, Message};
 
 /// A removed node campaigns once in this number of election timeouts.
 const REMOVED_TIMEOUTS: u32 = 100;
@@ -44,12 +48,36 @@ impl NodeState {
         }
     }
 
-    /// Checks whether this node's own log has its removal. Called when no leader was heard for an election
-    /// timeout.
+    /// Checks whether this node's own log has its removal. Otherwise a learner asks the voters. Called when no leader was heard
+    /// for an election timeout.
     pub(crate) fn look_for_removal(&mut self, out: &mut Effects) {
         if let Some(at) = self.removal_of(self.id) {
-            self.note_removal(at, out);
+            return self.note_removal(at, out);
         }
+
+        // A host asks for all of its replicas by itself.
+        if self.hosting.is_some() || self.removed.is_some() || !self.is_learner() {
+            return;
+        }
+        let question = Body::PreVote {
+            last: self.log.last().id,
+            transfer: true,
+        };
+        for voter in self.membership().voters() {
+            let message = Message {
+                term: Term::ZERO,
+                ..self.message(*voter, question.clone())
+            };
+            out.push(Effect::Send(message));
+        }
+    }
+
+    /// Whether this node is a member of a bootstrapped group by some membership that may be in force, and a voter by none.
+    fn is_learner(&self) -> bool {
+        let in_force = || self.memberships.since(self.committed);
+        self.founding().is_some()
+            && in_force().any(|membership| membership.contains(self.id))
+            && !in_force().any(|membership| membership.is_voter(self.id))
     }
 }
 
@@ -59,7 +87,7 @@ impl Raft {
     /// leader, the refusal is late, and it must go on refusing to vote against that leader. A node that accepts the
     /// removal stops its campaign.
     pub(crate) fn on_removal(&mut self, at: LogId, out: &mut Effects) -> bool {
-        let is_news = at > self.state.memberships.current_at();
+        let is_news = at >= self.state.memberships.current_at();
         if !is_news || self.hears_a_leader_other_than(self.state.id) {
             return false;
         }
