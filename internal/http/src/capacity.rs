@@ -7,11 +7,10 @@
 //! - Any other request waits for a regular place. It is rejected if the reserve overflows, because a probe may be queued
 //!   behind it. During an [overload](super::overload), it is rejected at once.
 //!
-//! A connection in use gives up its place only for a request that waits, or when the reserve is half full. Clients open spare
-//! connections in a peak, and a new connection costs more than a request, so making room for each would let the peak sustain itself.
+//! For each place that is missing, the connection that has been idle for longest closes, once it has been idle for [`IDLE_MIN`].
 //!
-//! Over HTTP/1.1, only a response can announce a closing, and a request that crosses any other has an unknown outcome. So a busy
-//! connection makes room with its next response, and between two requests only if that is too slow.
+//! A connection in use gives up its place after a response, and only for a request that waits, or when the reserve is half full. Clients
+//! open spare connections in a peak, and a new connection costs more than a request, so making room for each would let the peak sustain itself.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -36,8 +35,11 @@ pub const HOPS: HeaderName = HeaderName::from_static("raft-hops");
 pub const UNHANDLED: HeaderName = HeaderName::from_static("raft-unhandled");
 /// The time that a new client has for its first request when others wait, or when the server stops.
 pub(crate) const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(1);
-/// The time in which responses must free [`HALF_RESERVE`] places. At that rate, the whole reserve moves up within [`GRACE`].
-pub(crate) const ROOM_WITHIN: Duration = Duration::from_millis(100);
+/// The pause after which a connection is idle. HTTP/1.1 cannot announce a closing between two requests, and a request that crosses one
+/// has an unknown outcome. A client with shorter pauses soon gets a response, which can announce it.
+pub(crate) const IDLE_MIN: Duration = Duration::from_secs(1);
+/// The time for which a connection that makes room counts as gone. Its last response may take much longer to reach a slow client.
+const LEAVES_WITHIN: Duration = Duration::from_secs(1);
 
 /// The number of connections beyond `connections_max`.
 const RESERVE: usize = 32;
@@ -61,11 +63,12 @@ pub(crate) struct Capacity {
     /// The number of connections in the reserve.
     in_reserve: watch::Sender<usize>,
     /// The number of requests in the reserve that cannot be served there.
-    waiting: watch::Sender<usize>,
-    /// Counts the responses that have closed their connections to make room. It wraps around.
-    reclaimed: AtomicUsize,
-    /// The last time at which an HTTP/2 stream found no room. Unlike a new connection, it cannot wait for responses.
-    stream_rejected_at: watch::Sender<Option<Instant>>,
+    waiting: AtomicUsize,
+    /// The number of connections, also in the reserve, that are not making room. Each beyond `connections_max` is a missing place.
+    staying: AtomicUsize,
+    place_missing: Notify,
+    /// Held by the connection that has been idle for longest. The lock is fair.
+    longest_idle: Mutex<()>,
     /// Held by the connection that gets the next regular place. The lock is fair.
     turn: Mutex<()>,
     /// Requests of nodes and operators may last long, so they get only half of the reserve.
@@ -84,6 +87,8 @@ pub(crate) struct Place {
     since: Instant,
     began_as_surplus: bool,
     is_regular: watch::Sender<bool>,
+    /// Set while the connection makes room, and so does not count as staying.
+    is_leaving: watch::Sender<bool>,
     /// Held for as long as the connection is served within the reserve.
     for_cluster: Mutex<Option<OwnedSemaphorePermit>>,
 }
@@ -115,16 +120,6 @@ pub(crate) enum Caller {
     Client,
 }
 
-/// How a connection ends between two requests.
-#[derive(Clone, Copy)]
-pub(crate) enum Closing {
-    /// HTTP/2 tells the client which of its requests are still served.
-    #[cfg(feature = "http2")]
-    Announced,
-    /// HTTP/1.1 has no notice for that. The last request began at this time.
-    Silent { asked_at: Instant },
-}
-
 /// The server has no place for a request.
 pub(crate) struct Full;
 
@@ -134,9 +129,10 @@ impl Capacity {
             limits,
             regular: watch::Sender::new(0),
             in_reserve: watch::Sender::new(0),
-            waiting: watch::Sender::new(0),
-            reclaimed: AtomicUsize::new(0),
-            stream_rejected_at: watch::Sender::new(None),
+            waiting: AtomicUsize::new(0),
+            staying: AtomicUsize::new(0),
+            place_missing: Notify::new(),
+            longest_idle: Mutex::new(()),
             turn: Mutex::new(()),
             for_cluster: Arc::new(Semaphore::new(HALF_RESERVE)),
             unanswered: AtomicUsize::new(0),
@@ -179,12 +175,14 @@ impl Capacity {
         if !is_regular {
             self.in_reserve.send_modify(|count| *count += 1);
         }
+        self.count_staying();
 
         Place {
             capacity: Arc::clone(self),
             since: Instant::now(),
             began_as_surplus: false,
             is_regular: watch::Sender::new(is_regular),
+            is_leaving: watch::Sender::new(false),
             for_cluster: Mutex::new(None),
         }
     }
@@ -201,9 +199,6 @@ impl Capacity {
         }
 
         let has_room = *self.in_reserve.borrow() < HALF_RESERVE;
-        if !has_room {
-            self.stream_rejected_at.send_replace(Some(Instant::now()));
-        }
         has_room.then(|| self.enter())
     }
 
@@ -216,86 +211,15 @@ impl Capacity {
         }
     }
 
-    /// Whether connections in use must make room.
+    /// Whether a connection in use must close after its response.
     pub(crate) fn is_place_wanted(&self) -> bool {
-        *self.waiting.borrow() > 0 || *self.in_reserve.borrow() >= HALF_RESERVE
+        self.waiting.load(Ordering::Relaxed) > 0 || *self.in_reserve.borrow() >= HALF_RESERVE
     }
 
-    /// Whether a response must close its connection to make room. If so, it is counted.
-    pub(crate) fn reclaims_place(&self) -> bool {
-        let is_wanted = self.is_place_wanted();
-        if is_wanted {
-            self.reclaimed.fetch_add(1, Ordering::Relaxed);
-        }
-        is_wanted
-    }
-
-    /// Waits until some connection lacks a regular place.
-    pub(crate) async fn crowded(&self) {
-        // It cannot fail, because `self` has the sender.
-        let _ = self
-            .in_reserve
-            .subscribe()
-            .wait_for(|count| *count > 0)
-            .await;
-    }
-
-    /// Waits until a connection that has been used must make room, if it gets no request meanwhile.
-    pub(crate) async fn needs_room(&self, idle_since: Instant, closing: Closing) {
-        self.crowded().await;
-
-        let is_wanted = async {
-            match closing {
-                #[cfg(feature = "http2")]
-                Closing::Announced => self.place_wanted().await,
-                Closing::Silent { asked_at } => self.place_wanted_without_notice(asked_at).await,
-            }
-        };
-        let is_spare = async {
-            sleep_until(idle_since + FIRST_REQUEST_WITHIN).await;
-            self.crowded().await;
-        };
-        tokio::select! {
-            () = is_wanted => {}
-            () = is_spare => {}
-        }
-    }
-
-    /// Waits until a place is wanted, and the response to the connection's next request would free it too late.
-    async fn place_wanted_without_notice(&self, asked_at: Instant) {
-        let mut stream_rejected_at = self.stream_rejected_at.subscribe();
-        tokio::select! {
-            () = sleep_until(asked_at + FIRST_REQUEST_WITHIN) => {}
-            _ = stream_rejected_at.wait_for(|at| *at >= Some(asked_at)) => {}
-            () = self.responses_free_too_little() => {}
-        }
-
-        self.place_wanted().await;
-    }
-
-    async fn responses_free_too_little(&self) {
-        loop {
-            self.place_wanted().await;
-            let before = self.reclaimed.load(Ordering::Relaxed);
-            sleep(ROOM_WITHIN).await;
-
-            let freed = self.reclaimed.load(Ordering::Relaxed).wrapping_sub(before);
-            if freed < HALF_RESERVE && self.is_place_wanted() {
-                return;
-            }
-        }
-    }
-
-    /// Waits until connections in use must make room.
-    pub(crate) async fn place_wanted(&self) {
-        let mut waiting = self.waiting.subscribe();
-        let mut in_reserve = self.in_reserve.subscribe();
-
-        while !self.is_place_wanted() {
-            tokio::select! {
-                _ = waiting.changed() => {}
-                _ = in_reserve.changed() => {}
-            }
+    fn count_staying(&self) {
+        let others = self.staying.fetch_add(1, Ordering::Relaxed);
+        if others >= self.connections_max() {
+            self.place_missing.notify_one();
         }
     }
 
@@ -341,8 +265,20 @@ impl Place {
         self.began_as_surplus && !self.is_regular()
     }
 
-    /// Moves the connection out of the reserve when its turn comes. Run this beside the connection.
-    pub(crate) async fn move_up(&self) -> Infallible {
+    /// Keeps the counts true as time passes. Run this beside the connection.
+    pub(crate) async fn maintain(&self) -> Infallible {
+        self.move_up().await;
+
+        // It cannot fail, because `self` has the sender.
+        let _ = self.is_leaving.subscribe().wait_for(|is_set| *is_set).await;
+        sleep(LEAVES_WITHIN).await;
+        self.is_leaving.send_replace(false);
+        self.capacity.count_staying();
+        pending().await
+    }
+
+    /// Moves the connection out of the reserve when its turn comes.
+    async fn move_up(&self) {
         if !self.is_regular() {
             let capacity = &self.capacity;
             let in_turn = async {
@@ -361,7 +297,6 @@ impl Place {
             self.is_regular.send_replace(true);
             *self.for_cluster.lock().await = None;
         }
-        pending().await
     }
 
     /// Waits until a request may be served.
@@ -415,16 +350,38 @@ impl Place {
         }
     }
 
+    /// Waits until an idle connection must close, because its place is missing. Drop the future when a request arrives.
+    pub(crate) async fn must_make_room(&self, idle_since: Instant) {
+        self.becomes_regular().await;
+        sleep_until(idle_since + IDLE_MIN).await;
+
+        let capacity = &self.capacity;
+        let _longest_idle = capacity.longest_idle.lock().await;
+        while capacity.staying.load(Ordering::Relaxed) <= capacity.connections_max() {
+            capacity.place_missing.notified().await;
+        }
+
+        if !self.is_leaving.send_replace(true) {
+            capacity.staying.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+
     /// Waits until a connection that has sent no request yet must make room for others.
     pub(crate) async fn must_give_way(&self) {
         tokio::select! {
             biased;
-            () = self.becomes_regular() => {}
-            () = self.evicted() => return,
+            () = self.must_make_room(self.since) => {}
+            () = self.must_leave_reserve() => {}
         }
+    }
 
-        sleep_until(self.since + FIRST_REQUEST_WITHIN).await;
-        self.capacity.crowded().await;
+    /// Waits until the reserve overflows while the connection is in it.
+    pub(crate) async fn must_leave_reserve(&self) {
+        tokio::select! {
+            biased;
+            () = self.becomes_regular() => pending().await,
+            () = self.evicted() => {}
+        }
     }
 
     async fn becomes_regular(&self) {
@@ -441,6 +398,10 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
+        if !*self.is_leaving.borrow() {
+            self.capacity.staying.fetch_sub(1, Ordering::Relaxed);
+        }
+
         let count = if self.is_regular() {
             &self.capacity.regular
         } else {
@@ -452,14 +413,14 @@ impl Drop for Place {
 
 impl<'a> Waiting<'a> {
     fn begin(capacity: &'a Capacity) -> Self {
-        capacity.waiting.send_modify(|count| *count += 1);
+        capacity.waiting.fetch_add(1, Ordering::Relaxed);
         Self(capacity)
     }
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        self.0.waiting.send_modify(|count| *count -= 1);
+        self.0.waiting.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -536,6 +497,7 @@ fn unhandled(text: &str) -> Response {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
+    use tokio::task::JoinSet;
     use tokio::time::advance;
 
     use super::*;
@@ -600,104 +562,77 @@ mod tests {
         assert_eq!(admits(&capacity, Caller::Client), None);
     }
 
-    /// The time after which an HTTP/1.1 connection that is idle from now on must close.
-    async fn stays_for(capacity: &Capacity) -> Duration {
-        stays_after(capacity, Instant::now()).await
-    }
-
-    /// The same, if its last request began at `asked_at`.
-    async fn stays_after(capacity: &Capacity, asked_at: Instant) -> Duration {
-        let since = Instant::now();
-        capacity
-            .needs_room(since, Closing::Silent { asked_at })
-            .await;
-        since.elapsed()
-    }
-
     #[tokio::test(start_paused = true)]
     async fn a_connection_in_use_makes_room_for_a_request_that_waits_but_not_for_a_probe() {
         let (capacity, places) = server(17);
         for caller in [Caller::Probe, Caller::Cluster] {
             assert!(places[16].admit(caller).await.is_ok());
-            assert!(!capacity.reclaims_place());
-            assert_eq!(stays_for(&capacity).await, FIRST_REQUEST_WITHIN);
+            assert!(!capacity.is_place_wanted());
         }
 
         let mut waiting = Box::pin(places[16].admit(Caller::Client));
         assert!(waiting.as_mut().now_or_never().is_none());
-        assert!(capacity.reclaims_place());
-        assert_eq!(stays_for(&capacity).await, ROOM_WITHIN);
+        assert!(capacity.is_place_wanted());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_in_use_makes_room_when_the_reserve_is_half_full_without_a_request() {
         let (capacity, _places) = server(16 + HALF_RESERVE - 1);
-        let mut stays = Box::pin(stays_for(&capacity));
-        assert!(stays.as_mut().now_or_never().is_none());
-        assert!(!capacity.reclaims_place());
+        assert!(!capacity.is_place_wanted());
 
         let _in_handshake = capacity.enter();
-        assert!(capacity.reclaims_place());
-        assert_eq!(stays.await, ROOM_WITHIN);
+        assert!(capacity.is_place_wanted());
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_connection_between_two_requests_stays_while_responses_make_enough_room() {
-        let (capacity, _places) = server(16 + HALF_RESERVE);
-
-        for (responses, periods) in [(HALF_RESERVE - 1, 1), (HALF_RESERVE, 2)] {
-            let mut stays = Box::pin(stays_for(&capacity));
-            assert!(stays.as_mut().now_or_never().is_none());
-
-            assert!((0..responses).all(|_| capacity.reclaims_place()));
-            assert_eq!(stays.await, periods * ROOM_WITHIN);
+    /// Lets the connections become idle, the last one first. Each ends with its number when it must make room, but keeps its place.
+    async fn become_idle(places: Vec<Place>) -> JoinSet<(usize, Place)> {
+        let mut idle = JoinSet::new();
+        for (number, place) in places.into_iter().enumerate().rev() {
+            let since = Instant::now();
+            idle.spawn(async move {
+                place.must_make_room(since).await;
+                (number, place)
+            });
+            advance(Duration::from_millis(10)).await;
         }
+        idle
+    }
+
+    /// The next connection that must make room.
+    async fn next_of(idle: &mut JoinSet<(usize, Place)>) -> Option<(usize, Place)> {
+        let next = timeout(10 * IDLE_MIN, idle.join_next()).await.ok()?;
+        Some(next.unwrap().unwrap())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_between_two_requests_stays_if_its_place_is_no_longer_wanted() {
-        let (capacity, mut places) = server(16 + HALF_RESERVE);
-        let mut stays = Box::pin(stays_for(&capacity));
-        assert!(stays.as_mut().now_or_never().is_none());
+    async fn the_longest_idle_connection_closes_for_each_missing_place() {
+        let (capacity, places) = server(16);
+        let mut idle = become_idle(places).await;
+        assert!(next_of(&mut idle).await.is_none());
 
-        places.pop();
-        assert_eq!(stays.await, FIRST_REQUEST_WITHIN);
+        let _newcomers = [capacity.enter(), capacity.enter()];
+        assert_eq!(next_of(&mut idle).await.unwrap().0, 15);
+        assert_eq!(next_of(&mut idle).await.unwrap().0, 14);
+        assert!(next_of(&mut idle).await.is_none());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_without_recent_requests_makes_room_at_once_but_not_for_a_probe() {
-        let asked_at = Instant::now();
-        advance(FIRST_REQUEST_WITHIN).await;
+    async fn a_connection_that_is_slow_to_close_lets_the_next_one_make_room() {
+        let (capacity, places) = server(16);
+        let mut idle = become_idle(places).await;
+        let _newcomer = capacity.enter();
+        let (_, slow) = next_of(&mut idle).await.unwrap();
 
-        for (in_reserve, stays) in [(1, FIRST_REQUEST_WITHIN), (HALF_RESERVE, Duration::ZERO)] {
-            let (capacity, _places) = server(16 + in_reserve);
-            assert_eq!(stays_after(&capacity, asked_at).await, stays);
+        let told_at = Instant::now();
+        tokio::select! {
+            never = slow.maintain() => match never {},
+            next = next_of(&mut idle) => assert_eq!(next.unwrap().0, 14),
         }
-    }
+        assert_eq!(told_at.elapsed(), LEAVES_WITHIN);
 
-    #[cfg(feature = "http2")]
-    #[tokio::test(start_paused = true)]
-    async fn a_rejected_stream_makes_the_connections_that_are_idle_then_give_way_at_once() {
-        let (capacity, _places) = server(16 + HALF_RESERVE);
-        let asked_at = Instant::now();
-        advance(ROOM_WITHIN).await;
-        assert!(capacity.enter_stream(Caller::Client).is_none());
-        assert_eq!(stays_after(&capacity, asked_at).await, Duration::ZERO);
-
-        advance(ROOM_WITHIN).await;
-        assert_eq!(stays_for(&capacity).await, ROOM_WITHIN);
-    }
-
-    // Its responses free no place, so it would keep its own for as long as it has short pauses.
-    #[cfg(feature = "http2")]
-    #[tokio::test(start_paused = true)]
-    async fn a_connection_that_can_announce_its_closing_makes_room_at_once() {
-        let (capacity, _places) = server(16 + HALF_RESERVE - 1);
-        let mut must_close = Box::pin(capacity.needs_room(Instant::now(), Closing::Announced));
-        assert!(must_close.as_mut().now_or_never().is_none());
-
-        let _in_handshake = capacity.enter();
-        assert!(must_close.now_or_never().is_some());
+        drop(slow);
+        let _in_its_place = capacity.enter();
+        assert!(next_of(&mut idle).await.is_none());
     }
 
     #[tokio::test(start_paused = true)]
@@ -712,7 +647,7 @@ mod tests {
 
         // The connection whose turn it is may not be polled for a while.
         let _turn = capacity.turn.lock().await;
-        assert!(waiting[1].move_up().now_or_never().is_none());
+        assert!(waiting[1].maintain().now_or_never().is_none());
         assert!(waiting[1].is_regular());
     }
 

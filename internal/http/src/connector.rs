@@ -122,7 +122,7 @@ impl Connector {
                 reached.connection
             }
         };
-        socket::prepare(&stream)?;
+        socket::prepare(&stream, socket::GONE_AFTER)?;
         let Some(mut config) = config else {
             return Ok(Box::new(stream));
         };

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::header::{CONNECTION, UPGRADE};
+use axum::http::header::CONNECTION;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use futures_util::FutureExt as _;
@@ -16,80 +16,13 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use parking_lot::Mutex;
-use tokio::sync::Notify;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
 
+use super::activity::Activity;
 use super::body::respond;
-use super::capacity::{self, Caller, Capacity, Closing, FIRST_REQUEST_WITHIN, Full, Place};
+use super::capacity::{self, Caller, Full, Place};
 use super::shared::{Client, Shared};
 use super::socket::{Stream, WriteLimit};
-
-/// The request state of one connection.
-struct Activity {
-    has_asked: Notify,
-    last: Mutex<LastRequest>,
-}
-
-struct LastRequest {
-    asked_at: Instant,
-    is_running: bool,
-    asks_for_upgrade: bool,
-}
-
-impl Activity {
-    fn new() -> Self {
-        let last = LastRequest {
-            asked_at: Instant::now(),
-            is_running: false,
-            asks_for_upgrade: false,
-        };
-        Self {
-            has_asked: Notify::new(),
-            last: Mutex::new(last),
-        }
-    }
-
-    fn note_request(&self, request: &Request<Incoming>) {
-        *self.last.lock() = LastRequest {
-            asked_at: Instant::now(),
-            is_running: true,
-            asks_for_upgrade: request.headers().contains_key(UPGRADE),
-        };
-        self.has_asked.notify_one();
-    }
-
-    fn note_response(&self) {
-        let mut last = self.last.lock();
-        last.is_running = false;
-        last.asks_for_upgrade = false;
-    }
-
-    /// Waits until the connection must take no further request, because others need its place.
-    async fn must_make_room(&self, capacity: &Capacity) {
-        loop {
-            // Until then, requests must not pay for this loop.
-            capacity.crowded().await;
-
-            let asked_at = self.last.lock().asked_at;
-            let can_announce = capacity
-                .place_wanted()
-                .map(|()| self.last.lock().is_running);
-            tokio::select! {
-                biased;
-                true = can_announce => break,
-                () = capacity.needs_room(Instant::now(), Closing::Silent { asked_at }) => break,
-                () = self.has_asked.notified() => {}
-            }
-        }
-
-        // A shutdown would replace `Connection: upgrade` in the response.
-        while self.last.lock().asks_for_upgrade {
-            sleep(FIRST_REQUEST_WITHIN).await;
-        }
-    }
-}
 
 impl Shared {
     /// Serves the whole connection on the application's runtime, so that its requests need no change of thread.
@@ -103,7 +36,7 @@ impl Shared {
         let served = Box::pin(async move {
             tokio::select! {
                 biased;
-                never = place.move_up() => match never {},
+                never = place.maintain() => match never {},
                 ended = self.converse(stream, &client, &place) => ended,
             }
         });
@@ -130,9 +63,9 @@ impl Shared {
         let stream = WriteLimit::new(stream, limits.unread_timeout.0);
         let reusable = reusable_for(limits.idle_timeout.0);
 
-        let activity = Activity::new();
+        let activity = Arc::new(Activity::default());
         let service = service_fn(|mut request: Request<Incoming>| {
-            activity.note_request(&request);
+            let running = activity.begin_request();
             self.describe(&mut request, client);
 
             // If the client has left already, hyper never polls the future.
@@ -140,9 +73,8 @@ impl Shared {
             let answered = self.answer(request, client, place, limits.idle_timeout.0);
             let reusable = reusable.clone();
             unanswered.answer(answered).map(|mut answer| {
-                activity.note_response();
                 answer.headers_mut().insert(KEEP_ALIVE, reusable);
-                Ok::<_, Infallible>(answer)
+                Ok::<_, Infallible>(answer.map(|body| running.until_end_of(body)))
             })
         });
 
@@ -159,14 +91,14 @@ impl Shared {
         tokio::select! {
             biased;
             ended = connection.as_mut() => return ended.map_err(io::Error::other),
-            () = activity.has_asked.notified() => {}
+            () = activity.first_request() => {}
             () = self.gives_up_on(place) => return Ok(()),
         }
 
         tokio::select! {
             biased;
             ended = connection.as_mut() => return ended.map_err(io::Error::other),
-            () = activity.must_make_room(&self.capacity) => {}
+            () = activity.must_make_room(place) => {}
             () = self.stops() => {}
         }
 
@@ -197,7 +129,7 @@ impl Shared {
         let mut response = respond(router, request, self.budget.buffers(), idle_timeout).await;
         // Without notice, the client's next request could cross the closing of the connection.
         let must_close =
-            || !place.is_regular() || self.capacity.reclaims_place() || client.must_reconnect();
+            || !place.is_regular() || self.capacity.is_place_wanted() || client.must_reconnect();
         if response.status() != StatusCode::SWITCHING_PROTOCOLS && must_close() {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
@@ -218,14 +150,16 @@ fn reusable_for(idle_timeout: Duration) -> HeaderValue {
 mod tests {
     use std::net::SocketAddr;
 
+    use axum::body::Body;
     use axum::routing::get;
+    use futures_util::stream::once;
     use raft_transport_stream::CredentialExpiry;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
     use tokio::sync::watch;
-    use tokio::time::{advance, timeout};
+    use tokio::time::{Instant, advance, sleep, timeout};
 
     use super::*;
-    use crate::capacity::ROOM_WITHIN;
+    use crate::capacity::{Capacity, IDLE_MIN};
     use crate::shared::ServerAddress;
     use crate::{HttpLimits, PeerRoute};
 
@@ -235,9 +169,13 @@ mod tests {
             connections_max: 1,
             ..HttpLimits::default()
         };
+        let slow_body = async || {
+            let last = sleep(10 * IDLE_MIN).map(|()| Ok::<_, Infallible>("last"));
+            Body::from_stream(once(last))
+        };
         let router = Router::new()
             .route("/", get(async || ()))
-            .route("/slow", get(|| sleep(ROOM_WITHIN / 2)));
+            .route("/slow-body", get(slow_body));
         let limits = watch::channel(limits).1;
         let server = Shared::new(router, PeerRoute::default(), None, limits, false);
         let capacity = Arc::clone(&server.capacity);
@@ -254,7 +192,7 @@ mod tests {
 
         // Only the time of the last request counts, and not the age of the connection.
         assert!(!response_closes(&mut stream, "/").await);
-        advance(FIRST_REQUEST_WITHIN).await;
+        advance(2 * IDLE_MIN).await;
         assert!(!response_closes(&mut stream, "/").await);
         (stream, capacity)
     }
@@ -286,7 +224,7 @@ mod tests {
         let (mut stream, capacity) = connect().await;
         let _others = crowd(&capacity);
 
-        let closed = timeout(ROOM_WITHIN / 2, stream.read_u8()).await;
+        let closed = timeout(IDLE_MIN / 2, stream.read_u8()).await;
         assert!(closed.is_err(), "{closed:?}");
         assert!(response_closes(&mut stream, "/").await);
     }
@@ -298,19 +236,19 @@ mod tests {
         let _others = crowd(&capacity);
 
         assert_eq!(stream.read(&mut [0]).await.unwrap(), 0);
-        assert_eq!(answered_at.elapsed(), ROOM_WITHIN);
+        assert_eq!(answered_at.elapsed(), IDLE_MIN);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_during_which_a_place_was_wanted_is_the_last_of_its_connection() {
+    async fn a_connection_is_idle_only_from_the_end_of_its_response() {
         let (mut stream, capacity) = connect().await;
-        let mut closes = pin!(response_closes(&mut stream, "/slow"));
-        assert!(timeout(ROOM_WITHIN / 10, &mut closes).await.is_err());
+        let asked_at = Instant::now();
+        assert!(!response_closes(&mut stream, "/slow-body").await);
+        let _others = crowd(&capacity);
 
-        let others = crowd(&capacity);
-        assert!(timeout(ROOM_WITHIN / 10, &mut closes).await.is_err());
-        drop(others);
-
-        assert!(closes.await);
+        let mut body = String::new();
+        stream.read_to_string(&mut body).await.unwrap();
+        assert!(body.contains("last"), "{body}");
+        assert_eq!(asked_at.elapsed(), 11 * IDLE_MIN);
     }
 }

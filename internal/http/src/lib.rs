@@ -3,8 +3,8 @@
 //! | step of a request | module |
 //! |---|---|
 //! | the connection is accepted, and gets TLS | `server`, `socket`, `trusted` |
-//! | it gets a place, or is rejected | `capacity` |
-//! | the request is read | `server` for HTTP/1.1, `http2` and `grpc` |
+//! | it gets a place, or is rejected | `capacity`, `activity` |
+//! | the request is read | `http1`, `http2` and `grpc` |
 //! | its body and its stream are bounded | `body`, `buffers`, `streams` |
 //! | its permission is checked | [`access`], `local` |
 //!
@@ -14,6 +14,7 @@
 //! version may depend on this crate.
 
 pub mod access;
+mod activity;
 mod body;
 mod buffers;
 mod capacity;

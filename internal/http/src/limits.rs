@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct HttpLimits {
-    /// The maximum number of open connections. Default 1000. If a further client has a request, connections without one
-    /// are closed to make room. If there are none, it waits in a reserve of 32 further connections, and gets status 503
+    /// The maximum number of open connections. Default 1000. For each further client, the connection that has been idle for
+    /// longest is closed. If none is idle, the client waits in a reserve of 32 further connections, and gets status 503
     /// if that overflows. Health probes, other nodes and requests below `/raft` are served within the reserve.
     ///
     /// Each concurrent request of an HTTP/2 connection beyond its first counts as a connection.
@@ -22,7 +22,8 @@ pub struct HttpLimits {
     /// The time until a connection without a request is closed. The headers of the next request must be
     /// complete before. It is also the longest pause within the body of a request. Default 60 s.
     pub idle_timeout: HumanDuration,
-    /// The time after which a connection is closed if its client does not read the response. Default 30 s.
+    /// The time after which a connection is closed if its client does not read the response. Default 30 s. On Linux, a longer
+    /// time also keeps the connection of a machine that has vanished for that long.
     pub unread_timeout: HumanDuration,
     /// The time that requests have to finish when the server stops. Default 5 s.
     pub stop_timeout: HumanDuration,

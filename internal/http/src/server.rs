@@ -292,7 +292,7 @@ impl Shared {
     ) -> io::Result<()> {
         let next = tokio::select! {
             biased;
-            never = place.move_up() => match never {},
+            never = place.maintain() => match never {},
             next = self.negotiate(stream, address, &place) => next?,
         };
 
@@ -317,7 +317,7 @@ impl Shared {
         address: SocketAddr,
         place: &Place,
     ) -> io::Result<Next> {
-        socket::prepare(&stream)?;
+        socket::prepare(&stream, self.limits.borrow().unread_timeout.0)?;
         let mut client = Client {
             address,
             connected_to: ServerAddress(stream.local_addr()?),

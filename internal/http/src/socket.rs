@@ -13,6 +13,8 @@ use tokio::time::{Sleep, sleep};
 /// The interval of the probes that find out whether a silent machine still exists, and their number.
 const PROBE_EVERY: Duration = Duration::from_secs(10);
 const PROBES: u32 = 3;
+/// The silence after which a machine counts as gone.
+pub(crate) const GONE_AFTER: Duration = PROBE_EVERY.saturating_mul(PROBES);
 
 /// A connection, with or without TLS.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -21,14 +23,24 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 /// Sends at once, and ends the connection soon if the other machine is gone without a word. The system would
 /// wait for a quarter of an hour.
-pub(crate) fn prepare(stream: &TcpStream) -> io::Result<()> {
+///
+/// Linux has one timeout for a machine that is gone and for one that does not read, so a longer `unread_timeout` holds for both.
+#[cfg_attr(
+    not(target_os = "linux"),
+    expect(unused_variables, reason = "only Linux has TCP_USER_TIMEOUT")
+)]
+pub(crate) fn prepare(stream: &TcpStream, unread_timeout: Duration) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let probes = TcpKeepalive::new().with_time(PROBE_EVERY);
     let probes = probes.with_interval(PROBE_EVERY).with_retries(PROBES);
     let socket = SockRef::from(stream);
     socket.set_tcp_keepalive(&probes)?;
     #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(PROBE_EVERY * PROBES))?;
+    {
+        // The system rejects a longer time.
+        let longest = Duration::from_millis(i32::MAX.unsigned_abs().into());
+        socket.set_tcp_user_timeout(Some(unread_timeout.clamp(GONE_AFTER, longest)))?;
+    }
     Ok(())
 }
 
@@ -105,5 +117,27 @@ impl AsyncWrite for WriteLimit {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.write(context, AsyncWrite::poll_shutdown)
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_system_waits_for_a_reader_as_long_as_the_server_does() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let stream = TcpStream::connect(address).await.unwrap();
+        let system_timeout = |unread_timeout| {
+            prepare(&stream, unread_timeout).unwrap();
+            SockRef::from(&stream).tcp_user_timeout().unwrap().unwrap()
+        };
+
+        assert_eq!(system_timeout(10 * GONE_AFTER), 10 * GONE_AFTER);
+        assert_eq!(system_timeout(GONE_AFTER / 10), GONE_AFTER);
+        assert!(system_timeout(Duration::MAX) > 1000 * GONE_AFTER);
     }
 }

@@ -119,9 +119,10 @@ async fn idle_clients_make_room_for_new_ones() {
     }
     let (status, _) = fetch(&HttpClient::new(), &format!("http://{address}/")).await;
     assert_eq!(status, StatusCode::OK);
-    for stream in idle {
-        assert!(rest(stream).await.contains("127.0.0.1"), "one whole answer");
-    }
+
+    let ends = idle.into_iter().map(|stream| Box::pin(rest(stream)));
+    let (closed, ..) = futures_util::future::select_all(ends).await;
+    assert!(closed.contains("127.0.0.1"), "one whole answer");
 }
 
 #[tokio::test]

@@ -2,6 +2,9 @@
 //!
 //! A request needs a place within `connections_max`, as it does with HTTP/1.1. One at a time borrows that of its connection, and
 //! each further one takes its own. A connection on which a peer has proved its identity needs none.
+//!
+//! A connection closes in stages (RFC 9112, section 9.6): GOAWAY, the last responses, the end of its output, and then the client's own
+//! close. The system may hold megabytes for a slow client, and would drop them if a window update met a closed socket.
 
 use std::convert::Infallible;
 use std::future::{pending, poll_fn, ready};
@@ -19,16 +22,17 @@ use h2::Reason;
 use h2::server::SendResponse;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::{JoinSet, yield_now};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::backlog::Backlog;
 use super::batching::{AfterHandlers, serve_together};
 use super::exchange::{self, Exchange, NOTICE_WITHIN};
 use super::held::HeldRejections;
 use super::send::Reply;
+use super::traffic::Traffic;
 use super::turns::Turns;
-use super::wire::Wire;
-use crate::capacity::{self, Caller, Closing, FIRST_REQUEST_WITHIN, Place};
+use super::wire::{InTurns, Wire};
+use crate::capacity::{self, Caller, FIRST_REQUEST_WITHIN, Place};
 use crate::limits::HttpLimits;
 use crate::peers::{Answer, PeerProof};
 use crate::shared::{Client, Shared};
@@ -43,6 +47,8 @@ struct Connection<'a> {
     limits: HttpLimits,
     /// `None` once a peer has used the connection.
     place: Option<Arc<Place>>,
+    /// Runs [`Place::maintain`].
+    maintenance: BoxFuture<'static, Infallible>,
     /// Held by the request that uses `place`.
     loan: Arc<Semaphore>,
     /// The requests that have arrived together, until the connection has read all of them.
@@ -69,6 +75,7 @@ enum Due {
     Unused(Arc<Place>, Duration),
     /// It makes room for others, or else stays for a time.
     Idle {
+        place: Arc<Place>,
         since: Instant,
         rest: Duration,
     },
@@ -81,19 +88,22 @@ pub(crate) async fn serve(
     place: Place,
 ) -> io::Result<()> {
     let limits = server.limits.borrow().clone();
-    let handshake = Wire::handshake(stream, &limits, Arc::clone(&server.rejections));
-    let wire = tokio::select! {
+    let mut stream = InTurns::new(stream, &limits);
+    let handshake = Wire::handshake(&mut stream, &limits, Arc::clone(&server.rejections));
+    let mut wire = tokio::select! {
         biased;
-        never = place.move_up() => match never {},
+        never = place.maintain() => match never {},
         wire = handshake => wire.map_err(io::Error::other)?,
         () = server.gives_up_on(&place) => return Ok(()),
     };
 
-    let connection = Connection {
+    let place = Arc::new(place);
+    let mut connection = Connection {
         server,
         client,
         limits,
-        place: Some(Arc::new(place)),
+        place: Some(Arc::clone(&place)),
+        maintenance: Box::pin(async move { place.maintain().await }),
         loan: Arc::new(Semaphore::new(1)),
         arrived: Vec::new(),
         requests: JoinSet::new(),
@@ -107,14 +117,31 @@ pub(crate) async fn serve(
         backlog: None,
         held: HeldRejections::default(),
     };
-    connection.run(wire).await.map_err(io::Error::other)
+    connection.run(&mut wire).await.map_err(io::Error::other)?;
+
+    let traffic = Arc::clone(&wire.traffic);
+    let flushed = connection.wait_for_client(&traffic, flush(wire)).await;
+    if flushed.transpose().map_err(io::Error::other)?.is_some() {
+        connection
+            .wait_for_client(&traffic, stream.discard_rest())
+            .await;
+    }
+    Ok(())
+}
+
+/// Runs the connection until the client has acknowledged the GOAWAY, and `h2` has ended its output.
+async fn flush(mut wire: Wire<'_>) -> Result<(), h2::Error> {
+    while let Some((_, mut reply)) = wire.accept(None).await? {
+        reply.send_reset(Reason::REFUSED_STREAM);
+    }
+    Ok(())
 }
 
 impl Connection<'_> {
-    async fn run(mut self, mut wire: Wire) -> Result<(), h2::Error> {
+    /// Serves requests until the connection has ended, or is closing and has none left.
+    async fn run(&mut self, wire: &mut Wire<'_>) -> Result<(), h2::Error> {
         let server = self.server;
         let mut proofs = self.proven_calls.subscribe();
-        let mut moves_up = move_up(self.place.clone());
         let mut stops = pin!(server.stops());
         let mut is_stopping = false;
 
@@ -126,7 +153,7 @@ impl Connection<'_> {
         loop {
             if self.place.is_some() && self.has_peer() && self.loan.available_permits() > 0 {
                 self.place = None;
-                moves_up = move_up(None);
+                self.maintenance = Box::pin(pending());
             }
 
             if !self.is_stale() {
@@ -148,14 +175,14 @@ impl Connection<'_> {
                 },
                 () = ready(()), if !self.arrived.is_empty() => self.start_requests(),
                 () = Backlog::advance(&mut self.backlog) => {}
-                never = &mut moves_up => match never {},
+                never = &mut self.maintenance => match never {},
                 _ = proofs.changed() => {}
                 () = &mut stops, if !is_stopping => is_stopping = true,
                 () = due.wait(server) => {
                     if self.closing_since.is_some() {
-                        return self.flush(wire).await;
+                        return Ok(());
                     }
-                    self.close(&mut wire);
+                    self.close(wire);
                 }
             }
         }
@@ -200,10 +227,19 @@ impl Connection<'_> {
         }
 
         let rest_of = |time: Duration| time.saturating_sub(self.idle_since.elapsed());
+        if let Some(since) = self.closing_since {
+            let quiet_for = since.max(self.idle_since).elapsed();
+            return Due::After(NOTICE_WITHIN.saturating_sub(quiet_for));
+        }
+
         match &self.place {
-            _ if self.closing_since.is_some() => Due::After(rest_of(NOTICE_WITHIN)),
             None => Due::After(Duration::ZERO),
-            Some(_) if self.has_asked => Due::Idle {
+            // Its last response has just ended. With short pauses it would otherwise keep its place for any time.
+            Some(_) if self.has_asked && self.server.capacity.is_place_wanted() => {
+                Due::After(Duration::ZERO)
+            }
+            Some(place) if self.has_asked => Due::Idle {
+                place: Arc::clone(place),
                 since: self.idle_since,
                 rest: rest_of(self.limits.idle_timeout.0),
             },
@@ -214,9 +250,8 @@ impl Connection<'_> {
     }
 
     /// Tells the client which of its streams are still served, so that it can send the others elsewhere.
-    fn close(&mut self, wire: &mut Wire) {
+    fn close(&mut self, wire: &mut Wire<'_>) {
         self.closing_since = Some(Instant::now());
-        self.idle_since = Instant::now();
         // The client's acknowledgement comes behind its requests.
         self.backlog = None;
 
@@ -227,21 +262,32 @@ impl Connection<'_> {
         }
     }
 
-    /// The last responses may still be on their way to a slow client.
-    async fn flush(&mut self, mut wire: Wire) -> Result<(), h2::Error> {
-        if !self.is_regular() || !wire.frames.has_streams() {
-            return Ok(());
-        }
+    /// Runs a stage of the closing while the last responses may still be on their way. `None` if the client is given up.
+    async fn wait_for_client<T>(
+        &mut self,
+        traffic: &Traffic,
+        stage: impl Future<Output = T>,
+    ) -> Option<T> {
+        // Nobody can get their responses any more.
+        self.requests.abort_all();
+        self.calls.abort_all();
 
-        let rest = async {
-            while let Some((_, mut reply)) = wire.accept(None).await? {
-                reply.send_reset(Reason::REFUSED_STREAM);
+        let gives_way = async {
+            match &self.place {
+                // It has had no response.
+                Some(_) if !self.has_asked => {}
+                Some(place) => place.must_leave_reserve().await,
+                None => pending().await,
             }
-            Ok(())
         };
-        timeout(self.limits.unread_timeout.0, rest)
-            .await
-            .unwrap_or(Ok(()))
+
+        tokio::select! {
+            biased;
+            done = stage => Some(done),
+            never = &mut self.maintenance => match never {},
+            () = gives_way => None,
+            () = traffic.silence(self.idle_since, self.limits.unread_timeout.0) => None,
+        }
     }
 
     fn begin(&mut self, mut request: Request, mut reply: SendResponse<Bytes>, is_stopping: bool) {
@@ -364,18 +410,11 @@ impl Due {
                 }
                 server.gives_up_on(&place).await;
             }
-            Self::Idle { since, rest } => tokio::select! {
-                () = server.capacity.needs_room(since, Closing::Announced) => {}
+            Self::Idle { place, since, rest } => tokio::select! {
+                () = place.must_make_room(since) => {}
                 () = server.stops() => {}
                 () = sleep(rest) => {}
             },
         }
-    }
-}
-
-fn move_up(place: Option<Arc<Place>>) -> BoxFuture<'static, Infallible> {
-    match place {
-        Some(place) => Box::pin(async move { place.move_up().await }),
-        None => Box::pin(pending()),
     }
 }

@@ -67,7 +67,7 @@ impl Exchange {
             if is_borrowed {
                 pending().await
             } else {
-                place.move_up().await
+                place.maintain().await
             }
         };
 

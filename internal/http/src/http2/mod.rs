@@ -12,6 +12,7 @@ mod receive;
 mod send;
 #[cfg(test)]
 mod tests;
+mod traffic;
 mod turns;
 mod wire;
 

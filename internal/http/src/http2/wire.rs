@@ -1,9 +1,11 @@
 //! Reads and writes the frames of one connection, so that no stream can block or end the others.
 //!
-//! A proxy may put Raft and many clients on one connection. They share two limits of `h2`:
+//! A proxy may put Raft and many clients on one connection. They share three limits of `h2`:
 //! - The connection's window. It is as large as possible, so only each stream's own window holds its sender back.
 //! - The budget for small frames that are unread, beyond which `h2` ends the connection. So the connection is read in turns,
 //!   between which the frames are collected.
+//! - The numbers of failed and cancelled streams, beyond which `h2` ends the connection. They are off, because the turns and
+//!   [`Traffic`] bound the memory of such streams.
 
 use std::future::poll_fn;
 use std::io;
@@ -17,11 +19,12 @@ use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use h2::server::{Builder, SendResponse};
-use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, BufWriter, ReadBuf};
 use tokio::sync::Semaphore;
 use tokio::task::coop::has_budget_remaining;
 
 use super::receive::request_of;
+use super::traffic::Traffic;
 use super::turns::Turns;
 use crate::limits::HttpLimits;
 use crate::socket::{Stream, WriteLimit};
@@ -40,9 +43,10 @@ const WRITE_BUFFER_BYTES: usize = 32 << 10;
 /// Clients assume this many streams until they know the limit.
 const STREAMS_MIN: usize = 100;
 
-pub(super) struct Wire {
-    pub(super) frames: h2::server::Connection<InTurns, Bytes>,
+pub(super) struct Wire<'a> {
+    pub(super) frames: h2::server::Connection<&'a mut InTurns, Bytes>,
     pub(super) turns: Arc<Turns>,
+    pub(super) traffic: Arc<Traffic>,
     /// One for each request whose body is still arriving.
     collectors: FuturesUnordered<BoxFuture<'static, ()>>,
     rejections: Arc<Semaphore>,
@@ -55,22 +59,19 @@ pub(super) struct Wire {
 pub(super) struct InTurns {
     stream: WriteLimit,
     turns: Arc<Turns>,
+    traffic: Arc<Traffic>,
 }
 
 type Accepted = Result<Option<(Request, SendResponse<Bytes>)>, h2::Error>;
 
-impl Wire {
+impl<'a> Wire<'a> {
     pub(super) async fn handshake(
-        stream: Box<dyn Stream>,
+        stream: &'a mut InTurns,
         limits: &HttpLimits,
         rejections: Arc<Semaphore>,
     ) -> Result<Self, h2::Error> {
-        let turns = Arc::new(Turns::new());
-        let stream = BufWriter::with_capacity(WRITE_BUFFER_BYTES, stream);
-        let stream = InTurns {
-            stream: WriteLimit::new(Box::new(stream), limits.unread_timeout.0),
-            turns: Arc::clone(&turns),
-        };
+        let turns = Arc::clone(&stream.turns);
+        let traffic = Arc::clone(&stream.traffic);
 
         let streams_max = limits.connections_max.max(STREAMS_MIN);
         let frames = Builder::new()
@@ -81,14 +82,15 @@ impl Wire {
             .max_header_list_size(HEADER_BYTES_MAX)
             .max_send_buffer_size(SEND_BUFFER_BYTES)
             .max_concurrent_streams(streams_max.try_into().unwrap_or(u32::MAX))
-            // All requests of a connection may time out together while this process is paused.
-            .max_pending_accept_reset_streams(streams_max)
+            .max_pending_accept_reset_streams(usize::MAX)
+            .max_local_error_reset_streams(None)
             .handshake(stream)
             .await?;
 
         Ok(Self {
             frames,
             turns,
+            traffic,
             collectors: FuturesUnordered::new(),
             rejections,
         })
@@ -102,6 +104,7 @@ impl Wire {
 
     fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<Accepted> {
         let accepted = self.frames.poll_accept(context);
+        self.traffic.end_poll(context);
         while let Poll::Ready(Some(())) = self.collectors.poll_next_unpin(context) {}
 
         // Until then, there are streams without a collector.
@@ -121,12 +124,32 @@ impl Wire {
     }
 }
 
+impl InTurns {
+    pub(super) fn new(stream: Box<dyn Stream>, limits: &HttpLimits) -> Self {
+        let stream = BufWriter::with_capacity(WRITE_BUFFER_BYTES, stream);
+        Self {
+            stream: WriteLimit::new(Box::new(stream), limits.unread_timeout.0),
+            turns: Arc::new(Turns::new()),
+            traffic: Arc::new(Traffic::new()),
+        }
+    }
+
+    /// Drops what the client sends until it closes the connection.
+    pub(super) async fn discard_rest(&mut self) {
+        let mut buffer = vec![0; 4096];
+        while let Ok(length @ 1..) = self.stream.read(&mut buffer).await {
+            self.traffic.note_read(buffer.split_at(length).0);
+        }
+    }
+}
+
 impl AsyncRead for InTurns {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        ready!(self.traffic.poll_room());
         ready!(self.turns.poll_room(context));
 
         let before = buffer.filled().len();
@@ -136,7 +159,9 @@ impl AsyncRead for InTurns {
             .set_drained(polled.is_pending() && has_budget_remaining());
         ready!(polled)?;
 
-        self.turns.count(buffer.filled().len() - before);
+        let (_, read) = buffer.filled().split_at(before);
+        self.turns.count(read.len());
+        self.traffic.note_read(read);
         Poll::Ready(Ok(()))
     }
 }
@@ -147,11 +172,13 @@ impl AsyncWrite for InTurns {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        let written = Pin::new(&mut self.stream).poll_write(context, bytes);
+        self.traffic.note_write(written)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+        let flushed = Pin::new(&mut self.stream).poll_flush(context);
+        self.traffic.note_write(flushed)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -1,6 +1,5 @@
 //! A connection that waits for its turn to be read. It has no socket, so the paused clock advances only when all is quiet.
 
-use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,13 +7,12 @@ use axum::Router;
 use futures_util::FutureExt as _;
 use hyper::client::conn::http2::handshake;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use raft_transport_stream::CredentialExpiry;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::sleep;
 
-use super::{Client, HOUR};
+use super::{Client, HOUR, frames};
 use crate::capacity::Place;
-use crate::shared::{self, Shared};
+use crate::shared::Shared;
 use crate::{HttpLimits, PeerRoute};
 
 const LONG_WAIT: Duration = Duration::from_secs(30);
@@ -64,19 +62,7 @@ impl Behind {
 }
 
 async fn connect(server: &Arc<Shared>) -> Client {
-    let (near, far) = tokio::io::duplex(1 << 20);
-    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
-    let client = shared::Client {
-        address,
-        connected_to: address.into(),
-        certificate: None,
-        renewals: CredentialExpiry::never(),
-    };
-
-    let place = server.capacity.enter();
-    let server = Arc::clone(server);
-    tokio::spawn(async move { crate::http2::serve(&server, Box::new(far), client, place).await });
-
+    let (near, _served) = frames::connect(server, 1 << 20);
     let (requests, connection) = handshake(TokioExecutor::new(), TokioIo::new(near))
         .await
         .unwrap();

@@ -3,6 +3,9 @@
 mod backlogs;
 mod busy;
 mod calls;
+mod closing;
+mod frames;
+mod stream_errors;
 mod uploads;
 
 use std::future::pending;
