@@ -195,7 +195,7 @@ impl Driven {
     /// Whether a running node has reported that it was removed from the group.
     pub fn knows_removal(&self, id: u64) -> bool {
         let raft = self.cluster.raft(id.into());
-        raft.is_some_and(raft_core::consensus::Raft::is_removed)
+        raft.is_some_and(Raft::is_removed)
     }
 
     /// The address of a node.
