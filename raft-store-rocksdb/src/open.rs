@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
-use raft_core::internal::stores::remove_directory;
+use raft_core::internal::stores::{content_of, remove_directory};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
     DirectoryLock, HostStore, ReadOnlyHostStore, ReadOnlySnapshots, ReadOnlyStores, StoreError,
@@ -219,11 +219,10 @@ fn copy(from: &Paths) -> Result<(TempDir, Paths), StoreError> {
     let place = from.place();
     let failed = || StoreError::io(&place, "copy");
     fs::create_dir(&to.main).map_err(failed())?;
-    for item in fs::read_dir(&from.main).map_err(failed())? {
-        let path = item.map_err(failed())?.path();
-        let Some(name) = path.file_name() else {
-            continue;
-        };
+    // A missing database is an error, and not an empty one.
+    fs::read_dir(&from.main).map_err(failed())?;
+    for name in content_of(&from.main)? {
+        let path = from.main.join(&name);
         let target = to.main.join(name);
         let is_table = path.extension().is_some_and(|kind| kind == "sst");
         if !is_table || fs::hard_link(&path, &target).is_err() {

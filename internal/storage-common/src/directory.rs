@@ -5,14 +5,14 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use raft_core::internal::stores::{
-    WriteSize, host_format_files, record_format, reject_any_other_store, share_host_directory,
-    with_reserve,
+    WriteSize, beside, holds_data, host_format_files, names_in, publish_folder, record_format,
+    reject_any_other_store, share_host_directory, with_reserve,
 };
 use raft_core::recover::Remains;
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
     DirectoryLock, DirectoryPerGroup, FileSnapshotStore, Rebuild, SnapshotStore, StoreError,
-    Watermark, WatermarkRecord, create_directory, publish, sync_directory,
+    Watermark, WatermarkRecord, create_directory, sync_directory,
 };
 
 /// The name of the watermark's file.
@@ -181,7 +181,7 @@ pub(crate) fn prepare_locked<F: Format>(
     let paths = Paths::new::<F>(directory);
     let rebuild = Rebuild::new(directory, lock, F::NAME, F::COMPANIONS);
     rebuild.finish(|stable| create_atomically(format, &paths, stable))?;
-    if !exists(&paths.main)? {
+    if !holds_data(&paths.main)? {
         reject_if_used::<F>(directory, &paths)?;
         create_atomically(format, &paths, &StableRecords::new())?;
     }
@@ -223,7 +223,7 @@ pub fn reject_directory_per_group<F: Format>(directory: &Path) -> Result<(), Sto
     // A store that exists may have a state machine with directories of those names beside it.
     if !DirectoryPerGroup::is_in(directory)
         || is_of_host(directory)?
-        || exists(&directory.join(F::NAME))?
+        || holds_data(&directory.join(F::NAME))?
     {
         return Ok(());
     }
@@ -257,9 +257,10 @@ fn create_atomically<F: Format>(
     paths: &Paths,
     stable: &StableRecords,
 ) -> Result<(), StoreError> {
-    let temporary = paths.main.with_file_name(format!("{}.tmp", F::NAME));
+    let temporary = beside(&paths.main, &format!("{}.tmp", F::NAME));
+    temporary.parent().map_or(Ok(()), create_directory)?;
     format.create(&temporary, stable)?;
-    publish(&temporary, &paths.main)
+    publish_folder(&temporary, &paths.main)
 }
 
 /// Fails if a store was used in the directory before. With an empty log, the node would vote and acknowledge as if it had
@@ -274,15 +275,42 @@ fn reject_if_used<F: Format>(directory: &Path, paths: &Paths) -> Result<(), Stor
         .is_empty()
     {
         "a snapshot"
+    } else if has_snapshots_of_host(paths)? {
+        "a folder with the snapshots of a host"
     } else if F::has_other_groups(directory)? {
         "another group"
     } else {
         return Ok(());
     };
-    let detail = format!("it is missing, but {trace} exists");
+    let detail = match exists(&paths.main)? {
+        true => format!(
+            "its folder is empty, as if its disk were new or not mounted, but {trace} exists"
+        ),
+        false => format!("it is missing, but {trace} exists"),
+    };
     Err(StoreError::damaged(
         paths.place(),
         format!("the whole {}", F::NOUN),
         &detail,
     ))
+}
+
+/// Whether a folder that has outlived its data directory, on a disk of its own, has the numbered folders of a host's groups.
+fn has_snapshots_of_host(paths: &Paths) -> Result<bool, StoreError> {
+    const OF_WAL: &str = "host-snapshots";
+    let folders = [
+        paths.snapshots.clone(),
+        paths.snapshots.with_file_name(OF_WAL),
+        beside(&paths.snapshots, OF_WAL),
+    ];
+
+    for folder in folders {
+        if names_in(&folder)?
+            .iter()
+            .any(|name| name.parse::<u8>().is_ok())
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

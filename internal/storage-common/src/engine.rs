@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use raft_core::entry::{Entries, Entry, LogOutline};
 use raft_core::id::{ChainLink, GroupId, LogIndex};
-use raft_core::internal::stores::is_reserve_in_use;
+use raft_core::internal::stores::{is_reserve_in_use, names_in, store_of};
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
     LogBounds, LogReader, LogStore, SnapshotStore, SpaceUse, StableKey, StableStore, StoreError,
@@ -116,7 +116,12 @@ pub(crate) fn stores_in<E: Engine>(
 
 /// The space that a compaction may use. It is only advice, so a failure to measure it stops nothing.
 pub(crate) fn usable_bytes(directory: &Path) -> u64 {
-    let free = free_bytes(directory).ok().flatten().unwrap_or(u64::MAX);
+    // The database may be on a disk of its own.
+    let names = names_in(directory).unwrap_or_default();
+    let databases = names.iter().filter(|name| store_of(name).is_some());
+    let measured = databases.filter_map(|name| free_bytes(&directory.join(name)).ok()?);
+    let free = measured.min().unwrap_or(u64::MAX);
+
     match is_reserve_in_use(directory) {
         true => free.min(RELEASED_BYTES),
         false => free,

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use raft_core::internal::stores::{
-    WriteSize, lock_host_directory, record_format, unless_corrupt, with_reserve,
+    WriteSize, holds_data, lock_host_directory, record_format, unless_corrupt, with_reserve,
 };
 use raft_core::store::{
     DirectoryLock, FileSnapshotStore, ReadOnlyHostStore, StoreError, Stores, create_directory,
@@ -12,8 +12,7 @@ use raft_core::store::{
 
 use crate::database::{KeyedDatabase, Layout, Records};
 use crate::directory::{
-    Format, Paths, exists, is_of_host, prepare_locked, reject_directory_per_group,
-    share_with_readers,
+    Format, Paths, is_of_host, prepare_locked, reject_directory_per_group, share_with_readers,
 };
 use crate::engine::stores_in;
 use crate::host::salvage::{CorruptHost, SalvagedDatabase};
@@ -121,7 +120,7 @@ pub trait DatabaseFormat: Format {
         };
         let lock = lock_host_directory(directory)?;
         let create = |new: &Path| self.open_host(new);
-        rebuild::begin(directory, &read_corrupt(self, directory)?, &reason, create)?;
+        rebuild::begin::<Self, _>(directory, &read_corrupt(self, directory)?, &reason, create)?;
         drop(lock);
         open()
     }
@@ -132,7 +131,7 @@ fn read_corrupt<F: DatabaseFormat>(
     directory: &Path,
 ) -> Result<CorruptHost, StoreError> {
     let paths = Paths::new::<F>(directory);
-    let salvaged = match exists(&paths.main)? {
+    let salvaged = match holds_data(&paths.main)? {
         true => unless_corrupt(format.salvage_database(&paths))?,
         false => None,
     };

@@ -50,6 +50,49 @@ async fn a_directory_is_shown_moved_and_not_recovered_without_need() {
 
 #[cfg(unix)]
 #[tokio::test]
+async fn a_migration_fills_prepared_folders_and_keeps_links_to_other_disks() {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+
+    let place = tempfile::tempdir().unwrap();
+    let path = |name: &str| place.path().join(name);
+    leave_a_node(&path("old")).await;
+    for folder in ["deeper/new", "fast/lost+found", "kept", "before", "after"] {
+        fs::create_dir_all(path(folder)).unwrap();
+    }
+    for (target, link) in [
+        ("../kept", "old/files"),
+        ("../before", "old/states"),
+        ("../../after", "deeper/new/states"),
+        ("../../fast", "deeper/new/raft.wal"),
+    ] {
+        symlink(target, path(link)).unwrap();
+    }
+    for file in ["kept/file", "before/file"] {
+        fs::write(path(file), "data").unwrap();
+    }
+
+    for (command, words) in [
+        (
+            "migrate --from old --to deeper/new --to-store wal",
+            "compared",
+        ),
+        ("inspect deeper/new --entries 3", "a command"),
+    ] {
+        let output = raftctl(command).current_dir(&place).output().unwrap();
+        says(&output, 0, words);
+    }
+
+    for link in ["files", "states", "raft.wal"] {
+        assert!(path("deeper/new").join(link).is_symlink(), "{link}");
+    }
+    for file in ["deeper/new/files/file", "before/file", "after/file"] {
+        assert!(path(file).exists(), "{file}");
+    }
+}
+
+#[cfg(unix)]
+#[tokio::test]
 async fn a_new_data_directory_is_private_and_a_migration_keeps_its_mode() {
     use std::fs::{self, Permissions};
     use std::os::unix::fs::PermissionsExt as _;

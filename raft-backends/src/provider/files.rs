@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub(crate) use raft_core::internal::stores::{exists, names_in, place, rename};
+pub(crate) use raft_core::internal::stores::{content_of, exists, names_in, place, rename};
+use raft_core::internal::stores::{holds_data, is_of_disk, is_pinned};
 use raft_core::store::{DirectoryPerGroup, StoreError, sync_directory};
 
 pub(crate) const LOCK: &str = "lock";
@@ -57,14 +58,18 @@ impl StoreFiles {
     }
 
     pub(crate) fn has_own_file(&self) -> Result<bool, StoreError> {
-        let names = names_in(&self.directory)?;
-        Ok(names.iter().any(|name| self.is_own(name)))
+        Ok(self.data()?.iter().any(|name| self.is_own(name)))
     }
 
-    /// The names of the files and folders that hold the store's data.
+    /// The names of the files and folders that hold the store's data. An empty link or mount point is not among them.
     pub(crate) fn data(&self) -> Result<Vec<String>, StoreError> {
-        let mut names = names_in(&self.directory)?;
-        names.retain(|name| self.is_data(name));
+        let mut names = Vec::new();
+        for name in names_in(&self.directory)? {
+            let path = self.directory.join(&name);
+            if self.is_data(&name) && (holds_data(&path)? || !is_pinned(&path)) {
+                names.push(name);
+            }
+        }
         Ok(names)
     }
 
@@ -96,6 +101,7 @@ pub(crate) fn is_bookkeeping(name: &str) -> bool {
     [LOCK, "reserve"].contains(&name)
         || name.starts_with(RECORD_PREFIX)
         || name.starts_with(REPLACING)
+        || is_of_disk(name)
 }
 
 pub(crate) fn is_snapshot(path: &Path) -> bool {

@@ -16,7 +16,9 @@ use raft_core::store::{
     StoreError, Stores, WatermarkRecord,
 };
 
-use super::files::{GROUPS, Open, SNAPSHOTS, StoreFiles, WATERMARK, is_snapshot, names_in, place};
+use super::files::{
+    GROUPS, Open, SNAPSHOTS, StoreFiles, WATERMARK, content_of, is_snapshot, place,
+};
 use super::rebuild::give_up_corrupt_records;
 use super::scratch_copy::ScratchCopy;
 
@@ -170,7 +172,7 @@ fn scan(files: &StoreFiles) -> Result<Salvage, StoreError> {
 }
 
 fn collect_files(path: PathBuf, files: &mut Vec<PathBuf>) -> Result<(), StoreError> {
-    for name in names_in(&path)? {
+    for name in content_of(&path)? {
         collect_files(path.join(name), files)?;
     }
     if path.is_file() {

@@ -17,8 +17,9 @@ use raft_core::FormerIncarnations;
 use raft_core::host::{StoredGroup, StoredState};
 use raft_core::id::GroupId;
 use raft_core::internal::stores::{
-    LOST_RECORD, copy_replica, former_incarnations, lock_host_directory, name_for_damaged,
-    names_for_damaged, note_unnamed_loss, replace_corrupt_records, without_remedy,
+    LOST_RECORD, copy_replica, former_incarnations, lock_host_directory, move_folder,
+    name_for_damaged, names_for_damaged, note_unnamed_loss, replace_corrupt_records,
+    without_remedy,
 };
 use raft_core::memory::MemoryStores;
 use raft_core::migrate::MigrateError;
@@ -251,7 +252,7 @@ fn step(files: &StoreFiles) -> Result<bool, StoreError> {
         if exists(&replacing.join(ASIDE))? {
             rename(&replacing.join(ASIDE), &aside)?;
         } else if let Some(name) = files.data()?.first() {
-            rename(&directory.join(name), &aside.join(name))?;
+            move_folder(&directory.join(name), &aside.join(name))?;
         } else {
             let flag = replacing.join(damaged);
             fs::remove_file(&flag).map_err(StoreError::io(place(&flag), "remove"))?;
@@ -262,7 +263,7 @@ fn step(files: &StoreFiles) -> Result<bool, StoreError> {
 
     let new = replacing.join(NEW);
     if let Some(name) = files.at(&new).data()?.first() {
-        rename(&new.join(name), &directory.join(name))?;
+        move_folder(&new.join(name), &directory.join(name))?;
         return Ok(true);
     }
 
@@ -329,6 +330,30 @@ mod tests {
                 ["app", "damaged-1", "db", "floor", "lock"]
             );
         }
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_folder_behind_a_link_is_replaced_on_its_own_disk() {
+        let [place, disk] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let folder = place.path().join("db");
+        std::os::unix::fs::symlink(disk.path(), &folder).unwrap();
+        write_all(&folder, &["table"], "old");
+        let files = StoreFiles::new(place.path(), Arc::new(|name| name == "db"));
+
+        let create = |new: &Path| {
+            create_directory(&new.join("db"))?;
+            write_all(new, &["db/table"], "new");
+            Ok(())
+        };
+        begin(&files, None, create).unwrap();
+        finish(&files).unwrap();
+
+        let read = |path: &Path, name| fs::read_to_string(path.join(name)).unwrap();
+        assert_eq!(read(disk.path(), "table"), "new");
+        assert_eq!(read(disk.path(), "raft-disk/damaged-1/table"), "old");
+        assert_eq!(read(place.path(), "damaged-1/db/table"), "old");
+        assert!(folder.is_symlink());
     }
 
     #[test]

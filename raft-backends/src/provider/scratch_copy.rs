@@ -12,7 +12,7 @@ use raft_core::store::{
 };
 use tempfile::TempDir;
 
-use super::files::{StoreFiles, is_snapshot, names_in, place};
+use super::files::{StoreFiles, content_of, is_snapshot, place};
 use super::rebuild::is_interrupted;
 
 const COPY: &str = "copy the store to the temporary directory (TMPDIR)";
@@ -93,7 +93,7 @@ fn copy(from: &Path, to: &Path) -> Result<(), StoreError> {
     let failed = || StoreError::io(place(from), COPY);
     if from.is_dir() {
         fs::create_dir(to).map_err(failed())?;
-        return names_in(from)?
+        return content_of(from)?
             .iter()
             .try_for_each(|name| copy(&from.join(name), &to.join(name)));
     }

@@ -2,14 +2,16 @@
 
 use std::path::Path;
 
-use raft_core::internal::stores::{MAIN_FILES, has_foreign_store, host_format_files, store_of};
+use raft_core::internal::stores::{
+    MAIN_FILES, has_foreign_store, holds_data, host_format_files, store_of,
+};
 use raft_core::store::{DirectoryPerGroup, StoreError};
 
 use super::error::OpenError;
 use super::record::Record;
 use crate::kinds::StoreKind;
 use crate::names::StoreName;
-use crate::provider::files::{GROUPS, StoreFiles, WATERMARK, names_in};
+use crate::provider::files::{GROUPS, StoreFiles, WATERMARK, content_of, names_in};
 use crate::registry::UNNAMED;
 
 /// The store in `directory`. If there is no record and several stores own its files, `expected` is preferred.
@@ -31,11 +33,20 @@ pub(super) fn store_in(
             });
     }
 
+    // The opening reports a log that cannot be read, such as one behind a dangling link.
+    let has_log = |name: &str| !matches!(holds_data(&directory.join(name)), Ok(false));
+    // An empty folder is unused, but it may be all that tells a tool which store has lost its log.
+    let has_lost_log = |name: &str| {
+        expected.is_none() && directory.join(name).exists() && directory.join(WATERMARK).exists()
+    };
+    let find = |test: &dyn Fn(&str) -> bool| MAIN_FILES.into_iter().find(|(_, file)| test(file));
+    let main = find(&has_log).or_else(|| find(&has_lost_log));
+
+    let is_log = |name: &String| store_of(name).is_some() && (has_log(name) || has_lost_log(name));
+    let has_engine = names_in(directory).map_err(failed)?.iter().any(is_log);
+
     let expected = expected.filter(|name| name.kind().is_none());
-    if let Some((built_in, file)) = MAIN_FILES
-        .into_iter()
-        .find(|(_, file)| directory.join(file).exists())
-    {
+    if let Some((built_in, file)) = main {
         // A registered store may be a wrapper of this one.
         let wrapper =
             expected.filter(|name| name.provider().is_ok_and(|provider| provider.owns(file)));
@@ -44,8 +55,6 @@ pub(super) fn store_in(
     }
 
     // A program may have opened its store by itself, with no record or with that of an unnamed store.
-    let names = names_in(directory).map_err(failed)?;
-    let has_engine = names.iter().any(|name| store_of(name).is_some());
     let is_used = record.is_some() || has_engine || has_foreign_store(directory).map_err(failed)?;
     // A copy of a store may lack the lock. Only the built-in stores have a format file.
     let is_copy = directory.join(WATERMARK).exists()
@@ -73,7 +82,7 @@ fn has_files(files: &StoreFiles) -> Result<bool, StoreError> {
     }
 
     let groups = files.directory.join(GROUPS);
-    let names = names_in(&groups)?;
+    let names = content_of(&groups)?;
     for name in &names {
         if files.at(&groups.join(name)).has_own_file()? {
             return Ok(true);

@@ -31,7 +31,8 @@ use super::reader::{CheckpointReader, Hold};
 use crate::machine_error::StateMachineError;
 use crate::store::StoreError;
 use crate::store::rng::entropy;
-use crate::store::support::directory::{DirectoryLock, create_directory, publish};
+use crate::store::support::directory::{create_directory, publish};
+use crate::store::support::lock::DirectoryLock;
 
 const ACTIVE: &str = "active";
 /// The first word of `active`.

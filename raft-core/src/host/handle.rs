@@ -22,7 +22,7 @@ use crate::node::requests::request::Requests;
 use crate::node::{EventStream, Node, StopReason};
 use crate::store::StoreError;
 use crate::store::salvage::unnamed_loss;
-use crate::store::support::directory::stored_bytes;
+use crate::store::support::folders::space::stored_bytes;
 use crate::transport::HostIdentity;
 
 /// A handle to a running host, which has replicas of many groups. Clone it freely: the host runs until [`Host::shutdown`] is

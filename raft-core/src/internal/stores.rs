@@ -16,14 +16,21 @@ pub use crate::store::rebuild::{
     former_incarnations, move_unsound_snapshots, name_for_damaged, names_for_damaged,
 };
 pub use crate::store::salvage::{Salvage, note_unnamed_loss, unless_corrupt, unnamed_loss};
-pub use crate::store::support::directory::{
-    lock_host_directory, private_directory, share_host_directory,
-};
+pub use crate::store::support::directory::private_directory;
 pub use crate::store::support::directory_format::{
     MIGRATED_FILE, UNFINISHED_FILE, host_format_files, record_format,
 };
+pub use crate::store::support::folders::moves::{
+    create_on_disk_of, discard_staged, finish_moves, move_files, move_folder, publish_folder,
+    stage_on_own_disk,
+};
+pub use crate::store::support::folders::space::least_free_bytes;
+pub use crate::store::support::folders::{
+    beside, content_of, holds_data, is_of_disk, is_pinned, remove_content, remove_folder,
+};
+pub use crate::store::support::lock::{lock_host_directory, share_host_directory};
 pub use crate::store::support::other_store::{
-    ENGINE_PREFIX, MAIN_FILES, has_foreign_store, reject_any_other_store, store_of,
+    ENGINE_PREFIX, MAIN_FILES, has_foreign_store, is_store_folder, reject_any_other_store, store_of,
 };
 pub use crate::store::support::paths::{exists, names_in, place, remove_directory, rename};
 pub use crate::store::support::reserve::{LackOfSpace, WriteSize, is_reserve_in_use, with_reserve};

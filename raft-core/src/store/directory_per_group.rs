@@ -16,7 +16,9 @@ use super::host::HostStore;
 use super::log::{LogBounds, LogReader, LogStore};
 use super::space::SpaceUse;
 use super::stores::Stores;
-use super::support::directory::{DirectoryLock, create_directory, publish, sync_directory};
+use super::support::directory::{create_directory, publish, sync_directory};
+use super::support::folders::{holds_data, remove_folder};
+use super::support::lock::DirectoryLock;
 use super::support::other_store::reject_other_store;
 use crate::entry::{Entries, Entry, LogOutline};
 use crate::id::{ChainLink, GroupId, LogIndex};
@@ -61,7 +63,9 @@ impl DirectoryPerGroup {
         create_directory(&root)?;
         let lock = DirectoryLock::acquire(&root)?;
 
-        let is_foreign = |name: &String| !["lock", "lost+found"].contains(&name.as_str());
+        let is_empty = |name: &String| matches!(holds_data(&root.join(name)), Ok(false));
+        let is_foreign =
+            |name: &String| !["lock", "lost+found"].contains(&name.as_str()) && !is_empty(name);
         if !root.join(CATALOG).is_dir()
             && let Some(name) = names(&root)?.into_iter().find(is_foreign)
         {
@@ -161,11 +165,7 @@ impl HostStore for DirectoryPerGroup {
     }
 
     fn erase(&mut self, group: GroupId) -> Result<(), StoreError> {
-        let directory = self.path(GROUPS, group);
-        match fs::remove_dir_all(&directory) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            done => done.map_err(StoreError::io(directory.display().to_string(), "remove"))?,
-        }
+        remove_folder(&self.path(GROUPS, group))?;
         sync_directory(&self.root.join(GROUPS))
     }
 

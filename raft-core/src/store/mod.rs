@@ -109,9 +109,8 @@ pub use stable::{StableKey, StableStore};
 pub use stable_record::StableRecord;
 pub use stores::Stores;
 pub(crate) use stores::contents;
-pub use support::directory::{
-    DirectoryLock, create_directory, file_bytes, free_bytes, publish, sync_directory,
-};
+pub use support::directory::{create_directory, file_bytes, free_bytes, publish, sync_directory};
+pub use support::lock::DirectoryLock;
 pub use support::other_store::reject_other_store;
 pub use support::records;
 pub use support::stored::{StoredRange, check_ends, stored_entry};

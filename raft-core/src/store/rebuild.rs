@@ -18,6 +18,8 @@
 //! | 4. the new database is published | a database with its record, and the marker | continues with 5 |
 //! | 5. the marker is removed | all is done | nothing |
 //!
+//! A folder on a disk of its own stays in its place. Its content is set aside on that disk, and `damaged-1` gets a link to it.
+//!
 //! Nothing is deleted. A disk that has damaged three databases will probably damage a fourth, so then the
 //! rebuild is refused.
 
@@ -27,7 +29,10 @@ use std::{fs, io};
 use serde::{Deserialize, Serialize};
 
 use super::file_snapshot::{FileSnapshotStore, ReadOnlySnapshots};
-use super::support::directory::{DirectoryLock, create_directory, publish, sync_directory};
+use super::support::directory::{create_directory, publish, sync_directory};
+use super::support::folders::holds_data;
+use super::support::folders::moves::{move_folder, set_file_aside};
+use super::support::lock::DirectoryLock;
 use super::support::other_store::reject_other_store;
 use super::support::records::StableRecords;
 use super::support::reserve::{WriteSize, with_reserve};
@@ -110,7 +115,7 @@ impl<'a> Rebuild<'a> {
         ReadOnlySnapshots::open(self.path(SNAPSHOTS))?.list()?;
         match self.is_under_way() {
             Ok(true) => Ok(()),
-            Ok(false) if exists(&self.path(self.database))? => {
+            Ok(false) if holds_data(&self.path(self.database))? => {
                 self.announce(former_incarnations(records(), reason)?)
             }
             Ok(false) => self.announce(FormerIncarnations::new(None, None, reason)),
@@ -164,7 +169,7 @@ impl<'a> Rebuild<'a> {
                     ..marker
                 })?;
             }
-        } else if !exists(&self.path(self.database))? {
+        } else if !holds_data(&self.path(self.database))? {
             let name = StableKey::FormerIncarnations.name().to_owned();
             create(&StableRecords::from([(name, marker.former.to_record()?)]))?;
         } else {
@@ -182,8 +187,8 @@ impl<'a> Rebuild<'a> {
         create_directory(&aside)?;
         for name in [self.database].iter().chain(self.others) {
             let path = self.path(name);
-            if exists(&path)? {
-                move_to(&path, &aside)?;
+            if holds_data(&path)? {
+                move_folder(&path, &aside.join(name))?;
                 return Ok(true);
             }
         }
@@ -310,7 +315,7 @@ pub fn move_unsound_snapshots(
     let unsound = store.unsound(former.identity.is_some())?;
     for file in &unsound {
         create_directory(aside)?;
-        move_to(file, aside)?;
+        set_file_aside(file, &aside.join(file.file_name().unwrap_or_default()))?;
     }
     Ok(!unsound.is_empty())
 }
@@ -344,17 +349,6 @@ impl FileSnapshotStore {
             }
         }
     }
-}
-
-/// Moves a file or a directory into another directory, durably.
-fn move_to(path: &Path, directory: &Path) -> Result<(), StoreError> {
-    let place = path.display().to_string();
-    let Some(name) = path.file_name() else {
-        return Ok(()); // The root of a file system is no part of a store.
-    };
-    fs::rename(path, directory.join(name)).map_err(StoreError::io(place, "move"))?;
-    sync_directory(directory)?;
-    sync_directory(path.parent().unwrap_or(Path::new(".")))
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -15,7 +14,7 @@ use raft_core::internal::states::{
     lacks_records, place_blank_database, place_database, remove_copies_of_new_database,
     with_stored_first_state,
 };
-use raft_core::internal::stores::private_directory;
+use raft_core::internal::stores::{private_directory, remove_folder};
 use raft_core::store::{file_bytes, sync_directory};
 use raft_core::typed::{Durable, DurableError, block_on};
 use raft_core::{
@@ -87,7 +86,7 @@ enum KeptView {
 }
 
 /// The folder in the data directory that has a folder for each group.
-pub(super) const STATES: &str = "states";
+pub(crate) const STATES: &str = "states";
 /// Without the check, every replica would reject a restored backup that has a dropped field.
 const NO_RESTORE_CHECK: &str =
     "the state machine has a StateCodec and no `restore_check`: return that of the codec";
@@ -457,13 +456,8 @@ fn create_directory(directory: &Path) -> Result<(), StateMachineError> {
 fn remove_directory(data_directory: &Path, group: GroupId) -> Result<(), StateMachineError> {
     let directory = directory_of(data_directory, group);
     NewMark::of(&directory).remove()?;
-    match fs::remove_dir_all(&directory) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(StateMachineError::new(format!(
-            "cannot remove {}: {error}",
-            directory.display()
-        ))),
-        Ok(()) | Err(_) => fsync_states(data_directory),
-    }
+    remove_folder(&directory).map_err(StateMachineError::new)?;
+    fsync_states(data_directory)
 }
 
 fn fsync_states(data_directory: &Path) -> Result<(), StateMachineError> {

@@ -23,7 +23,7 @@ pub use engine::Engine;
 pub use key::IdempotencyKey;
 pub(crate) use link::{Attachment, Link};
 pub use machines::Opening;
-pub(crate) use machines::{Machines, state_bytes};
+pub(crate) use machines::{Machines, STATES, state_bytes};
 pub use many::Groups;
 pub use one::Group;
 pub(crate) use outlived::set_aside_outlived;

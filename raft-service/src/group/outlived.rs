@@ -5,7 +5,9 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use raft_admin::failure::{Failure, OrFail};
-use raft_core::internal::stores::private_directory;
+use raft_core::internal::stores::{
+    beside, finish_moves, holds_data, move_folder, private_directory,
+};
 use raft_core::store::sync_directory;
 
 use super::machines::STATES;
@@ -22,8 +24,12 @@ const STORE_LOCK: &str = "lock";
 /// Moves the states aside if their log was in memory, or if the new one is. Fails for the states of a durable store.
 pub(crate) fn set_aside_outlived(data_directory: &Path, is_durable: bool) -> Result<(), Failure> {
     let states = data_directory.join(STATES);
+    let cannot_use = || format!("cannot use {}", states.display());
+    // A log in memory takes no lock, which would do this.
+    finish_moves(data_directory).or_fail(cannot_use)?;
+
     let was_durable = !states.join(MARKER).exists();
-    if !states.exists() || (is_durable && was_durable) {
+    if !holds_data(&states).or_fail(cannot_use)? || (is_durable && was_durable) {
         return Ok(());
     }
 
@@ -37,14 +43,13 @@ pub(crate) fn set_aside_outlived(data_directory: &Path, is_durable: bool) -> Res
         )));
     }
 
-    let previous = data_directory.join(PREVIOUS);
+    let previous = beside(&states, PREVIOUS);
     let cannot = || format!("cannot move {} to {}", states.display(), previous.display());
     match fs::remove_dir_all(&previous) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed.or_fail(cannot),
     }?;
-    fs::rename(&states, &previous).or_fail(cannot)?;
-    sync_directory(data_directory).or_fail(cannot)?;
+    move_folder(&states, &previous).or_fail(cannot)?;
 
     tracing::warn!(
         "a log in memory ends with its process, so the states begin empty too; the former ones are in {}",
@@ -108,6 +113,24 @@ mod tests {
             assert_eq!(data.join("states/7").exists(), stays);
             assert_eq!(data.join("states.previous/7").exists(), !stays);
         }
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn states_behind_a_link_are_set_aside_on_their_disk() {
+        let [place, disk] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let data = place.path();
+        std::os::unix::fs::symlink(disk.path(), data.join(STATES)).unwrap();
+        fs::create_dir(data.join("states/7")).unwrap();
+
+        set_aside_outlived(data, false).unwrap();
+
+        assert!(data.join(STATES).is_symlink() && !data.join("states/7").exists());
+        assert!(disk.path().join("raft-disk/states.previous/7").exists());
+
+        drop(disk);
+        let failure = set_aside_outlived(data, true).unwrap_err();
+        assert!(failure.to_string().contains("mount that disk"), "{failure}");
     }
 
     #[test]

@@ -1,28 +1,39 @@
 //! Undoes a first start that has failed.
 
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 
-/// A data directory that is missing or empty. All that appears in it belongs to the start of this node.
+use raft_core::internal::stores::{content_of, holds_data, is_store_folder, remove_content};
+
+use crate::group::STATES;
+
+/// A data directory that is missing, or has only empty folders for the node. All that appears in it belongs to the start of this node.
 pub(super) struct UnusedDirectory {
     path: PathBuf,
+    /// The names of those folders. They may be links or mount points.
+    prepared: Vec<String>,
     /// The directory and its ancestors, as far as they do not exist yet.
     missing: Vec<PathBuf>,
 }
 
 impl UnusedDirectory {
-    /// `None` if the directory has any content, or cannot be read.
+    /// `None` if the directory has any other content, or cannot be read.
     pub(super) fn at(path: &Path) -> Option<Self> {
-        let is_unused = match content(path) {
-            Ok(content) => content.is_empty(),
-            Err(error) => error.kind() == ErrorKind::NotFound,
+        let prepared = content_of(path).ok()?;
+        // Others may write to a folder of any other name.
+        let is_prepared = |name: &String| {
+            (name == STATES || is_store_folder(name))
+                && matches!(holds_data(&path.join(name)), Ok(false))
         };
+        let is_unused = prepared.iter().all(is_prepared);
+
         let missing = path
             .ancestors()
             .take_while(|it| it.symlink_metadata().is_err());
         is_unused.then(|| Self {
             path: path.to_owned(),
+            prepared,
             missing: missing.map(Path::to_owned).collect(),
         })
     }
@@ -30,13 +41,7 @@ impl UnusedDirectory {
     /// Puts the directory back as it was. Only for a node that has held its lock and never ran, and so has promised
     /// nothing to its peers.
     pub(super) fn restore(self) {
-        let remove = |entry: fs::DirEntry| match entry.file_type()?.is_dir() {
-            true => fs::remove_dir_all(entry.path()),
-            false => fs::remove_file(entry.path()),
-        };
-        let emptied = content(&self.path).and_then(|all| all.into_iter().try_for_each(remove));
-        // Stores in memory create no directory.
-        if let Some(error) = emptied.err().filter(|it| it.kind() != ErrorKind::NotFound) {
+        if let Err(error) = self.empty() {
             let path = self.path.display();
             tracing::warn!(%error, "cannot remove the empty store in {path}: delete it before you change the cluster or the ID");
         }
@@ -45,11 +50,41 @@ impl UnusedDirectory {
             let _ = fs::remove_dir(directory);
         }
     }
+
+    fn empty(&self) -> io::Result<()> {
+        for name in content_of(&self.path).map_err(io::Error::other)? {
+            let path = self.path.join(&name);
+            if self.prepared.contains(&name) {
+                remove_content(&path).map_err(io::Error::other)?;
+            } else if path.symlink_metadata()?.is_dir() {
+                fs::remove_dir_all(path)?;
+            } else {
+                fs::remove_file(path)?;
+            }
+        }
+        Ok(())
+    }
 }
 
-/// The entries of a directory, except for the one that a new file system has.
-fn content(directory: &Path) -> io::Result<Vec<fs::DirEntry>> {
-    let mut all = fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?;
-    all.retain(|entry| entry.file_name() != "lost+found");
-    Ok(all)
+#[cfg(unix)]
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_first_start_empties_a_prepared_folder_and_leaves_its_link() {
+        let [data, disk] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let log = data.path().join("raft.wal");
+        std::os::unix::fs::symlink(disk.path(), &log).unwrap();
+        fs::create_dir(log.join("lost+found")).unwrap();
+
+        let unused = UnusedDirectory::at(data.path()).unwrap();
+        fs::write(log.join("segment"), "").unwrap();
+        assert!(UnusedDirectory::at(data.path()).is_none());
+        fs::write(data.path().join("floor"), "").unwrap();
+        unused.restore();
+
+        assert_eq!(content_of(data.path()).unwrap(), ["raft.wal"]);
+        assert!(log.join("lost+found").exists() && !log.join("segment").exists());
+    }
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use raft_core::store::free_bytes;
+use raft_core::internal::stores::least_free_bytes;
 use tokio::time::Instant;
 
 use super::repair::End;
@@ -34,7 +34,7 @@ impl Retries {
             End::NotStarted(failure) if last.is_some() => failure,
             _ => return None,
         };
-        let free = free_bytes(&config.raft.directory).ok()??;
+        let free = least_free_bytes(&config.raft.directory)?;
         if free > config.raft.tuning.disk_reserve {
             return None;
         }

@@ -8,16 +8,18 @@ use std::path::{Path, PathBuf};
 
 use raft_core::Identity;
 use raft_core::id::GroupId;
-use raft_core::internal::stores::remove_directory;
+use raft_core::internal::stores::{
+    beside, create_on_disk_of, is_pinned, move_files, remove_directory, remove_folder,
+};
 use raft_core::store::{
     DirectoryLock, LogBounds, MigrationMarker, ReadOnlySnapshots, SnapshotStore, StableKey,
     StableRecord, StoreError, records,
 };
-use raft_storage_common::{Paths, mark_as_host};
+use raft_storage_common::{Paths, exists, mark_as_host};
 
 use super::frames::Restatement;
 use super::rewrite::{Rewrite, rename, replace};
-use super::snapshot_files::directory_of;
+use super::snapshot_files::{ROOT, directory_of};
 use crate::config::WalConfig;
 use crate::directory::snapshots_of;
 use crate::reader::{SpanReader, read_range};
@@ -27,7 +29,7 @@ use crate::wal::{check, mark_of};
 
 /// The old log, from its replacement until it is removed.
 pub(super) fn replaced(paths: &Paths) -> PathBuf {
-    paths.main.with_extension("wal.old")
+    beside(&paths.main, "raft.wal.old")
 }
 
 pub(super) fn adopt(
@@ -46,9 +48,6 @@ pub(super) fn adopt(
         .check(&place, mark_of(&found))?;
     let keys = keys_by_group(&place, &found.state)?;
     check_not_migrated(&found.state, &keys)?;
-    for (key, _) in found.state.groups() {
-        check_movable(directory, &snapshots_of(directory, key))?;
-    }
 
     // Copy every group into a new log beside the old one.
     if !keys.is_empty() {
@@ -91,12 +90,7 @@ pub(super) fn adopt(
 
     // Switch to the layout of a host.
     mark_as_host(directory)?;
-    for (from, to) in moves {
-        match to {
-            Some(to) => rename(&from, &to)?,
-            None => remove_directory(&from)?,
-        }
-    }
+    move_snapshots(directory, paths, moves)?;
     remove_directory(&replaced(paths))?;
     replace(&main, &replaced(paths))
 }
@@ -162,25 +156,25 @@ fn check_not_migrated(state: &State, keys: &BTreeMap<GroupId, GroupId>) -> Resul
     })
 }
 
-/// Rejects snapshots that a rename cannot move. It would fail, or break the link, when no lone node can start any more.
-fn check_movable(directory: &Path, snapshots: &Path) -> Result<(), StoreError> {
-    let (Ok(outer), Ok(inner)) = (directory.metadata(), snapshots.symlink_metadata()) else {
-        return Ok(());
-    };
-    #[cfg(unix)]
-    let is_elsewhere = {
-        use std::os::unix::fs::MetadataExt as _;
-        outer.dev() != inner.dev()
-    };
-    #[cfg(not(unix))]
-    let is_elsewhere = !outer.is_dir();
-    if !is_elsewhere && !inner.is_symlink() {
-        return Ok(());
+/// Moves each folder of snapshots to its place in a host's directory, or removes it if it has none.
+fn move_snapshots(
+    directory: &Path,
+    paths: &Paths,
+    moves: Vec<(PathBuf, Option<PathBuf>)>,
+) -> Result<(), StoreError> {
+    // The operator has chosen that disk for snapshots, whatever their folder is called from now on.
+    let root = directory.join(ROOT);
+    if is_pinned(&paths.snapshots) && !exists(&root)? {
+        create_on_disk_of(directory, "snapshots", ROOT)?;
     }
-    Err(StoreError::Misuse {
-        place: snapshots.display().to_string(),
-        detail: "it is a link or a mount point, and a host must move it. Replace it by an ordinary directory with the same \
-                 files; the data is unchanged"
-            .to_owned(),
-    })
+
+    for (from, to) in moves {
+        match to {
+            Some(to) if is_pinned(&from) || is_pinned(&root) => move_files(&from, &to)?,
+            Some(to) => rename(&from, &to)?,
+            None => {}
+        }
+        remove_folder(&from)?;
+    }
+    Ok(())
 }

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use raft_core::internal::stores::remove_directory;
-use raft_core::internal::stores::{WriteSize, lock_host_directory, with_reserve};
+use raft_core::internal::stores::{
+    WriteSize, holds_data, lock_host_directory, remove_directory, with_reserve,
+};
 use raft_core::store::{DirectoryLock, StoreError, SyncCounter, Watermark, WatermarkRecord};
 use raft_storage_common::{
     Format, Loss, Paths, exists, is_of_host, mark_as_host, reject_directory_per_group,
@@ -38,8 +39,8 @@ use crate::writer::Writer;
 ///
 /// # Errors
 /// [`StoreError::InUse`] if another process has the directory open, [`StoreError::Damaged`] if a file in it has changed or is
-/// missing, [`StoreError::Misuse`] if it holds a different kind of store, two lone nodes of the same group, or a lone node's
-/// snapshots behind a link or a mount point, [`StoreError::Moved`] or [`StoreError::Unfinished`] for a lone node's stores whose
+/// missing, [`StoreError::Misuse`] if it holds a different kind of store, two lone nodes of the same group, or a link
+/// whose target is missing, [`StoreError::Moved`] or [`StoreError::Unfinished`] for a lone node's stores whose
 /// data was moved away or did not arrive completely, [`StoreError::Io`].
 pub fn open_host(
     directory: impl AsRef<Path>,
@@ -166,7 +167,7 @@ fn verify(paths: &Paths) -> Result<(Replayed, Option<StoreError>), StoreError> {
 /// Reads the log, and compares it with the watermark. Returns what was found, and the corruption in it. Changes nothing.
 pub(super) fn read(paths: &Paths) -> Result<(Replayed, Option<StoreError>), StoreError> {
     let place = paths.place();
-    let mut found = match paths.main.is_dir() {
+    let mut found = match paths.main.is_dir() && holds_data(&paths.main)? {
         true => replay(&paths.main)?,
         false => Replayed::default(),
     };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogId, LogIndex};
-use raft_core::internal::stores::with_salvage;
+use raft_core::internal::stores::{holds_data, with_salvage};
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::{
     DirectoryLock, LogReader, ReadOnlyHostStore, ReadOnlySnapshots, ReadOnlyStores, SnapshotRead,
@@ -57,7 +57,7 @@ pub fn peek_at_host(directory: &Path) -> Result<ReadOnlyHostStore, StoreError> {
 fn open(directory: PathBuf, lock: Option<DirectoryLock>) -> Result<ReadOnlyHostStore, StoreError> {
     let paths = Paths::new::<Segments>(&directory);
 
-    let is_replacing = !exists(&paths.main)? && exists(&complete(&paths.main))?;
+    let is_replacing = !holds_data(&paths.main)? && exists(&complete(&paths.main))?;
     if is_replacing || newest_head(&paths.main)?.is_some_and(|head| !head.is_host) {
         return Err(StoreError::Misuse {
             place: paths.place(),

@@ -4,6 +4,8 @@
 //! |---|---|---|
 //! | before the current log is moved away | `raft.wal`, and `raft.wal.new` in any state | begins again |
 //! | between the two renames | only `raft.wal.new`, which is complete | renames it |
+//!
+//! If `raft.wal` is on a disk of its own, these folders are in its `raft-disk`.
 
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
@@ -13,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogIndex};
-use raft_core::internal::stores::{self, remove_directory};
+use raft_core::internal::stores::{beside, holds_data, move_folder, remove_directory};
 use raft_core::store::{StoreError, create_directory, publish};
 use raft_storage_common::exists;
 
@@ -36,7 +38,8 @@ const COMMIT_BYTES: usize = 1 << 20;
 impl Rewrite {
     /// Begins a log that will replace `main`. Its commits are numbered after `commits`, so the watermark stays valid.
     pub(super) fn begin(main: &Path, commits: u64, config: &WalConfig) -> Result<Self, StoreError> {
-        let path = main.with_extension("wal.tmp");
+        let path = unfinished(main);
+        path.parent().map_or(Ok(()), create_directory)?;
         remove_directory(&complete(main))?;
         let start = CommitStart {
             first_segment: 1,
@@ -96,21 +99,26 @@ impl Rewrite {
         // Corruption of the last commit would pass for a torn write, so that commit is an empty one.
         self.commit()?;
         drop(self.writer);
-        publish(&self.main.with_extension("wal.tmp"), &complete(&self.main))?;
+        publish(&unfinished(&self.main), &complete(&self.main))?;
         Ok(self.main)
     }
 }
 
+/// The new log, while it is written.
+fn unfinished(main: &Path) -> PathBuf {
+    beside(main, "raft.wal.tmp")
+}
+
 /// The new log, once it is complete.
 pub(super) fn complete(main: &Path) -> PathBuf {
-    main.with_extension("wal.new")
+    beside(main, "raft.wal.new")
 }
 
 /// Frees the space of a new log whose writing has failed, which it may have done for lack of space.
 pub(super) fn abandon(main: &Path) {
     // Once the current log is moved away, the complete one is the only log.
-    let complete = main.exists().then(|| complete(main));
-    for path in complete.into_iter().chain([main.with_extension("wal.tmp")]) {
+    let complete = matches!(holds_data(main), Ok(true)).then(|| complete(main));
+    for path in complete.into_iter().chain([unfinished(main)]) {
         if let Err(error) = remove_directory(&path) {
             tracing::warn!(%error, "failed to remove an unfinished copy of the log");
         }
@@ -119,7 +127,7 @@ pub(super) fn abandon(main: &Path) {
 
 /// Moves the log `main` to `aside`, and the finished new log into its place.
 pub(super) fn replace(main: &Path, aside: &Path) -> Result<(), StoreError> {
-    if exists(main)? {
+    if holds_data(main)? {
         rename(main, aside)?;
     }
     finish_replacing(main)
@@ -127,7 +135,7 @@ pub(super) fn replace(main: &Path, aside: &Path) -> Result<(), StoreError> {
 
 /// Completes a [`replace`] that was interrupted, if there is one.
 pub(super) fn finish_replacing(main: &Path) -> Result<(), StoreError> {
-    match !exists(main)? && exists(&complete(main))? {
+    match !holds_data(main)? && exists(&complete(main))? {
         true => rename(&complete(main), main),
         false => Ok(()),
     }
@@ -136,5 +144,5 @@ pub(super) fn finish_replacing(main: &Path) -> Result<(), StoreError> {
 /// Renames durably, and creates the directory around `to`.
 pub(super) fn rename(from: &Path, to: &Path) -> Result<(), StoreError> {
     to.parent().map_or(Ok(()), create_directory)?;
-    stores::rename(from, to)
+    move_folder(from, to)
 }

@@ -29,13 +29,22 @@ struct Slot {
     was_found: bool,
 }
 
-const ROOT: &str = "host-snapshots";
+pub(super) const ROOT: &str = "host-snapshots";
 
 /// The directory of a group's snapshots, in the host's directory `data`.
 pub(super) fn directory_of(data: &Path, group: GroupId) -> PathBuf {
     data.join(ROOT)
         .join((group.get() % 256).to_string())
         .join(group.get().to_string())
+}
+
+/// The folder on whose disk a new snapshot would be.
+pub(super) fn nearest_folder(data: &Path) -> PathBuf {
+    let root = data.join(ROOT);
+    match root.exists() {
+        true => root,
+        false => data.to_owned(),
+    }
 }
 
 /// The directories that hold those of groups, and the groups that have one. Ignores every other name. Changes nothing.

@@ -10,7 +10,7 @@ use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError, fr
 
 use super::frames::{encode_id, encode_snapshot};
 use super::log::Log;
-use super::snapshot_files::SnapshotFiles;
+use super::snapshot_files::{SnapshotFiles, nearest_folder};
 use super::snapshot_view::SnapshotView;
 use crate::format::frame::Kind;
 
@@ -105,7 +105,7 @@ impl SnapshotStore for Snapshots {
     }
 
     fn free_bytes(&self) -> Result<Option<u64>, StoreError> {
-        free_bytes(&self.files.data)
+        free_bytes(&nearest_folder(&self.files.data))
     }
 
     fn remove_snapshot(&self, meta: &SnapshotMeta) -> Result<(), StoreError> {

@@ -15,7 +15,9 @@ use raft_core::id::GroupId;
 use raft_core::internal::stores::{
     LOST_RECORD, former_incarnations, name_for_damaged, unless_corrupt, without_remedy,
 };
-use raft_core::internal::stores::{remove_directory, rename};
+use raft_core::internal::stores::{
+    discard_staged, move_folder, remove_directory, stage_on_own_disk,
+};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
     HostStore, StableRecord, StoreError, create_directory, publish, sync_directory,
@@ -31,7 +33,7 @@ const REBUILDING: &str = "rebuilding";
 const COMMIT_BYTES: usize = 8 << 20;
 
 /// Does steps 1 and 2 in a locked directory. `create` opens a new store.
-pub(crate) fn begin<S: HostStore>(
+pub(crate) fn begin<F: Format, S: HostStore>(
     directory: &Path,
     old: &CorruptHost,
     reason: &str,
@@ -41,10 +43,19 @@ pub(crate) fn begin<S: HostStore>(
     name_for_damaged(directory)?;
     let unfinished = directory.join(REBUILDING).with_extension("tmp");
     remove_directory(&unfinished)?;
+
     let new = unfinished.join("new");
+    let folders = [F::NAME, SNAPSHOTS];
+    for name in folders {
+        stage_on_own_disk(&directory.join(name), &new.join(name))?;
+    }
+
     if let Err(error) = create(&new).and_then(|store| fill(store, &new, old, reason)) {
         // The copy may have failed for lack of space.
         remove_directory(&unfinished)?;
+        for name in folders {
+            discard_staged(&directory.join(name))?;
+        }
         return Err(error);
     }
     old.loss.prepare_aside(&unfinished.join("old"), reason)?;
@@ -164,5 +175,5 @@ fn rename_if_there(from: &Path, to: &Path) -> Result<(), StoreError> {
     if !exists(from)? {
         return Ok(());
     }
-    rename(from, to)
+    move_folder(from, to)
 }

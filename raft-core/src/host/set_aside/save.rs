@@ -1,6 +1,6 @@
 //! Copies a stopped replica. It skips corrupt data and notes the loss. Any other error fails the copy.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -19,6 +19,7 @@ use crate::machine_error::corrupt_paths;
 use crate::node::workers::applier::Position;
 use crate::snapshot::{ContentDigest, SnapshotMeta};
 use crate::state_machine::{StateMachine, StateMachineError};
+use crate::store::support::folders::content_of;
 use crate::store::walk::{SCAN_BYTES, for_each_entry};
 use crate::store::{
     LogBounds, LogReader, SnapshotStore, StableKey, StableRecord, StoreError, Stores,
@@ -113,10 +114,8 @@ impl<'a> Saver<'a> {
 
     /// Copies the directory of a store that does not open, from which the offline tools can still read the intact entries.
     pub(super) fn copy_files(&mut self, root: &Path, folder: &Path) -> Result<(), StoreError> {
-        let directory = root.join(folder);
-        for item in fs::read_dir(&directory).map_err(failed(&directory, "list"))? {
-            let item = item.map_err(failed(&directory, "list"))?;
-            self.copy_path(root, &folder.join(item.file_name()))?;
+        for name in content_of(&root.join(folder))? {
+            self.copy_path(root, &folder.join(name))?;
         }
         Ok(())
     }

@@ -4,10 +4,13 @@
 //! again. It has this task alone, because the disk may not answer. Without a reserve it sleeps. The log thread asks for
 //! further measurements, because it can fill the rest of a disk in less than a second.
 //!
+//! The folders of a data directory may be on several disks. The fullest one counts, except for the decision whether a snapshot fits.
+//!
 //! The thread also tells each replica whether the disk has room for its [claim](super::claims).
 
 use std::collections::BTreeSet;
 use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -19,6 +22,8 @@ use crate::host::work::Report;
 use crate::node::requests::request::ReplicaKey;
 use crate::node::workers::completion::Completion;
 use crate::store::StoreError;
+use crate::store::support::folders::space::room_in;
+use crate::store::support::reserve::{refill_and_measure, refill_and_measure_several};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The space is measured after this many bytes were written, too.
@@ -32,6 +37,7 @@ const UNKNOWN: u64 = u64::MAX;
 #[derive(Debug)]
 pub(super) struct DiskSpace {
     free_bytes: Arc<AtomicU64>,
+    snapshot_room: Arc<AtomicU64>,
     claims: Claims,
     /// Asks for a measurement, and may give a new reserve.
     reserve: Sender<Option<u64>>,
@@ -57,14 +63,20 @@ impl WrittenBytes {
 }
 
 impl DiskSpace {
-    /// Starts the thread, unless `measure` does not know the free space. A disk with less free space than
-    /// `reserve_bytes` counts as full.
+    /// Starts the thread, unless the free space is not known. `measure_room` returns that for snapshots, and the other disks
+    /// are those of the data directory `data`. A disk with less free space than `reserve_bytes` counts as full.
     pub(super) fn watch(
-        measure: impl Fn() -> Result<Option<u64>, StoreError> + Send + 'static,
+        measure_room: impl Fn() -> Result<Option<u64>, StoreError> + Send + 'static,
+        data: Option<PathBuf>,
         reserve_bytes: u64,
         threads: &Threads,
     ) -> io::Result<Option<Self>> {
-        if !matches!(measure(), Ok(Some(_))) {
+        let measure = move || {
+            let room = measure_room().ok().flatten();
+            let fullest = data.as_deref().and_then(refill_and_measure_several);
+            Some((room.into_iter().chain(fullest).min()?, room))
+        };
+        if measure().is_none() {
             return Ok(None);
         }
 
@@ -73,6 +85,8 @@ impl DiskSpace {
         let claims = Claims::default();
         let claimed = claims.clone();
         let measured = Arc::clone(&free_bytes);
+        let snapshot_room = Arc::new(AtomicU64::new(UNKNOWN));
+        let measured_room = Arc::clone(&snapshot_room);
 
         threads.start("disk", move |events| {
             let mut reserve_bytes = reserve_bytes;
@@ -80,10 +94,11 @@ impl DiskSpace {
             let mut were_lacking = BTreeSet::new();
 
             loop {
-                if let Ok(Some(free)) = measure() {
+                if let Some((free, room)) = measure() {
                     // Without a reserve, nothing measures again.
-                    let shown = if reserve_bytes == 0 { UNKNOWN } else { free };
-                    measured.store(shown, Ordering::Relaxed);
+                    let shown = |bytes| if reserve_bytes == 0 { UNKNOWN } else { bytes };
+                    measured.store(shown(free), Ordering::Relaxed);
+                    measured_room.store(room.map_or(UNKNOWN, shown), Ordering::Relaxed);
                     let is_full = is_full(free, reserve_bytes, was_full);
                     // A claim ends at once, so it needs no margin.
                     let lacking = claimed.beyond(free.saturating_sub(reserve_bytes));
@@ -114,6 +129,7 @@ impl DiskSpace {
 
         Ok(Some(Self {
             free_bytes,
+            snapshot_room,
             claims,
             reserve,
         }))
@@ -141,11 +157,30 @@ impl DiskSpace {
         }
     }
 
-    /// The free space at the last measurement, in bytes.
+    /// The free space on the fullest disk at the last measurement, in bytes.
     pub(super) fn free_bytes(&self) -> Option<u64> {
-        let free = self.free_bytes.load(Ordering::Relaxed);
-        (free != UNKNOWN).then_some(free)
+        known(&self.free_bytes)
     }
+
+    /// The free space for snapshots at the last measurement, in bytes.
+    pub(super) fn snapshot_room(&self) -> Option<u64> {
+        known(&self.snapshot_room)
+    }
+}
+
+fn known(measured: &AtomicU64) -> Option<u64> {
+    let bytes = measured.load(Ordering::Relaxed);
+    (bytes != UNKNOWN).then_some(bytes)
+}
+
+/// Refills the reserve in the data directory of a host, and returns the free space for its snapshots.
+pub(super) fn host_snapshot_room(data: &Path) -> Result<Option<u64>, StoreError> {
+    let of_wal = data.join("host-snapshots");
+    let snapshots = match of_wal.exists() {
+        true => of_wal,
+        false => data.join("snapshots"),
+    };
+    room_in(&snapshots, data, refill_and_measure(data)?)
 }
 
 /// Waits until the next measurement, and returns the reserve for it. `None` if the node has stopped.

@@ -17,7 +17,7 @@ use tracing::Instrument;
 
 use super::blocking_sync::{RuntimeLoan, SharedRuntime};
 use super::common::Common;
-use super::disk_space::DiskSpace;
+use super::disk_space::{DiskSpace, host_snapshot_room};
 use super::event_loop::{Calls, EventLoop};
 use super::executor::{Executor, RUNTIME_END_MAX};
 use super::log_thread::Log;
@@ -52,7 +52,6 @@ use crate::node::requests::request::Requests;
 use crate::node::startup::stores::Recovered;
 use crate::node::{Node, SessionMeter, StartError, StopReason};
 use crate::store::rng::entropy;
-use crate::store::support::reserve::refill_and_measure;
 use crate::store::{HostStore, SnapshotStore};
 use crate::transport::{HostIdentity, Inbox, InboxReceiver, Transport};
 
@@ -454,7 +453,8 @@ fn start_threads(
     let (disk, [store_blocks, machine_blocks, lifecycle_blocks]) = match contents {
         Contents::Lone { recovered, .. } => {
             let snapshots = Arc::clone(&recovered.snapshots);
-            let disk = DiskSpace::watch(move || snapshots.free_bytes(), reserve, threads)?;
+            let data = snapshots.data_directory();
+            let disk = DiskSpace::watch(move || snapshots.free_bytes(), data, reserve, threads)?;
             let store_blocks = recovered.log.may_block() || recovered.stable.may_block();
             (disk, [store_blocks, recovered.applier.may_block(), false])
         }
@@ -463,11 +463,12 @@ fn start_threads(
         } => {
             let directory = store.directory();
             let meter = store.space_meter();
+            let data = directory.clone().filter(|_| meter.is_none());
             let measure = move || match &meter {
                 Some(meter) => meter().map(Some),
-                None => directory.as_deref().map_or(Ok(None), refill_and_measure),
+                None => directory.as_deref().map_or(Ok(None), host_snapshot_room),
             };
-            let disk = DiskSpace::watch(measure, reserve, threads)?;
+            let disk = DiskSpace::watch(measure, data, reserve, threads)?;
             (
                 disk,
                 [

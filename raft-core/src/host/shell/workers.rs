@@ -244,7 +244,7 @@ impl Driver for Shell {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        self.disk.as_ref().and_then(DiskSpace::free_bytes)
+        self.disk.as_ref().and_then(DiskSpace::snapshot_room)
     }
 
     fn admit_snapshots(&mut self, workers: &mut Workers, founding: Option<FoundingId>) {
@@ -384,7 +384,7 @@ impl Shell {
     /// Adds the facts that only the driver knows.
     pub(in crate::host) fn complete_status(&self, mut status: HostStatus) -> HostStatus {
         status.peer_connections = self.transport.connections();
-        status.disk_free = self.free_bytes();
+        status.disk_free = self.disk.as_ref().and_then(DiskSpace::free_bytes);
         status
     }
 
@@ -418,7 +418,7 @@ impl Shell {
         status.counters.proposals_failed = shared.proposals_failed.load(Ordering::Relaxed);
         status.peer_connections = self.transport.connections();
         status.sessions = shared.session_meter.as_ref().map(SessionMeter::usage);
-        status.disk_free = self.free_bytes();
+        status.disk_free = self.disk.as_ref().and_then(DiskSpace::free_bytes);
     }
 
     fn claim(&self, workers: &Workers, bytes: u64) {

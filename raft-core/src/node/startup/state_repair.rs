@@ -10,7 +10,7 @@
 use std::error::Error as _;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::{fmt, fs, io};
+use std::{fmt, io};
 
 use bytes::Bytes;
 
@@ -19,8 +19,10 @@ use crate::node::error::{StartError, StopReason};
 use crate::remedy::without_remedy;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+use crate::store::StoreError;
 use crate::store::rebuild::names_for_damaged;
-use crate::store::{StoreError, sync_directory};
+use crate::store::support::folders::is_pinned;
+use crate::store::support::folders::moves::move_folder;
 
 /// The preparation of a replica's next start.
 #[derive(Clone, Debug)]
@@ -174,11 +176,17 @@ pub(super) fn machine_behind(placeholder: &SnapshotMeta, kept: Option<LogId>) ->
 
 fn move_aside(paths: &[PathBuf], stores: Option<&Path>) -> io::Result<()> {
     let stores = stores.and_then(|it| it.canonicalize().ok());
-    let has_log = |path: &PathBuf| stores.as_ref().is_some_and(|it| it.starts_with(path));
-    let existing: Vec<PathBuf> = paths
-        .iter()
-        .filter_map(|it| it.canonicalize().ok())
-        .collect();
+    let has_log = |path: &PathBuf| {
+        let both = stores.as_ref().zip(path.canonicalize().ok());
+        both.is_some_and(|(stores, path)| stores.starts_with(path))
+    };
+
+    // The target of a link to a folder must stay, or the machine could not open empty.
+    let locate = |path: &PathBuf| match is_pinned(path) {
+        true => Some(path.components().collect()),
+        false => path.canonicalize().ok(),
+    };
+    let existing: Vec<PathBuf> = paths.iter().filter_map(locate).collect();
     if existing.is_empty() || existing.iter().any(has_log) {
         return Err(io::Error::other(
             "the state machine names no files of its own, so replace the whole replica",
@@ -198,16 +206,13 @@ fn move_aside(paths: &[PathBuf], stores: Option<&Path>) -> io::Result<()> {
 
     for path in &existing {
         let aside = with_suffix(path, &suffix);
-        fs::rename(path, &aside).map_err(|error| {
+        move_folder(path, &aside).map_err(|error| {
             io::Error::other(format!(
                 "cannot rename {} to {}: {error}",
                 path.display(),
                 aside.display()
             ))
         })?;
-        path.parent()
-            .map_or(Ok(()), sync_directory)
-            .map_err(io::Error::other)?;
     }
     Ok(())
 }
@@ -220,7 +225,24 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
+
+    #[cfg(unix)]
+    #[test]
+    fn a_state_behind_a_link_is_moved_aside_on_its_disk_and_the_link_stays() {
+        let [data, disk] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let state = data.path().join("state");
+        std::os::unix::fs::symlink(disk.path(), &state).unwrap();
+        fs::write(state.join("table"), "corrupt").unwrap();
+
+        move_aside(std::slice::from_ref(&state), Some(data.path())).unwrap();
+
+        assert!(state.is_symlink() && state.is_dir() && !state.join("table").exists());
+        assert!(data.path().join("state.damaged-1/table").exists());
+        assert!(disk.path().join("raft-disk/damaged-1/table").exists());
+    }
 
     #[test]
     fn a_state_is_moved_aside_three_times_and_never_with_the_log() {

@@ -8,7 +8,7 @@ use super::format;
 use crate::id::{LogId, LogIndex, Term};
 use crate::snapshot::SnapshotMeta;
 use crate::store::StoreError;
-use crate::store::support::directory::DirectoryLock;
+use crate::store::support::lock::DirectoryLock;
 
 /// An open directory, locked against others.
 #[derive(Debug)]

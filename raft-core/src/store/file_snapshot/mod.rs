@@ -42,9 +42,10 @@ use self::files::{FINISHED, Files, check_name, finished_name, remove};
 use self::reader::FileReader;
 use self::receive::ReceivingSink;
 use self::sink::FileSink;
-use super::support::directory::{
-    DirectoryLock, create_directory, free_bytes, stored_bytes, sync_directory,
-};
+use super::support::directory::{create_directory, free_bytes, sync_directory};
+use super::support::folders::space::room_in;
+use super::support::folders::space::stored_bytes;
+use super::support::lock::DirectoryLock;
 use super::support::reserve::refill_and_measure;
 use super::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 use crate::id::{LogId, LogIndex};
@@ -176,9 +177,8 @@ impl SnapshotStore for FileSnapshotStore {
         if self.data == *snapshots {
             return free_bytes(snapshots);
         }
-        // The snapshots may be on a disk of their own.
-        let free = [refill_and_measure(&self.data)?, free_bytes(snapshots)?];
-        Ok(free.into_iter().flatten().min())
+        // This decides whether a snapshot fits. The node watches its other disks itself.
+        room_in(snapshots, &self.data, refill_and_measure(&self.data)?)
     }
 
     fn stored_bytes(&self) -> Result<Option<u64>, StoreError> {

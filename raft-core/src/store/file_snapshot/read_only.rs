@@ -6,7 +6,7 @@ use super::FileSnapshotStore;
 use super::files::Files;
 use crate::id::{LogId, LogIndex};
 use crate::snapshot::{SnapshotHeader, SnapshotMeta};
-use crate::store::support::directory::DirectoryLock;
+use crate::store::support::lock::DirectoryLock;
 use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 
 /// The snapshots of a [`FileSnapshotStore`], for reading. Unfinished files, which that store would remove

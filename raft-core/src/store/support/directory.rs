@@ -1,10 +1,9 @@
-//! Directories of stores on files: durable names, and one owner at a time.
+//! Directories of stores on files: durable names, and free space.
 
-use std::fs::{self, DirBuilder, File, TryLockError};
+use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::path::Path;
 
-use super::directory_format;
 use crate::store::StoreError;
 
 /// Makes the names in `directory` durable, for files that were created, renamed or removed there.
@@ -44,31 +43,6 @@ pub fn free_bytes(directory: &Path) -> Result<Option<u64>, StoreError> {
     }
 }
 
-/// The size of the files in `directory` and the directories within. Files that are removed meanwhile may be missing.
-/// A directory that this process may not read, such as `lost+found`, is not the node's and counts as empty.
-///
-/// # Errors
-/// [`StoreError::Io`].
-pub(crate) fn stored_bytes(directory: &Path) -> Result<u64, StoreError> {
-    use io::ErrorKind::{NotFound, PermissionDenied};
-    let place = directory.display().to_string();
-    let listed = match fs::read_dir(directory) {
-        Err(error) if matches!(error.kind(), NotFound | PermissionDenied) => return Ok(0),
-        listed => listed.map_err(StoreError::io(&place, "list"))?,
-    };
-    let mut bytes = 0;
-    for item in listed {
-        let item = item.map_err(StoreError::io(&place, "list"))?;
-        bytes += match item.metadata() {
-            Ok(found) if found.is_dir() => stored_bytes(&item.path())?,
-            Ok(found) => file_bytes(&found),
-            Err(error) if matches!(error.kind(), NotFound | PermissionDenied) => 0,
-            Err(error) => return Err(StoreError::io(&place, "measure the files")(error)),
-        };
-    }
-    Ok(bytes)
-}
-
 /// The size of a file, or the disk space that it has taken if that is more.
 pub fn file_bytes(file: &fs::Metadata) -> u64 {
     #[cfg(unix)]
@@ -93,7 +67,7 @@ pub fn publish(aside: &Path, name: &Path) -> Result<(), StoreError> {
 }
 
 /// Syncs a file, or a directory with everything in it.
-fn sync_whole(path: &Path) -> Result<(), StoreError> {
+pub(super) fn sync_whole(path: &Path) -> Result<(), StoreError> {
     let place = path.display().to_string();
     if path.is_dir() {
         let listed = fs::read_dir(path).map_err(StoreError::io(&place, "list"))?;
@@ -122,11 +96,13 @@ pub fn private_directory() -> DirBuilder {
 /// users cannot read the data. A directory that exists keeps its mode.
 ///
 /// # Errors
-/// [`StoreError::Io`].
+/// [`StoreError::Io`], and [`StoreError::Misuse`] for a symbolic link whose target is missing.
 pub fn create_directory(directory: &Path) -> Result<(), StoreError> {
     if directory.is_dir() {
         return Ok(());
     }
+    reject_dangling_link(directory)?;
+
     let parent = match directory.parent() {
         Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
         Some(parent) => parent,
@@ -141,104 +117,16 @@ pub fn create_directory(directory: &Path) -> Result<(), StoreError> {
     sync_directory(parent)
 }
 
-/// Exclusive ownership of a directory, against other processes and other stores of this process. The system
-/// releases it when the value is dropped or the process dies.
-#[derive(Debug)]
-pub struct DirectoryLock {
-    file: Option<File>,
-}
-
-impl DirectoryLock {
-    /// Takes the directory by locking the file `lock` in it.
-    ///
-    /// # Errors
-    /// [`StoreError::InUse`] if it has an owner, [`StoreError::Io`] if the file cannot be locked.
-    /// [`StoreError::Format`] if a later build has recorded a format that this one cannot read; nothing is
-    /// written then.
-    pub fn acquire(directory: &Path) -> Result<Self, StoreError> {
-        directory_format::check(directory, false)?;
-        Self::take(directory)
-    }
-
-    /// A lock of nothing, for a directory within one that is locked.
-    pub(crate) fn inherited() -> Self {
-        Self { file: None }
-    }
-
-    fn take(directory: &Path) -> Result<Self, StoreError> {
-        let path = directory.join("lock");
-        let place = path.display().to_string();
-        let mut options = File::options();
-        let file = options
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(&path)
-            .map_err(StoreError::io(&place, "open the lock"))?;
-        match file.try_lock() {
-            Ok(()) => Ok(Self { file: Some(file) }),
-            Err(TryLockError::WouldBlock) => Err(StoreError::InUse {
-                place: directory.display().to_string(),
-            }),
-            Err(TryLockError::Error(error)) => Err(StoreError::io(place, "lock")(error)),
-        }
-    }
-
-    /// Keeps owners out of the directory while a tool reads it. Other tools may read it at the same time.
-    /// Writes nothing: a directory without the lock file, such as a copy, has no owner to keep out.
-    ///
-    /// # Errors
-    /// As [`DirectoryLock::acquire`].
-    pub fn share(directory: &Path) -> Result<Self, StoreError> {
-        directory_format::check(directory, false)?;
-        Self::take_shared(directory)
-    }
-
-    fn take_shared(directory: &Path) -> Result<Self, StoreError> {
-        let path = directory.join("lock");
-        let place = path.display().to_string();
-        let file = match File::open(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(Self { file: None });
-            }
-            opened => opened.map_err(StoreError::io(&place, "open the lock"))?,
-        };
-        match file.try_lock_shared() {
-            Ok(()) => Ok(Self { file: Some(file) }),
-            Err(TryLockError::WouldBlock) => Err(StoreError::InUse {
-                place: directory.display().to_string(),
-            }),
-            Err(TryLockError::Error(error)) => Err(StoreError::io(place, "lock")(error)),
-        }
-    }
-}
-
-/// As [`DirectoryLock::acquire`], and also accepts the directory of a host.
-///
-/// # Errors
-/// As [`DirectoryLock::acquire`].
-pub fn lock_host_directory(directory: &Path) -> Result<DirectoryLock, StoreError> {
-    directory_format::check(directory, true)?;
-    DirectoryLock::take(directory)
-}
-
-/// As [`DirectoryLock::share`], and also accepts the directory of a host.
-///
-/// # Errors
-/// As [`DirectoryLock::acquire`].
-pub fn share_host_directory(directory: &Path) -> Result<DirectoryLock, StoreError> {
-    directory_format::check(directory, true)?;
-    DirectoryLock::take_shared(directory)
-}
-
-impl Drop for DirectoryLock {
-    /// The lock is released explicitly, because closing the file is not enough: a child process that
-    /// another thread is just starting shares the open file until it runs its own program.
-    fn drop(&mut self) {
-        if let Some(Err(error)) = self.file.as_ref().map(File::unlock) {
-            tracing::debug!(%error, "the lock ends with its file");
-        }
-    }
+/// Rejects a symbolic link whose target is missing. That is not corruption: the data may be intact on a disk that is not mounted.
+pub(super) fn reject_dangling_link(path: &Path) -> Result<(), StoreError> {
+    let (Ok(target), Ok(false)) = (path.read_link(), path.try_exists()) else {
+        return Ok(());
+    };
+    let detail = format!(
+        "it is a link to {}, which does not exist: mount that disk, or create the empty folder if the disk is new",
+        target.display()
+    );
+    Err(StoreError::misuse(path.display().to_string(), &detail))
 }
 
 #[cfg(target_os = "linux")]
@@ -271,18 +159,5 @@ mod tests {
     #[test]
     fn a_file_system_without_a_size_is_not_full() {
         assert_eq!(free_bytes(Path::new("/proc")).unwrap(), None);
-    }
-
-    /// For root the directory is readable, and empty.
-    #[test]
-    fn a_directory_of_a_different_user_does_not_hide_the_size_of_the_files() {
-        use std::os::unix::fs::PermissionsExt as _;
-        let data = tempfile::tempdir().unwrap();
-        fs::write(data.path().join("file"), [1; 8192]).unwrap();
-        let foreign = data.path().join("lost+found");
-        fs::create_dir(&foreign).unwrap();
-        fs::set_permissions(&foreign, fs::Permissions::from_mode(0o000)).unwrap();
-        assert!(stored_bytes(data.path()).unwrap() >= 8192);
-        fs::remove_dir(foreign).unwrap();
     }
 }

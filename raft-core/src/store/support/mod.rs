@@ -3,6 +3,8 @@
 
 pub(crate) mod directory;
 pub(crate) mod directory_format;
+pub(crate) mod folders;
+pub(crate) mod lock;
 mod open_file;
 pub(crate) mod other_store;
 pub(crate) mod paced_file;

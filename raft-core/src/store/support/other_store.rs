@@ -5,6 +5,8 @@
 
 use std::path::Path;
 
+use super::directory::reject_dangling_link;
+use super::folders::{content_of, holds_data};
 use super::paths::{exists, names_in, place};
 use crate::store::StoreError;
 
@@ -17,6 +19,9 @@ pub const MAIN_FILES: [(&str, &str); 3] = [
 
 /// Followed by the name of a key-value engine, it names the folder of the store on that engine.
 pub const ENGINE_PREFIX: &str = "raft-engine-";
+
+/// The folders that stores of any kind have beside their log.
+const COMMON_FOLDERS: [&str; 4] = ["snapshots", "host-snapshots", "catalog", "groups"];
 
 /// The names that a data directory may have without any store.
 const NEUTRAL_NAMES: [&str; 5] = ["lock", "reserve", "floor", "floor.tmp", "snapshots"];
@@ -32,20 +37,27 @@ const NEUTRAL_PREFIXES: [&str; 6] = [
 ];
 
 /// Rejects a data directory that holds one of this project's stores, unless it has `own`, the file or folder with the log of
-/// the calling store. A store calls this first whenever it is opened. It writes nothing.
+/// the calling store. An empty folder counts as missing. A store calls this first whenever it is opened. It writes nothing.
 ///
 /// # Errors
-/// [`StoreError::Misuse`], which names `migrate`, and [`StoreError::Io`].
+/// [`StoreError::Misuse`], which names `migrate`, or a folder that is a symbolic link whose target is missing; [`StoreError::Io`].
 pub fn reject_other_store(directory: &Path, own: &str) -> Result<(), StoreError> {
     let names = names_in(directory)?;
-    if names.iter().any(|name| name == own) {
+    for name in COMMON_FOLDERS {
+        reject_dangling_link(&directory.join(name))?;
+    }
+    if names.iter().any(|name| name == own) && holds_data(&directory.join(own))? {
         return Ok(());
     }
 
-    match names.iter().find_map(|name| store_of(name)) {
-        Some(store) => Err(holds(directory, &format!("a {store} store"))),
-        None => Ok(()),
+    for name in &names {
+        if let Some(store) = store_of(name)
+            && holds_data(&directory.join(name))?
+        {
+            return Err(holds(directory, &format!("a {store} store")));
+        }
     }
+    Ok(())
 }
 
 /// As [`reject_other_store`], and also rejects a store that is [not one of this project's](has_foreign_store). Only for a
@@ -77,9 +89,10 @@ pub fn has_foreign_store(directory: &Path) -> Result<bool, StoreError> {
 
     // The layout of `DirectoryPerGroup`.
     if directory.join("catalog").is_dir() {
-        return Ok(!names_in(&directory.join("groups"))?.is_empty());
+        return Ok(!content_of(&directory.join("groups"))?.is_empty());
     }
-    Ok(!names.iter().all(|name| is_neutral(name)))
+    let is_empty = |name: &str| matches!(holds_data(&directory.join(name)), Ok(false));
+    Ok(!names.iter().all(|name| is_neutral(name) || is_empty(name)))
 }
 
 /// The store of this project that keeps its log under this name.
@@ -91,6 +104,11 @@ pub fn store_of(name: &str) -> Option<&str> {
 
     let found = MAIN_FILES.iter().find(|(_, file)| *file == name);
     found.map(|(store, _)| *store)
+}
+
+/// Whether one of this project's stores has a folder of this name in the data directory.
+pub fn is_store_folder(name: &str) -> bool {
+    COMMON_FOLDERS.contains(&name) || store_of(name).is_some()
 }
 
 fn is_neutral(name: &str) -> bool {

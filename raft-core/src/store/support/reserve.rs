@@ -10,6 +10,8 @@
 //! | `1` to `4` | 1 MiB each | [small](WriteSize::Small) writes. Several files, because another program may take what one frees |
 //!
 //! Each measurement of the free space takes back the missing files. While that fails, the disk counts as full.
+//!
+//! A log on a disk of its own has a second reserve there. An error does not tell which disk is full, so both are given up together.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -19,6 +21,9 @@ use rand_core::{Rng as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 
 use super::directory::{file_bytes, free_bytes};
+use super::folders::space::{least_free_bytes, on_other_disks};
+use super::folders::{OWN, content_of, is_on_different_disk};
+use super::other_store::store_of;
 use crate::store::error::{StoreError, is_lack_of_space};
 
 /// The part of the reserve that a write may use.
@@ -79,11 +84,33 @@ impl LackOfSpace for StoreError {
 
 /// Whether the node in the directory `data` has a reserve, and lacks a part of it.
 pub fn is_reserve_in_use(data: &Path) -> bool {
-    data.join(DIRECTORY).exists() && !missing(data).is_empty()
+    holders(data).any(|holder| holder.join(DIRECTORY).exists() && !missing(&holder).is_empty())
+}
+
+/// The directories that may have a reserve.
+fn holders(data: &Path) -> impl Iterator<Item = PathBuf> {
+    [data.to_owned()]
+        .into_iter()
+        .chain(log_reserve_holder(data))
+}
+
+/// The directory that holds the reserve for the log, if that is a folder on a different disk. It may be missing.
+pub(super) fn log_reserve_holder(data: &Path) -> Option<PathBuf> {
+    let mut names = content_of(data).unwrap_or_default();
+    names.retain(|name| name == "groups" || store_of(name).is_some());
+
+    let mut logs = names.into_iter().map(|name| data.join(name));
+    let log = logs.find(|log| log.is_dir() && is_on_different_disk(log, data))?;
+    Some(log.join(OWN))
 }
 
 /// Gives up the next file that a write of this size may use. Returns whether there was one.
 pub(crate) fn release(data: &Path, size: WriteSize) -> bool {
+    let released = holders(data).filter(|holder| release_in(holder, size));
+    released.count() > 0
+}
+
+fn release_in(data: &Path, size: WriteSize) -> bool {
     let usable = match size {
         WriteSize::Small => FILE_BYTES.len(),
         WriteSize::Large => 1,
@@ -115,6 +142,24 @@ pub(crate) fn refill_and_measure(data: &Path) -> Result<Option<u64>, StoreError>
             Ok(free)
         }
     }
+}
+
+/// As [`refill_and_measure`], for the fullest disk of a data directory that has several. `None` if it has only one.
+pub(crate) fn refill_and_measure_several(data: &Path) -> Option<u64> {
+    if on_other_disks(data).is_empty() {
+        return None;
+    }
+
+    let granted = holders(data).filter_map(|holder| {
+        // Fails if the holder exists, or if the disk is full, which the measurement shows.
+        let _ = fs::create_dir(&holder);
+        refill_and_measure(&holder).ok()?
+    });
+    granted
+        .min()
+        .into_iter()
+        .chain(least_free_bytes(data))
+        .min()
 }
 
 /// Creates the `missing` files if the disk grants `needed` bytes.

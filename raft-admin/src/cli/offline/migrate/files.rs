@@ -6,12 +6,11 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use raft_backends::StoreConfig;
+use raft_core::internal::stores::{holds_data, is_of_disk, move_folder};
 use raft_core::store::{create_directory, publish, sync_directory};
 
 /// A mark before it is renamed.
 const MARK_ASIDE: &str = "migration-mark.tmp";
-/// The names that say nothing about the use of a directory.
-const IGNORED: [&str; 2] = ["lost+found", MARK_ASIDE];
 
 /// An absolute path without links, of which the end need not exist.
 pub(super) fn resolve(path: &Path) -> io::Result<PathBuf> {
@@ -52,8 +51,18 @@ pub(super) fn unmark(directory: &Path, name: &str) -> io::Result<()> {
     sync(directory)
 }
 
+/// Whether `directory` is missing, or has only empty folders, such as a link for the log.
 pub(super) fn is_unused(directory: &Path) -> io::Result<bool> {
-    Ok(!directory.try_exists()? || names_in(directory)?.iter().all(|name| is_ignored(name)))
+    if !directory.try_exists()? {
+        return Ok(true);
+    }
+
+    for name in names_in(directory)? {
+        if !is_ignored(&name) && holds_data(&directory.join(name)).map_err(io::Error::other)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Removes the files that an earlier attempt has [copied](copy_others).
@@ -74,7 +83,8 @@ pub(super) fn remove_others(store: &StoreConfig) -> io::Result<()> {
 }
 
 /// Durably copies the files that the store of `from` does not own, such as state machines and copies of deleted replicas.
-pub(super) fn copy_others(from: &StoreConfig, to: &StoreConfig) -> io::Result<()> {
+/// `to` is a folder in the new data directory `target`.
+pub(super) fn copy_others(from: &StoreConfig, to: &StoreConfig, target: &Path) -> io::Result<()> {
     let store = to.name();
     if let Some(name) = others_in(to)?.first() {
         return Err(io::Error::other(format!(
@@ -93,7 +103,17 @@ pub(super) fn copy_others(from: &StoreConfig, to: &StoreConfig) -> io::Result<()
 
         let named =
             |error| io::Error::other(format!("cannot copy {}: {error}", original.display()));
-        copy(&original, &to.directory.join(&name)).map_err(named)?;
+        let copied = to.directory.join(&name);
+        match original.canonicalize() {
+            // The operator has prepared a place for the folder.
+            Ok(resolved) if resolved.is_dir() && target.join(&name).is_dir() => {
+                copy(&resolved, &copied)
+            }
+            // A relative link would lead elsewhere from the new data directory.
+            Ok(resolved) if !resolved.starts_with(&from.directory) => link(&resolved, &copied),
+            Ok(_) | Err(_) => copy(&original, &copied),
+        }
+        .map_err(named)?;
     }
     sync(&to.directory)
 }
@@ -102,10 +122,16 @@ pub(super) fn copy_others(from: &StoreConfig, to: &StoreConfig) -> io::Result<()
 pub(super) fn move_up(folder: &Path, parent: &Path) -> io::Result<()> {
     if folder.try_exists()? {
         for name in names_in(folder)? {
-            fs::rename(folder.join(&name), parent.join(&name))?;
+            let (from, to) = (folder.join(&name), parent.join(&name));
+            // Only a folder that the operator has prepared is there already.
+            if to.is_dir() {
+                move_folder(&from, &to).map_err(io::Error::other)?;
+            } else {
+                fs::rename(from, to)?;
+            }
         }
         sync(parent)?;
-        fs::remove_dir(folder)?;
+        fs::remove_dir_all(folder)?;
     }
     sync(parent)
 }
@@ -126,14 +152,21 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
         io::copy(&mut File::open(from)?, &mut file)?;
         file.sync_all()?;
     } else if metadata.is_symlink() {
-        #[cfg(unix)]
-        std::os::unix::fs::symlink(fs::read_link(from)?, to)?;
-        #[cfg(not(unix))]
-        return Err(io::Error::other(
-            "it has a link: replace that with its files",
-        ));
+        link(&fs::read_link(from)?, to)?;
     }
     Ok(())
+}
+
+#[cfg(unix)]
+fn link(target: &Path, path: &Path) -> io::Result<()> {
+    std::os::unix::fs::symlink(target, path)
+}
+
+#[cfg(not(unix))]
+fn link(_: &Path, _: &Path) -> io::Result<()> {
+    Err(io::Error::other(
+        "it has a link: replace that with its files",
+    ))
 }
 
 fn others_in(store: &StoreConfig) -> io::Result<Vec<OsString>> {
@@ -142,14 +175,17 @@ fn others_in(store: &StoreConfig) -> io::Result<Vec<OsString>> {
     Ok(names)
 }
 
+/// Whether a name says nothing about the use of a directory.
 fn is_ignored(name: &OsStr) -> bool {
-    IGNORED.iter().any(|it| name == *it)
+    name == MARK_ASIDE
 }
 
+/// Leaves out the names that belong to the disk, such as `lost+found`.
 fn names_in(directory: &Path) -> io::Result<Vec<OsString>> {
-    fs::read_dir(directory)?
-        .map(|it| Ok(it?.file_name()))
-        .collect()
+    let names = fs::read_dir(directory)?.map(|item| Ok(item?.file_name()));
+    let mut names = names.collect::<io::Result<Vec<_>>>()?;
+    names.retain(|name| !is_of_disk(&name.to_string_lossy()));
+    Ok(names)
 }
 
 fn sync(directory: &Path) -> io::Result<()> {

@@ -101,7 +101,7 @@ impl Migration {
         staging: &StoreConfig,
         retire: impl FnOnce() -> Result<(), E>,
     ) -> Result<(), Failure> {
-        self.attempt(files::copy_others(&self.source, staging))?;
+        self.attempt(files::copy_others(&self.source, staging, &self.to))?;
         self.attempt(retire())?;
         self.complete()
     }
