@@ -12,11 +12,11 @@ use raft_admin::cluster::Directory;
 use raft_admin::http::Retry;
 use raft_admin::server::{Fence, Problem};
 use raft_core::TypedStateMachine;
-use raft_core::codec::{self, CodecError};
+use raft_core::codec;
 use raft_core::consensus::RoleName;
 use raft_core::id::Term;
 use raft_core::internal::batches::{in_batch, read_point_in_batch};
-use raft_core::internal::program::{decode_response, hooks_of_node};
+use raft_core::internal::program::{NamedCall, decode_response, hooks_of_node};
 use raft_core::node::{
     Applied, Node, Outcome, ProposeError, ProposeOptions, ReadError, ReadMode, ReadPoint,
     StopReason,
@@ -173,27 +173,13 @@ impl Replica {
         &self,
         limits: NamedLimits,
     ) -> Result<NamedRequests<'_>, ReadError> {
-        let deadline = Instant::now() + self.timeout;
-        let now = match self.node().estimated_time() {
-            Some(now) => now,
-            None => self.read_time(limits).await?,
-        };
+        let read = |mode| self.read_point(mode);
+        let call = NamedCall::begin(self.node(), limits.lifetime, self.timeout, read).await?;
         Ok(NamedRequests {
             replica: self,
             limits,
-            now,
-            deadline,
+            call,
         })
-    }
-
-    /// Asks the leader for a time that the group's has not passed. In an idle group this takes a commit.
-    async fn read_time(&self, limits: NamedLimits) -> Result<ClusterTime, ReadError> {
-        let within = limits.lifetime / 100;
-        let asked = Instant::now();
-
-        // Boxed, so that this rare step does not enlarge the future of every command.
-        let point = Box::pin(self.read_point(ReadMode::Timed { within })).await?;
-        Ok(point.time.plus(within).plus(asked.elapsed()))
     }
 
     /// Applies a command at least once, without a session.
@@ -263,8 +249,7 @@ impl Replica {
 pub struct NamedRequests<'a> {
     replica: &'a Replica,
     limits: NamedLimits,
-    now: ClusterTime,
-    deadline: Instant,
+    call: NamedCall,
 }
 
 impl NamedRequests<'_> {
@@ -283,33 +268,21 @@ impl NamedRequests<'_> {
         command: Bytes,
     ) -> Result<Bytes, SessionError> {
         let command = hooks_of_node(self.replica.node()).adapt(command);
-        let mut executed = self.execute_at(self.now, name, &command).await;
 
-        // The estimate of the time was too early. A new deadline is safe only if no attempt can have been applied, because the
-        // group has forgotten the name by now.
-        if let Err(SessionError::Expired {
-            outcome: Outcome::NeverApplied,
-        }) = executed
-            && let Ok(Ok(now)) =
-                timeout_at(self.deadline, self.replica.read_time(self.limits)).await
-        {
-            executed = self.execute_at(now, name, &command).await;
-        }
-        noted(executed)
+        let read = |mode| self.replica.read_point(mode);
+        let attempt = |latest| self.execute_at(latest, name, &command);
+        noted(self.call.execute(read, attempt).await)
     }
 
     async fn execute_at(
         &self,
-        now: ClusterTime,
+        latest: ClusterTime,
         name: Name,
         command: &Bytes,
     ) -> Result<Bytes, SessionError> {
         let proposer = self.replica.session.proposer();
         let limits = self.limits;
-        let left = || self.deadline.saturating_duration_since(Instant::now());
-
-        // The lifetime counts from the entry, which the leader may append at any time until the caller gives up.
-        let latest = now.plus(self.replica.timeout.min(limits.lifetime));
+        let left = || self.call.left();
 
         let Some(hash) = name.request_hash else {
             let command = command.clone();
@@ -403,19 +376,10 @@ impl Proposer for Local {
 pub(crate) fn encode<T: serde::Serialize + serde::de::DeserializeOwned>(
     command: &T,
 ) -> Result<Bytes, Problem> {
-    let rejected = |error: CodecError| {
-        let status = match error {
-            CodecError::UnsupportedCommand { .. } | CodecError::MisreadCommand => {
-                StatusCode::INTERNAL_SERVER_ERROR
-            }
-            CodecError::ChangedCommand { .. } => StatusCode::BAD_REQUEST,
-            _ if error.is_invalid_value() => StatusCode::BAD_REQUEST,
-            _ => StatusCode::PAYLOAD_TOO_LARGE,
-        };
-        Problem::new(status, "refused", &error)
-    };
     let encoded = codec::encode_command(command);
-    Ok(encoded.map_err(rejected)?.into())
+    encoded
+        .map(Bytes::from)
+        .map_err(|error| Problem::of_unencodable(&error))
 }
 
 pub(crate) fn decode<T: serde::de::DeserializeOwned>(response: &[u8]) -> Result<T, Problem> {

@@ -7,6 +7,7 @@ use axum::body::{HttpBody as _, to_bytes};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use raft_core::codec::CodecError;
 use raft_core::consensus::{ChangeRefusal, TransferError};
 use raft_core::host::{DestroyedGroup, GroupError};
 use raft_core::id::NodeId;
@@ -15,6 +16,7 @@ use raft_core::node::{
     SetConfigError, SnapshotError, StopReason, TransferLeadershipError,
 };
 use raft_core::sessions::SessionError;
+use raft_core::typed::TypedError;
 use serde::{Deserialize, Serialize};
 
 /// The longest text of an error, which may quote any amount of input.
@@ -117,6 +119,20 @@ impl Problem {
             leader: leader.map(NodeId::get),
             ..Self::new(StatusCode::CONFLICT, "not_leader", error)
         }
+    }
+
+    /// A command was not proposed, because it cannot be encoded.
+    #[doc(hidden)]
+    pub fn of_unencodable(error: &CodecError) -> Self {
+        let status = match error {
+            CodecError::UnsupportedCommand { .. } | CodecError::MisreadCommand => {
+                StatusCode::INTERNAL_SERVER_ERROR
+            }
+            CodecError::ChangedCommand { .. } => StatusCode::BAD_REQUEST,
+            _ if error.is_invalid_value() => StatusCode::BAD_REQUEST,
+            _ => StatusCode::PAYLOAD_TOO_LARGE,
+        };
+        Self::new(status, "refused", error)
     }
 
     /// The group has decided against the request, or cannot carry it out now. Nothing has changed.
@@ -261,6 +277,23 @@ impl From<SessionError> for Problem {
             _ if error.outcome() == Outcome::Unknown => Self::unknown(&error),
             SessionError::Unanswered { cause, .. } => cause.into(),
             other => Self::unavailable(&other),
+        }
+    }
+}
+
+impl From<TypedError> for Problem {
+    fn from(error: TypedError) -> Self {
+        match error {
+            TypedError::Propose(error) => error.into(),
+            TypedError::Session(SessionError::NameReused) => {
+                Self::new(StatusCode::UNPROCESSABLE_ENTITY, "refused", &error)
+            }
+            TypedError::Session(error) => error.into(),
+            TypedError::Codec(ref cause) if error.outcome() == Outcome::NeverApplied => {
+                Self::of_unencodable(cause)
+            }
+            // The command was applied, and its response cannot be read.
+            _ => Self::new(StatusCode::INTERNAL_SERVER_ERROR, "unknown", &error),
         }
     }
 }

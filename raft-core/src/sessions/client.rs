@@ -71,7 +71,7 @@ pub enum SessionError {
 /// The first pause before a command is proposed again. It doubles after each attempt.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 /// The longest pause. It is shorter than an election.
-const PAUSE_MAX: Duration = Duration::from_millis(100);
+pub(super) const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 impl<P: Proposer> SessionClient<P> {
     /// Opens a session. Waits for at most `within`. If a session was opened and the client does not learn

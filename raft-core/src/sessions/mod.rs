@@ -33,7 +33,8 @@
 //! # Named requests
 //!
 //! [`execute_named`] makes one command idempotent under a name that the caller chooses, such as a hash of an
-//! HTTP request's `Idempotency-Key`. Any node may repeat the request until its lifetime ends.
+//! HTTP request's `Idempotency-Key`. Any node may repeat the request until its lifetime ends. On a member of the group, use
+//! [`TypedNode::execute_named`](crate::typed::TypedNode::execute_named), which finds out the group's time by itself.
 //!
 //! - Named requests have a table of their own, which is bounded in bytes: see [`NamedLimits`].
 //!   [`Sessions::meter`] shows its size.
@@ -79,6 +80,7 @@ mod durable;
 mod limits;
 mod machine;
 mod named;
+pub(crate) mod named_call;
 mod once;
 mod origin;
 mod proposer;

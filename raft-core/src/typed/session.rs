@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::TypedNode;
 use super::node::{TypedCommands, TypedError, decode_response, proposal};
 use crate::node::Node;
+use crate::sessions::named_call::execute_at_node;
 use crate::sessions::{Proposer, SessionClient, SessionError, SessionLimits, Sessions};
 
 /// An open session with a state machine `S`, which is in [`Sessions`]. Apart from executing commands it
@@ -18,6 +19,27 @@ pub struct TypedSession<S, P = Node> {
 }
 
 impl<S: TypedCommands> TypedNode<Sessions<S>> {
+    /// Has a command applied exactly once under a name, and returns the machine's response. It works on any member, and retries through
+    /// elections for at most `within`, or a day.
+    ///
+    /// `name` is an idempotency key that the client chooses, such as a UUID. For the default
+    /// [lifetime](crate::sessions::NamedLimits::lifetime) of ten minutes, a repetition at any member gets the first response, unless that
+    /// has more than 1 KiB. For different limits, use [`execute_named_with`](crate::sessions::execute_named_with).
+    ///
+    /// # Errors
+    /// [`TypedError`]. Its [outcome](TypedError::outcome) says whether this call may have applied the command.
+    /// [`SessionError::NameReused`] if the group remembers a different command under this name.
+    #[doc(alias("idempotent", "exactly_once"))]
+    pub async fn execute_named(
+        &self,
+        name: u128,
+        command: &S::Command,
+        within: Duration,
+    ) -> Result<S::Response, TypedError> {
+        let response = execute_at_node(self, name, proposal::<S>(command)?, within).await?;
+        decode_response(&response)
+    }
+
     /// Opens a session through this node, which sends commands on to the leader. See
     /// [`SessionClient::open`].
     ///

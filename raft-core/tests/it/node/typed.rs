@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
+use std::time::Duration;
 
 use raft_core::codec;
 use raft_core::node::{Outcome, ProposeError, StopReason};
-use raft_core::sessions::{SessionLimits, Sessions};
+use raft_core::sessions::{SessionError, SessionLimits, Sessions};
 use raft_core::state_machine::{SnapshotView, StateMachine as _, StateMachineError};
-use raft_core::typed::{EntryMeta, TypedAdapter, TypedCommands, TypedNode, TypedStateMachine};
+use raft_core::typed::{
+    EntryMeta, TypedAdapter, TypedCommands, TypedError, TypedNode, TypedStateMachine,
+};
 use raft_test_support::{
     Book, Cluster, PATIENCE, assert_matches, assert_says, cluster_test, fails, found_if_new,
     known_leader, soon, succeeds,
@@ -91,6 +94,32 @@ async fn typed_commands_get_typed_responses_before_and_after_a_restart() {
     let account = "savings".into();
     let (_, response) = node.propose(&Command::Balance { account }).await.unwrap();
     assert_eq!(response, Response::Balance(Some(7)));
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_named_command_waits_for_a_leader_and_is_applied_once_at_any_member() {
+    let cluster = Cluster::stopped(3).await;
+    let start = |id| cluster.start_typed(id, Sessions::new(TypedAdapter(Accounts::default())));
+
+    let first = start(1).await;
+    let alone = fails(first.execute_named(7, &deposit(3), Duration::from_secs(1))).await;
+    assert_eq!(alone.outcome(), Outcome::NeverApplied);
+
+    // No leader is elected yet, so no member knows the group's time.
+    let nodes = [first, start(2).await, start(3).await];
+    for node in &nodes {
+        let response = succeeds(node.execute_named(7, &deposit(3), Duration::MAX)).await;
+        assert_eq!(response, Response::Balance(Some(3)));
+    }
+
+    let reused = fails(nodes[1].execute_named(7, &deposit(4), PATIENCE)).await;
+    assert_matches!(reused, TypedError::Session(SessionError::NameReused));
+    let response = succeeds(nodes[2].execute_named(8, &deposit(4), PATIENCE)).await;
+    assert_eq!(response, Response::Balance(Some(7)));
+
+    nodes[0].shutdown().await.unwrap();
+    let stopped = fails(nodes[0].execute_named(9, &deposit(1), Duration::MAX)).await;
+    assert_says(&stopped, "shut down");
 }
 
 /// A later program has proposed a command without a version, and this program cannot decode it. Skipping it
