@@ -55,8 +55,8 @@ pub enum UnknownWord {
 /// A backend that this program was built without.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this program was built without {0}: build it with the feature {0} of raft-backends \
-     (cargo build --features raft-backends/{0})"
+    "this program was built without {0}: in Cargo.toml, add features = [\"{0}\"] to the dependency raft-backends or \
+     raft-service, or build with --features raft-backends/{0}. A dependency on the backend's own crate is not enough"
 )]
 pub struct NotCompiled(&'static str);
 
@@ -234,7 +234,7 @@ mod tests {
             Ok(_) => assert_eq!(parsed, Ok(kind)),
             Err(error) => {
                 assert_eq!(parsed, Err((*error).into()));
-                let remedy = format!("--features raft-backends/{kind}");
+                let remedy = format!("add features = [\"{kind}\"] to the dependency");
                 assert!(error.to_string().contains(&remedy), "{error}");
             }
         }
