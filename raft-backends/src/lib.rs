@@ -60,9 +60,17 @@
 //! # Features
 //!
 //! Each backend is compiled by the feature of its name: `wal`, `redb` and `rocksdb`; `tls`, `quic`, `grpc` and
-//! `tcp`. The default is `wal` and `tls`. A configuration that names any other backend is rejected, and the
+//! `tcp`. The default is `wal` and `tls`. The feature adds the adapter's crate, so a program need not depend on that:
+//!
+//! ```toml
+//! raft-backends = { git = "file:///path/to/clone", features = ["redb", "quic"] }
+//! ```
+//!
+//! A configuration that names any other backend is rejected, even if the program depends on that backend's crate, and the
 //! error names the feature. The feature `toml` adds [`from_toml`] and [`read_toml`], whose errors name the
 //! line and the key that was probably meant.
+//!
+//! The page `docs/start/core-and-adapters.md` of the repository builds a whole server on this crate.
 
 mod address;
 mod built_in;
@@ -90,6 +98,8 @@ pub use kinds::{NotCompiled, StoreKind, TransportKind, UnknownWord};
 pub use names::{StoreName, TransportName, register_store, register_transport};
 pub use provider::{BindOptions, StoreProvider, TransportProvider};
 pub use registry::RegisterError;
+#[doc(hidden)]
+pub use sections::tls_of_secret;
 pub use sections::{RedbSection, RocksdbSection, TlsSection, WalSection};
 pub use store::{OpenError, StoreConfig};
 #[cfg(feature = "toml")]

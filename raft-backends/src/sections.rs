@@ -29,6 +29,12 @@ pub type TlsSection = raft_transport_stream::tls::TlsConfig;
 #[cfg(not(any(feature = "tls", feature = "quic")))]
 pub type TlsSection = absent::Tls;
 
+/// The section `tls` with this secret. `None` in a build without secure transports.
+#[doc(hidden)]
+pub fn tls_of_secret(secret: &str) -> Option<TlsSection> {
+    serde_json::from_value(serde_json::json!({ "secret": secret })).ok()
+}
+
 /// Sections that are always refused. The error says which feature they need.
 #[cfg(not(all(
     feature = "redb",

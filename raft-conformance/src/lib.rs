@@ -16,13 +16,15 @@
 //!     use raft_backends::TransportKind;
 //!     use raft_conformance::{RegisteredTransport, full_transport_conformance};
 //!
-//!     full_transport_conformance!(RegisteredTransport::new(TransportKind::Tcp).on_streams());
+//!     full_transport_conformance!(RegisteredTransport::new(TransportKind::Tls).on_streams());
 //! }
 //! # fn main() {}
 //! ```
 //!
+//! A built-in backend needs the feature of its name in `raft-backends`, such as `redb` or `quic`.
+//!
 //! A test that fails shows the expected and the actual result, the sentences of the contract that it tests, and the
-//! usual cause. A test that cannot run prints the reason to the standard error, and passes.
+//! usual cause. If the store has failed to open, that error comes first. A test that cannot run prints the reason to the standard error, and passes.
 //!
 //! | skipped | to run it |
 //! |---|---|

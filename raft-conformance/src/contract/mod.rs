@@ -15,6 +15,7 @@
 //! `tests/it/contract.rs` compares them with the traits, the macros and the broken backends.
 
 pub(crate) mod engine;
+pub(crate) mod opening;
 mod screen;
 
 use std::panic;
@@ -35,6 +36,7 @@ const CONTRACTS: [&str; 3] = [
 #[expect(clippy::panic, reason = "a property that fails panics")]
 pub fn explained<T>(name: &str, property: &mut dyn FnMut() -> T) -> T {
     let (outcome, is_engine) = engine::watch(|| screen::catch(property));
+    let openings = opening::take();
     let failure = match outcome {
         Ok(outcome) => return outcome,
         Err(failure) if is_unsuitable(failure.as_ref()) => panic::resume_unwind(failure),
@@ -42,7 +44,8 @@ pub fn explained<T>(name: &str, property: &mut dyn FnMut() -> T) -> T {
     };
 
     let message = failure.downcast_ref::<String>().map_or("", String::as_str);
-    let Some(explanation) = explanation(name, message, is_engine) else {
+    let of_property = explanation(name, message, is_engine);
+    let Some(explanation) = openings.explain(name, of_property) else {
         panic::resume_unwind(failure)
     };
     match lack_of_room(&scratch_parent()) {

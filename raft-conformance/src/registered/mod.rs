@@ -7,6 +7,16 @@ mod transport;
 pub use store::RegisteredStore;
 pub use transport::RegisteredTransport;
 
+/// The provider of a backend. Without one, the test fails with the words of the error, which name the missing feature.
+#[track_caller]
+#[expect(clippy::panic, reason = "a property that cannot run panics")]
+fn compiled<P>(provider: Result<P, raft_backends::NotCompiled>) -> P {
+    match provider {
+        Ok(provider) => provider,
+        Err(error) => panic!("{error}"),
+    }
+}
+
 /// Makes a test for every property of a store, lone and hosted, and ends with a [cluster under faults](crate::cluster).
 /// `$store` makes a [`RegisteredStore`].
 ///
@@ -16,7 +26,7 @@ pub use transport::RegisteredTransport;
 macro_rules! full_store_conformance {
     ($store:expr $(,)?) => {
         fn registered_store() -> $crate::RegisteredStore {
-            $store
+            $crate::RegisteredStore::under_test($store)
         }
 
         mod lone {

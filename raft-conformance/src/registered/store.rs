@@ -8,8 +8,9 @@ use raft_backends::{StoreName, StoreProvider};
 use raft_core::store::{HostStore, StoreError, Stores};
 use tempfile::TempDir;
 
+use super::compiled;
 use crate::cluster::Parts;
-use crate::contract::engine;
+use crate::contract::{engine, opening};
 use crate::store::host_store::{HostStoreBackend, among_others};
 use crate::store::{Backend, DEFAULT_LOG_BYTES, DEFAULT_LOG_ENTRIES, directory};
 
@@ -36,7 +37,7 @@ impl RegisteredStore {
     /// If this build lacks the store, or if the store is not durable.
     pub fn new(name: impl Into<StoreName>) -> Self {
         let name = name.into();
-        let provider = name.provider().expect("this build has the store");
+        let provider = compiled(name.provider());
         assert!(
             provider.is_durable(),
             "the store {name} is not durable, so the suites cannot open it again: implement `Backend` for it, and call \
@@ -92,6 +93,20 @@ impl RegisteredStore {
 /// The calls of the macros.
 #[doc(hidden)]
 impl RegisteredStore {
+    /// If the property on this thread fails, its explanation first checks that this store can be opened again after a drop.
+    pub fn under_test(self) -> Self {
+        let store = self.clone();
+        opening::set_probe(Box::new(move || {
+            let (lone, host) = (directory(), directory());
+            for _ in 0..2 {
+                drop(store.open(lone.path())?);
+                drop(store.open_host(host.path())?);
+            }
+            Ok(())
+        }));
+        self
+    }
+
     pub fn open(&self, directory: &Path) -> Result<Stores, StoreError> {
         let opened = match self.open_lone {
             Some(open) => open(directory),
@@ -190,9 +205,7 @@ struct InDirectory {
 
 impl Backend for InDirectory {
     fn open(&mut self) -> Stores {
-        self.store
-            .open(self.directory.path())
-            .expect("the store opens")
+        opening::expect(self.store.open(self.directory.path()))
     }
 
     fn long_log_entries(&self) -> usize {
@@ -206,9 +219,7 @@ impl Backend for InDirectory {
 
 impl HostStoreBackend for InDirectory {
     fn open(&mut self) -> Box<dyn HostStore> {
-        self.store
-            .open_host(self.directory.path())
-            .expect("the store opens")
+        opening::expect(self.store.open_host(self.directory.path()))
     }
 
     fn long_log_entries(&self) -> usize {

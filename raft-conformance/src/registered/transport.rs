@@ -1,10 +1,11 @@
 //! Adapts a registered transport to the suites.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use raft_backends::{BindOptions, TlsSection, TransportName, TransportProvider};
+use raft_backends::{BindOptions, TlsSection, TransportName, TransportProvider, tls_of_secret};
 use raft_core::Identity;
 use raft_core::transport::{HostIdentity, Inbox, Transport};
 use raft_core::units::{ByteSize, HumanDuration};
@@ -12,6 +13,7 @@ use raft_transport_stream::TransportConfig;
 use tokio::sync::OnceCell;
 use tokio::time::interval;
 
+use super::compiled;
 use crate::store::directory;
 use crate::transport::{Delivery, Endpoint, TransportBackend, identity};
 
@@ -23,19 +25,20 @@ pub struct RegisteredTransport {
     name: TransportName,
     provider: Arc<dyn TransportProvider>,
     new_address: Box<dyn FnMut() -> String>,
-    certificate: Option<Box<dyn Fn(Identity) -> TlsSection>>,
+    certificate: Box<dyn Fn(Identity) -> Option<TlsSection>>,
     is_on_streams: bool,
 }
 
 impl RegisteredTransport {
     /// The transport of this name, with the settings that it was registered with. Its nodes listen at paths in a temporary
-    /// directory if it accepts such an address, and otherwise at `127.0.0.1:0`.
+    /// directory if it accepts such an address, and otherwise at `127.0.0.1:0`. If it needs certificates, the nodes derive them
+    /// from a random secret.
     ///
     /// # Panics
     /// If this build lacks the transport.
     pub fn new(name: impl Into<TransportName>) -> Self {
         let name = name.into();
-        let provider = name.provider().expect("this build has the transport");
+        let provider = compiled(name.provider());
 
         let sockets = directory();
         let mut count = 0;
@@ -50,11 +53,13 @@ impl RegisteredTransport {
             Box::new(|| "127.0.0.1:0".to_owned())
         };
 
+        let tls = provider.needs_certificate().then(random_secret).flatten();
+
         Self {
             name,
             provider,
             new_address,
-            certificate: None,
+            certificate: Box::new(move |_| tls.clone()),
             is_on_streams: false,
         }
     }
@@ -65,9 +70,9 @@ impl RegisteredTransport {
         self
     }
 
-    /// Sets the function that returns a node's certificate, for a transport that needs one.
+    /// Sets the function that returns a node's certificate, in place of the random secret.
     pub fn certificates(mut self, certificate: impl Fn(Identity) -> TlsSection + 'static) -> Self {
-        self.certificate = Some(Box::new(certificate));
+        self.certificate = Box::new(move |node| Some(certificate(node)));
         self
     }
 
@@ -84,10 +89,7 @@ impl TransportBackend for RegisteredTransport {
         let listen = listen.map_or_else(&mut self.new_address, str::to_owned);
         let binder = Arc::new(Binder {
             provider: Arc::clone(&self.provider),
-            tls: self
-                .certificate
-                .as_ref()
-                .map(|certificate| certificate(local)),
+            tls: (self.certificate)(local),
             freed: OnceCell::new(),
         });
         let transport = binder
@@ -143,6 +145,12 @@ impl fmt::Debug for RegisteredTransport {
             .field("name", &self.name)
             .finish_non_exhaustive()
     }
+}
+
+/// `None` in a build without TLS.
+fn random_secret() -> Option<TlsSection> {
+    let parts = (0..4).map(|part| format!("{:016x}", RandomState::new().hash_one(part)));
+    tls_of_secret(&parts.collect::<String>())
 }
 
 /// Binds the transport of one node.

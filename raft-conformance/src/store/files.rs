@@ -14,7 +14,7 @@ use rand_pcg::Pcg64;
 use super::Backend;
 use super::history::{Call, History, State, Step, run, vote};
 use super::medium::Files;
-use crate::contract::engine;
+use crate::contract::{engine, opening};
 use crate::transport::Verdict;
 
 /// A backend on files that can be copied, changed, and opened in another place.
@@ -108,7 +108,7 @@ impl<D: AsRef<Path>> Backend for OnDirectory<D> {
     fn open(&mut self) -> Stores {
         let opened = (self.open)(self.directory.as_ref());
         engine::look_in(self.directory.as_ref());
-        opened.expect("the stores are opened")
+        opening::expect(opened)
     }
 }
 

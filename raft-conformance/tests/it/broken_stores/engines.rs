@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use bytes::Buf;
+use parking_lot::Mutex;
 use raft_backends::{Changes, KeyValueEngine, KeyValueStore, StoreProvider, register_store};
 use raft_conformance::{RegisteredStore, explained, log, reading, stable};
 
@@ -28,6 +29,8 @@ enum Fault {
     Takes32766Puts,
     Takes32MibAtOnce,
     Holds256Mib,
+    /// Its file stays locked after the drop.
+    StaysOpen,
 }
 
 /// Keeps everything in memory, and appends each commit to a file.
@@ -37,6 +40,8 @@ struct Journal {
     values: BTreeMap<Vec<u8>, Vec<u8>>,
     fault: Option<Fault>,
 }
+
+static LEFT_OPEN: Mutex<Vec<File>> = Mutex::new(Vec::new());
 
 /// A key with its new value, or with `None` if it is deleted.
 type Change = (Vec<u8>, Option<Vec<u8>>);
@@ -54,6 +59,14 @@ impl KeyValueEngine for Journal {
 
         let mut options = File::options();
         let mut file = options.read(true).append(true).create(true).open(path)?;
+        if *fault == Some(Fault::StaysOpen) {
+            let is_taken = file.try_lock().is_err();
+            if is_taken {
+                return Err(io::Error::other("the journal is open already"));
+            }
+            LEFT_OPEN.lock().push(file.try_clone()?);
+        }
+
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
 
@@ -244,6 +257,30 @@ fn the_mistake_of_an_engine_is_explained_by_its_own_contract() {
         stable::a_record_is_replaced_as_a_whole,
         "Usual cause: A put does not overwrite",
     );
+}
+
+#[test]
+fn an_engine_that_stays_open_is_named_first_whichever_property_fails() {
+    let check = |name, property: &dyn Fn(RegisteredStore)| {
+        let store = || registered("open", Some(Fault::StaysOpen)).under_test();
+        let said = quietly(|| explained(name, &mut || property(store()))).unwrap_err();
+
+        let (first, rest) = said.split_once('\n').unwrap();
+        assert!(first.contains("the journal is open already"), "{said}");
+        assert!(
+            rest.starts_with("Usual cause: The store stays open"),
+            "{said}"
+        );
+        assert_eq!(said.matches("Usual cause").count(), 1, "{said}");
+    };
+
+    check("a_record_is_replaced_as_a_whole", &|store| {
+        stable::a_record_is_replaced_as_a_whole(&mut store.backend());
+    });
+    // The opening of such a property fails in a child process, whose error the parent does not get as a value.
+    check("what_was_acknowledged_outlives_a_kill", &|_| {
+        panic!("the child has ended early");
+    });
 }
 
 #[test]

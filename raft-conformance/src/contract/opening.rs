@@ -1,0 +1,68 @@
+//! Puts the error of an opening before the explanation of a property. A store that does not open fails nearly every property, and
+//! the usual cause of each would mislead.
+
+use std::cell::RefCell;
+use std::panic::{self, AssertUnwindSafe};
+
+use raft_core::store::StoreError;
+
+const STAYS_OPEN: &str = "Usual cause: The store stays open after it is dropped, because a lock, a thread or a cache outlasts the \
+                          value. Fix this first: most other tests fail for the same reason.";
+
+thread_local! {
+    static OPENINGS: RefCell<Openings> = RefCell::default();
+}
+
+/// What is known about the openings of the store that this thread tests.
+#[derive(Default)]
+pub(super) struct Openings {
+    probe: Option<Probe>,
+    failure: Option<StoreError>,
+}
+
+/// Opens a new store, drops it, and opens it again.
+type Probe = Box<dyn FnOnce() -> Result<(), StoreError>>;
+
+impl Openings {
+    /// The explanation of the failed property `name`, whose own explanation is `of_property`.
+    pub(super) fn explain(self, name: &str, of_property: Option<String>) -> Option<String> {
+        // A panic of the probe must not replace the property's failure.
+        let run = |probe: Probe| panic::catch_unwind(AssertUnwindSafe(probe)).ok()?.err();
+
+        let (error, cause) = match (self.probe.and_then(run), self.failure) {
+            (Some(error), _) | (None, Some(error @ StoreError::InUse { .. })) => {
+                (error, STAYS_OPEN.to_owned())
+            }
+            // A new store opens, so the calls of this property have led to the error.
+            (None, Some(error)) => (error, of_property.unwrap_or_default()),
+            (None, None) => return of_property,
+        };
+        Some(format!(
+            "The store does not open in `{name}`: {error}\n{cause}"
+        ))
+    }
+}
+
+/// Sets the check that runs if the property on this thread fails.
+pub(crate) fn set_probe(probe: Probe) {
+    OPENINGS.with_borrow_mut(|openings| openings.probe = Some(probe));
+}
+
+/// The result of an opening that must succeed.
+#[track_caller]
+#[expect(clippy::panic, reason = "a property that fails panics")]
+pub(crate) fn expect<S>(opened: Result<S, StoreError>) -> S {
+    let error = match opened {
+        Ok(store) => return store,
+        Err(error) => error,
+    };
+
+    let message = format!("the store does not open: {error}");
+    OPENINGS.with_borrow_mut(|openings| openings.failure = Some(error));
+    panic!("{message}")
+}
+
+/// Called when a property has ended, so that the next one on this thread begins anew.
+pub(super) fn take() -> Openings {
+    OPENINGS.take()
+}
