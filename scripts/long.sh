@@ -73,6 +73,7 @@ step_packages() {
   RAFT_PACKAGES="$(cd "$CARGO_TARGET_DIR/packages" && pwd)" \
     run_tests --run-ignored all -E 'test(/^getting_started::the_guide_builds_and_runs_a_service_/)'
   run_tests --run-ignored all -E 'test(the_readme_builds_a_service_and_tests_its_store_outside_the_checkout)'
+  run_tests --run-ignored all -E 'test(the_page_builds_and_runs_from_a_git_url)'
 }
 
 step_image() {

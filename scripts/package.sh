@@ -83,7 +83,7 @@ read -ra members < <(sed -n 's/^members = \[\(.*\)\]$/\1/p' Cargo.toml | tr -d '
 rename_package
 rename_in_texts
 add_repository
-cargo package --quiet --locked --workspace --exclude 'raft-test-*' --exclude job-queue --no-verify --target-dir target
+cargo package --quiet --locked --workspace --exclude 'raft-test-*' --exclude job-queue --exclude tally --no-verify --target-dir target
 
 echo "The packages are in $PWD/target/package. Nothing was uploaded."
 if [ -z "$(git -C "$checkout" status --porcelain)" ]; then

@@ -220,6 +220,16 @@ pub(crate) fn bash(place: &Path, script: &str) -> Command {
 pub(crate) const CLEAN_UP: &str =
     "trap 'kill -9 $(jobs -p) 2>/dev/null || true; tail -n 20 ./*.log >&2 || true' EXIT";
 
+/// The text of each of a page's fenced blocks in this language.
+pub(crate) fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
+    let fenced = page.split("\n```").skip(1).step_by(2);
+    fenced
+        .filter_map(|block| block.split_once('\n'))
+        .filter(|(found, _)| *found == language)
+        .map(|(_, text)| text)
+        .collect()
+}
+
 /// Runs commands of a page with free ports, and returns their output. They must succeed.
 pub(crate) fn run_page(place: &Path, commands: &[&str]) -> String {
     let commands = on_free_ports(&commands.join("\n"));

@@ -8,14 +8,8 @@ use crate::proxy::assert_reaches_no_operate_route;
 
 const GUIDE: &str = include_str!("../../docs/start/getting-started.md");
 
-/// The text of each of the guide's fenced blocks in this language.
 fn blocks(language: &str) -> Vec<&'static str> {
-    let fenced = GUIDE.split("\n```").skip(1).step_by(2);
-    fenced
-        .filter_map(|block| block.split_once('\n'))
-        .filter(|(found, _)| *found == language)
-        .map(|(_, text)| text)
-        .collect()
+    crate::common::blocks(GUIDE, language)
 }
 
 /// Checks the answers of the counter, in the order of the page.

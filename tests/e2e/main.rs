@@ -21,6 +21,8 @@ mod commands;
 mod common;
 #[cfg(all(feature = "wal", feature = "tls"))]
 mod contract;
+#[cfg(all(feature = "wal", feature = "tls"))]
+mod core_and_adapters;
 mod demo;
 #[cfg(all(feature = "wal", feature = "tls"))]
 mod deploy;
