@@ -1,9 +1,10 @@
 //! The addresses of nodes.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::str::FromStr;
 
-use raft_core::address::AddressForm;
+use raft_core::address::AddressHost;
 use serde::de::{Deserialize, Deserializer, Error as _};
 use serde::ser::{Serialize, Serializer};
 
@@ -31,20 +32,41 @@ impl Address {
     pub fn as_str(&self) -> &str {
         &self.0
     }
+
+    /// The host. `None` if the address has the form of a registered transport.
+    pub fn host(&self) -> Option<AddressHost<'_>> {
+        AddressHost::of(&self.0).ok()
+    }
+
+    /// Logs the address that a server for `callers` has bound, if this one has a name and so does not show it.
+    #[doc(hidden)]
+    pub fn log_binding(&self, callers: &str, bound: SocketAddr) {
+        match self.host() {
+            Some(host @ AddressHost::Name(name))
+                if bound.ip().is_loopback() && !host.is_loopback() =>
+            {
+                tracing::warn!(
+                    "listening for {callers} only on the loopback address {bound}, which different machines cannot reach, \
+                     because {name} resolves to it here, as a machine's own name does in Debian's /etc/hosts: listen on \
+                     0.0.0.0 or on the machine's IP address, or correct that entry"
+                );
+            }
+            Some(AddressHost::Name(_)) => {
+                tracing::info!("listening for {callers} on {bound}, the address of {self}");
+            }
+            Some(AddressHost::Ip(_)) | None => {}
+        }
+    }
 }
 
 impl FromStr for Address {
     type Err = InvalidAddress;
 
-    /// Checks the form: a host that is not empty, a colon, a port from 1 to 65535, at most 255 bytes.
+    /// Checks the form: an IP address or a DNS name, a colon, a port from 1 to 65535, at most 255 bytes.
     fn from_str(text: &str) -> Result<Self, InvalidAddress> {
         let text = text.to_owned();
-        if text.contains("://") {
-            let why = "it is a URL; leave out the scheme and the path";
-            return Err(InvalidAddress { text, why });
-        }
-        match AddressForm::HostPort.check(&text) {
-            Ok(()) => Ok(Self(text)),
+        match AddressHost::of(&text) {
+            Ok(_) => Ok(Self(text)),
             Err(why) => Err(InvalidAddress { text, why }),
         }
     }
@@ -75,7 +97,12 @@ mod tests {
 
     #[test]
     fn an_address_has_a_host_and_a_port() {
-        for good in ["127.0.0.1:7001", "db-1.example:80", "[::1]:9000"] {
+        for good in [
+            "127.0.0.1:7001",
+            "db-1.example:80",
+            "[::1]:9000",
+            "0.0.0.0:7001",
+        ] {
             assert_eq!(good.parse::<Address>().unwrap().as_str(), good);
         }
         for bad in [
@@ -87,6 +114,7 @@ mod tests {
             "host:70000",
             "::1:80",
             "a b:1",
+            "$(POD_IP):1",
         ] {
             let error = bad.parse::<Address>().unwrap_err().to_string();
             assert!(error.contains("write HOST:PORT"), "{error}");

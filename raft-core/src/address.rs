@@ -4,9 +4,12 @@
 //! a member states its own. An address that a stored membership already has is never checked, so such a
 //! membership still opens, and its members can be moved or removed.
 
+mod host;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+pub use self::host::AddressHost;
 use crate::id::NodeId;
 use crate::membership::Membership;
 
@@ -18,8 +21,9 @@ pub enum AddressForm {
     /// transport may find them by their ids.
     #[default]
     Opaque,
-    /// `HOST:PORT`, at most 255 bytes, with an IPv6 host in brackets. Each member has its own address. Names
-    /// are not resolved, so two names of one host count as different.
+    /// `HOST:PORT`, at most 255 bytes, with an IPv6 host in brackets. The [host](AddressHost) is an IP address or a DNS
+    /// name, and not a wildcard such as `0.0.0.0`. Each member has its own address. Names are not resolved, so two
+    /// names of one host count as different.
     HostPort,
 }
 
@@ -34,12 +38,11 @@ pub struct AddressError {
 }
 
 const OPAQUE_BYTES_MAX: usize = 4_096;
-const HOST_PORT_BYTES_MAX: usize = 255;
 /// The number of characters of an address that an error repeats.
 const EXCERPT_CHARS: usize = 64;
 
 impl AddressForm {
-    /// Checks the syntax and the length of one address.
+    /// Checks the syntax and the length of one member's address.
     ///
     /// # Errors
     /// The reason, as a clause such as "it has no port".
@@ -47,12 +50,12 @@ impl AddressForm {
         match self {
             _ if address.is_empty() => Err("it is empty"),
             Self::Opaque if address.len() > OPAQUE_BYTES_MAX => Err("it is longer than 4096 bytes"),
-            Self::HostPort if address.len() > HOST_PORT_BYTES_MAX => {
-                Err("it is longer than 255 bytes")
-            }
             _ if address.contains(char::is_control) => Err("it contains a control character"),
             Self::Opaque => Ok(()),
-            Self::HostPort => check_host_port(address),
+            Self::HostPort if AddressHost::of(address)?.is_wildcard() => {
+                Err("its host is a wildcard, at which a node can listen but not be reached")
+            }
+            Self::HostPort => Ok(()),
         }
     }
 
@@ -124,26 +127,6 @@ impl AddressError {
     }
 }
 
-fn check_host_port(address: &str) -> Result<(), &'static str> {
-    let Some((host, port)) = address.rsplit_once(':') else {
-        return Err("it has no port");
-    };
-    if host.is_empty() || host.contains(char::is_whitespace) {
-        return Err("its host is empty or contains a space");
-    }
-    if host.contains(['/', '@', ',']) {
-        return Err("its host is not a name or an IP address");
-    }
-    let has_brackets = host.starts_with('[') && host.ends_with(']');
-    if host.contains([':', '[', ']']) && !has_brackets {
-        return Err("an IPv6 host needs brackets");
-    }
-    match port.parse::<u16>() {
-        Ok(0) | Err(_) => Err("its port is not a number from 1 to 65535"),
-        Ok(_) => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::AddressForm::{HostPort, Opaque};
@@ -173,6 +156,10 @@ mod tests {
             "a:0",
             "::1:80",
             "[a:1",
+            "$(POD_IP):1",
+            "0.0.0.0:1",
+            "[::]:1",
+            "[::ffff:0.0.0.0]:1",
             "tcp://a:1",
             "/run/my node",
             &long(256),
@@ -189,7 +176,13 @@ mod tests {
 
     #[test]
     fn only_the_addresses_that_a_change_brings_are_checked() {
-        let stored = [(1, "a:1"), (2, "a:1"), (3, "no port"), (4, "[::1]:1")];
+        let stored = [
+            (1, "a:1"),
+            (2, "a:1"),
+            (3, "no port"),
+            (4, "[::1]:1"),
+            (6, "0.0.0.0:1"),
+        ];
         let stored = Membership::of_voters(stored).unwrap();
         let check = |form: AddressForm, change: MembershipChange| {
             let next = change.first_step(&stored, LogId::ORIGIN).unwrap();

@@ -1,7 +1,7 @@
 //! The settings of the transport, with their defaults and reasons.
 
+use raft_core::address::AddressForm;
 use raft_core::units::{ByteSize, HumanDuration};
-use raft_core::wire::Hello;
 use serde::{Deserialize, Serialize};
 
 /// The settings of a transport, whatever carries its streams. Every field has a default; unknown names are
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[non_exhaustive]
 #[doc(alias = "NetworkConfig")]
 pub struct TransportConfig {
-    /// The address at which others reach this node (`host:port`), at most 255 bytes. The node tells it to
+    /// The address at which others reach this node ([`host:port`](AddressForm::HostPort)). The node tells it to
     /// every node that it dials, and the leader records it in the membership. So a node that moves needs no
     /// other change.
     ///
@@ -108,15 +108,12 @@ impl TransportConfig {
     pub fn validate(&self) -> Result<(), String> {
         self.check_that_nothing_is_zero()?;
 
-        let is_address = |text: &str| {
-            let port = text.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
-            let is_printable = !text.contains(char::is_control);
-            text.len() <= Hello::ADDRESS_BYTES_MAX && is_printable && matches!(port, Some(Ok(1..)))
-        };
-        if !self.advertise.is_empty() && !is_address(&self.advertise) {
+        if let Some(address) = self.stated_address()
+            && let Err(reason) = AddressForm::HostPort.check(address)
+        {
             return Err(format!(
-                "advertise ({}) must be host:port, or empty",
-                self.advertise
+                "advertise ({address:?}) must be host:port, or empty, but {reason}: write the address at which the other \
+                 nodes reach this one"
             ));
         }
 
@@ -246,7 +243,14 @@ mod tests {
             ..TransportConfig::default()
         };
         assert_eq!(config("db-1.example:7000").validate(), Ok(()));
-        for wrong in ["db-1.example", "db-1.example:0", ":"] {
+        for wrong in [
+            "db-1.example",
+            "db-1.example:0",
+            ":",
+            "$(POD_IP):7003",
+            "0.0.0.0:7003",
+            "127.0.0.010:7003",
+        ] {
             let error = config(wrong).validate().unwrap_err();
             assert!(error.contains("must be host:port"), "{error}");
         }

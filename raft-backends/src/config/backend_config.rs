@@ -225,10 +225,17 @@ impl BackendConfig {
             network: &self.stream_settings(),
             tls,
         };
-        provider.bind(&options).map_err(|source| BindError::Listen {
-            address: self.listen.clone(),
-            source,
-        })
+        let transport = provider
+            .bind(&options)
+            .map_err(|source| BindError::Listen {
+                address: self.listen.clone(),
+                source,
+            })?;
+
+        if let Some(Ok(bound)) = transport.local_address().map(|address| address.parse()) {
+            self.listen.log_binding("other nodes", bound);
+        }
+        Ok(transport)
     }
 
     /// The node's certificate, for other servers of the same program, such as one for HTTPS. `None` if there is no

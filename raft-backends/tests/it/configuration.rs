@@ -216,10 +216,12 @@ async fn the_configured_backends_are_opened() {
     let error = config.bind_transport().map(drop).unwrap_err().to_string();
     assert!(error.contains("needs a section [tls]"), "{error}");
     config.transport = TransportKind::Tcp;
-    config.listen = "256.0.0.1:7001".parse().unwrap();
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let taken = taken.local_addr().unwrap().to_string();
+    config.listen = taken.parse().unwrap();
     let error = config.bind_transport().map(drop).unwrap_err().to_string();
     assert!(
-        error.contains("cannot listen for other nodes on 256.0.0.1:7001"),
+        error.contains(&format!("cannot listen for other nodes on {taken}")),
         "{error}"
     );
 }

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
-use std::net::IpAddr;
 
 use raft_admin::autopilot::Autopilot;
 use raft_admin::failure::{Failure, OrFail};
@@ -10,6 +9,7 @@ use raft_admin::http::{HttpLimits, TlsConfig};
 use raft_admin::online::ClientProof;
 use raft_admin::server::{Access, AccessConfig, Certificates, Tokens};
 use raft_backends::{Address, BackendConfig};
+use raft_core::address::AddressHost;
 use raft_core::config::Config;
 use raft_core::id::ClusterId;
 use raft_core::membership::Membership;
@@ -337,7 +337,9 @@ impl ServerConfig {
 
     fn check_reachable(&self) -> Result<(), String> {
         let (id, own) = (self.id, self.own());
-        let vague = [&own.raft, &own.http].into_iter().find(|own| is_any(own));
+        let vague = [&own.raft, &own.http]
+            .into_iter()
+            .find(|own| is_wildcard(own));
         let raft = if self.has_one_port() {
             ""
         } else {
@@ -368,6 +370,13 @@ impl ServerConfig {
 
             let raft = (!has_one_port).then_some(&peer.raft);
             for address in raft.into_iter().chain([&peer.http]) {
+                if is_wildcard(address) {
+                    return Err(format!(
+                        "[peers.{}] has {address}, at which a node can listen but not be reached: write the name or the IP \
+                         address of its machine",
+                        name.0
+                    ));
+                }
                 if !taken.insert(address) {
                     return Err(format!(
                         "[peers.{}] uses {address} again: every address must be unique",
@@ -403,17 +412,12 @@ impl Display for ServerConfig {
 
 /// Whether only programs on this machine can reach an address.
 pub(crate) fn is_of_this_machine(address: &Address) -> bool {
-    address.as_str().starts_with("localhost:") || ip(address).is_some_and(|ip| ip.is_loopback())
+    address.host().is_some_and(AddressHost::is_loopback)
 }
 
 /// Whether a server listens there on all addresses of its machine.
-fn is_any(address: &Address) -> bool {
-    ip(address).is_some_and(|ip| ip.is_unspecified())
-}
-
-fn ip(address: &Address) -> Option<IpAddr> {
-    let (host, _) = address.as_str().rsplit_once(':')?;
-    host.trim_matches(['[', ']']).parse().ok()
+fn is_wildcard(address: &Address) -> bool {
+    address.host().is_some_and(AddressHost::is_wildcard)
 }
 
 const fn yes() -> bool {

@@ -104,6 +104,26 @@ fn a_node_that_joins_needs_no_peers_and_an_address_of_its_own() {
 }
 
 #[test]
+fn an_address_that_no_node_can_dial_is_rejected_wherever_a_member_gets_it() {
+    let advertising = |address| {
+        let variable = [("MY_APP__RAFT__NETWORK__ADVERTISE", address)];
+        with_variables(GOOD, &variable).map(drop)
+    };
+    assert_eq!(advertising("orders_kv_1.:7001"), Ok(()));
+
+    for (address, reason) in [
+        ("$(POD_IP):7001", "neither an IP address nor a DNS name"),
+        ("127.0.0.010:7001", "neither an IP address nor a DNS name"),
+        ("0.0.0.0:7001", "can listen but not be reached"),
+    ] {
+        let of_peer = error_after("127.0.0.1:7002", address);
+        for error in [advertising(address).unwrap_err(), of_peer] {
+            assert!(error.contains(address) && error.contains(reason), "{error}");
+        }
+    }
+}
+
+#[test]
 fn a_file_with_the_obsolete_keys_is_rejected_with_the_edits_that_keep_its_store_and_directory() {
     let obsolete = "cluster = 'orders'\nid = 1\nlisten = 'a:7001'\nclients = 'a:8001'\ndirectory = 'data/1'\n\
         transport = 'tcp'\npeers.1 = { raft = 'a:7001', clients = 'a:8001' }";

@@ -356,9 +356,12 @@ impl Front {
         match self {
             Self::Service => {
                 let bound = TcpListener::bind(config.http.as_str()).await;
-                bound
-                    .map(Port::Bound)
-                    .or_fail(|| format!("cannot listen for clients on {}", config.http))
+                let listener =
+                    bound.or_fail(|| format!("cannot listen for clients on {}", config.http))?;
+                if let Ok(address) = listener.local_addr() {
+                    config.http.log_binding("clients", address);
+                }
+                Ok(Port::Bound(listener))
             }
             Self::Application(publish) => Ok(Port::OfApplication(publish)),
         }

@@ -153,30 +153,60 @@ mod tests {
 
     use crate::{Failure, Service};
 
-    #[tokio::test]
-    async fn the_limit_of_open_files_is_raised_before_any_state_machine_opens() {
-        let mut limit = getrlimit(Resource::Nofile);
-        limit.current = limit.maximum.map(|files| files - 1);
-        setrlimit(Resource::Nofile, limit).unwrap();
+    /// Runs a host whose ports are at `host`, until its application is opened. `check` is called then.
+    async fn start_at(host: &str, check: impl Fn() + Send + Sync + 'static) {
         let reserved = [(); 2].map(|()| {
             let socket = TcpSocket::new_v4().unwrap();
             socket.set_reuseaddr(true).unwrap();
             socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
             socket
         });
-        let [http, raft] = reserved.each_ref().map(|it| it.local_addr().unwrap());
+        let [http, raft] = reserved
+            .each_ref()
+            .map(|socket| socket.local_addr().unwrap().port());
         let text = format!(
-            "cluster = 'orders'\nid = 1\nhttp = '{http}'\n\
-             raft = {{ listen = '{raft}', transport = 'tcp', directory = 'data' }}"
+            "cluster = 'orders'\nid = 1\nopen = true\nhttp = '{host}:{http}'\n\
+             raft = {{ listen = '{host}:{raft}', transport = 'tcp', directory = 'data' }}"
         );
         let place = tempfile::tempdir().unwrap();
         let file = place.path().join("1.toml");
         std::fs::write(&file, text).unwrap();
+
         let service: Service = Service::open_host("orders", move |_, _| {
-            assert_eq!(getrlimit(Resource::Nofile).current, limit.maximum);
-            Err(Failure::new("the limit is checked"))
+            check();
+            Err(Failure::new("the start is checked"))
         });
         let failure = service.serve(&file, pending()).await.unwrap_err();
         assert!(failure.to_string().contains("is checked"), "{failure}");
+    }
+
+    #[tokio::test]
+    async fn the_limit_of_open_files_is_raised_before_any_state_machine_opens() {
+        let mut limit = getrlimit(Resource::Nofile);
+        limit.current = limit.maximum.map(|files| files - 1);
+        setrlimit(Resource::Nofile, limit).unwrap();
+
+        let is_raised = move || assert_eq!(getrlimit(Resource::Nofile).current, limit.maximum);
+        start_at("127.0.0.1", is_raised).await;
+    }
+
+    #[tokio::test]
+    async fn a_node_that_listens_at_a_name_logs_the_bound_address_and_warns_of_loopback() {
+        // The second spelling stands for a machine's own name: it is the only other name that resolves to loopback everywhere.
+        for (host, words) in [
+            ("localhost", "on "),
+            ("LOCALHOST", "only on the loopback address "),
+        ] {
+            let log = tempfile::NamedTempFile::new().unwrap();
+            let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap());
+            let _log = tracing::subscriber::set_default(subscriber.finish());
+            start_at(host, || {}).await;
+
+            let log = std::fs::read_to_string(log.path()).unwrap();
+            for callers in ["clients", "other nodes"] {
+                let names = |ip| log.contains(&format!("listening for {callers} {words}{ip}:"));
+                assert!(names("127.0.0.1") || names("[::1]"), "{log}");
+            }
+        }
     }
 }

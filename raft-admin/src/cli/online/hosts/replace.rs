@@ -6,9 +6,9 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::time::Duration;
 
+use raft_core::address::AddressHost;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -159,10 +159,7 @@ fn check(fleet: &Fleet, old: u64, id: u64, address: Option<&str>) -> Result<NewM
     let dialed = peers
         .filter(|peer| peer.id == id && peer.link != "down")
         .map(|peer| peer.address.as_str());
-    let is_wildcard = |it: &str| {
-        it.parse()
-            .is_ok_and(|it: SocketAddr| it.ip().is_unspecified())
-    };
+    let is_wildcard = |address: &str| AddressHost::of(address).is_ok_and(AddressHost::is_wildcard);
     let listening = new.address.as_deref().filter(|it| !is_wildcard(it));
     let mut addresses = address.into_iter().chain(dialed).chain(listening);
     let address = addresses.find(|it| !it.is_empty()).map(str::to_owned);
