@@ -49,6 +49,8 @@ pub enum Finding {
     FaultyDigest,
     /// Its state differs, and it cannot keep the copy that healing needs.
     CannotHeal,
+    /// Its last snapshot has failed, for a different reason than that of [`Finding::UnloadableSnapshot`].
+    FailedSnapshot,
 }
 
 /// The health verdict of one replica. It is empty unless the replica runs.
@@ -91,6 +93,8 @@ pub struct HealthSums {
     pub copies: CopySums,
     /// The healings in the first three groups with the finding [`Finding::Healed`].
     pub healed: Vec<(GroupId, Healed)>,
+    /// The first group with the finding [`Finding::FailedSnapshot`], and its error for people.
+    pub snapshot_failure: Option<(GroupId, String)>,
 }
 
 /// The sums of a host's [copies](super::Host::copies).
@@ -128,5 +132,6 @@ impl Finding {
         Self::Healed,
         Self::FaultyDigest,
         Self::CannotHeal,
+        Self::FailedSnapshot,
     ];
 }

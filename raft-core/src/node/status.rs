@@ -69,8 +69,10 @@ pub struct Status {
     pub outdated: Vec<NodeId>,
     /// If this node waits for an upgrade: the committed entry that its program cannot understand, and the reason, for people.
     pub unknown_entry: Option<String>,
-    /// The reason why the state [does not load](crate::StateMachineError::unloadable) from its own snapshot, for people.
-    /// `None` if that has not happened since the node started or last stored a snapshot.
+    /// The error with which this node's last snapshot has failed, for people. `None` if a snapshot was stored since. The node
+    /// tries again after pauses that double from 10 s to an hour, or when its disk has gained room if the snapshot did not fit.
+    pub snapshot_failure: Option<String>,
+    /// As [`Status::snapshot_failure`], if the state [does not load](crate::StateMachineError::unloadable) from its own snapshot.
     pub unloadable_snapshot: Option<String>,
     /// If this node leads a group that cannot begin with the databases of its voters: the reason and the remedies, for people.
     #[doc(hidden)]

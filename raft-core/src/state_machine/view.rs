@@ -69,7 +69,7 @@ impl SnapshotView {
     /// Takes the place of a view if the machine cannot make one now, for instance during a bulk load.
     ///
     /// The node continues, and treats it as a snapshot that could not be written: it reports `reason`, keeps its
-    /// log, and asks again when the next snapshot is due. A backup that waits for this snapshot fails.
+    /// log, and [asks again](crate::node::Status::snapshot_failure) later. A backup that waits for this snapshot fails.
     pub fn declined(reason: impl fmt::Display) -> Self {
         Self::of(Body::Declined(reason.to_string()))
     }

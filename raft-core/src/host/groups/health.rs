@@ -59,10 +59,11 @@ impl<D: Driver> Groups<D> {
             hosted.replica.healing_obstacle().is_some(),
         );
         judged.note(Finding::Conflict, hosted.namesake().is_some());
-        judged.note(
-            Finding::UnloadableSnapshot,
-            hosted.replica.unloadable_snapshot().is_some(),
-        );
+        if hosted.replica.snapshot_failure().is_some() {
+            let is_unloadable = hosted.replica.unloadable_snapshot().is_some();
+            judged.note(Finding::UnloadableSnapshot, is_unloadable);
+            judged.note(Finding::FailedSnapshot, !is_unloadable);
+        }
 
         let raft = hosted.replica.raft();
         let Some(leader) = leader else {
@@ -233,8 +234,16 @@ impl<D: Driver> Groups<D> {
             copies: self.copy_sums(),
             declined: self.agenda.declined.clone(),
             healed: self.first_healings(),
+            snapshot_failure: self.first_snapshot_failure(),
             ..self.verdicts.sums(running)
         }
+    }
+
+    fn first_snapshot_failure(&self) -> Option<(GroupId, String)> {
+        let group = *self.verdicts.failed_snapshots.first()?;
+        let slot = self.slots.get(self.slots.key_of(group)?)?;
+        let error = slot.hosted()?.replica.snapshot_failure()?;
+        Some((group, error.to_owned()))
     }
 
     fn first_healings(&self) -> Vec<(GroupId, Healed)> {

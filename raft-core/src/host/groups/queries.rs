@@ -181,7 +181,7 @@ fn summary<W>(slot: &Slot<W>, verdicts: &Verdicts) -> GroupSummary {
                 .or_else(|| replica?.start_obstacle())
                 .or_else(|| replica?.unknown_entry().map(str::to_owned))
                 .or_else(|| replica?.healing_obstacle())
-                .or_else(|| replica?.unloadable_snapshot().map(str::to_owned)),
+                .or_else(|| replica?.snapshot_failure().map(str::to_owned)),
         },
         leadership: raft.map(Raft::leadership),
         membership: raft.map(Raft::membership),

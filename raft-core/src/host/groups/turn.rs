@@ -312,6 +312,10 @@ impl<D: Driver> Groups<D> {
         if self.lone.is_none() && hosted.replica.raft().is_heartbeat_due() {
             self.relay_commit(hosted);
         }
+        if hosted.replica.snapshot_failure().is_some() {
+            // Its retry may wait for room, and an idle replica has no other news of the disk.
+            hosted.replica.note_free_bytes(self.driver.free_bytes());
+        }
         hosted.replica.wake();
         self.advance(hosted);
 

@@ -33,6 +33,8 @@ pub(super) struct Verdicts {
     faults: BTreeMap<GroupId, Vec<(NodeId, Fault)>>,
     /// The groups with the finding [`Finding::Healed`].
     pub(super) healed: BTreeSet<GroupId>,
+    /// The groups with the finding [`Finding::FailedSnapshot`].
+    pub(super) failed_snapshots: BTreeSet<GroupId>,
     /// For unready replicas: the members that have said that they run no replica, each with the host change in which its
     /// link came up. The statement ends with that link.
     pub(super) absent: BTreeMap<GroupId, BTreeMap<NodeId, u64>>,
@@ -71,10 +73,15 @@ impl Verdicts {
         if !now.has(Finding::Unready) {
             self.absent.remove(&group);
         }
-        if now.has(Finding::Healed) {
-            self.healed.insert(group);
-        } else if former.has(Finding::Healed) {
-            self.healed.remove(&group);
+        for (finding, groups) in [
+            (Finding::Healed, &mut self.healed),
+            (Finding::FailedSnapshot, &mut self.failed_snapshots),
+        ] {
+            if now.has(finding) {
+                groups.insert(group);
+            } else if former.has(finding) {
+                groups.remove(&group);
+            }
         }
     }
 

@@ -298,6 +298,7 @@ impl Replica {
             self.callers_deadline(),
             self.addresses_deadline(),
             self.schedule.deadline(),
+            self.snapshotting.retry_at(),
             self.verifying.as_ref().and_then(|it| it.deadline()),
         ])
     }
@@ -321,6 +322,13 @@ impl Replica {
         }
         if self.schedule.deadline().is_some_and(|due| due <= self.now) {
             self.on_comparison_due();
+        }
+        if self
+            .snapshotting
+            .retry_at()
+            .is_some_and(|due| due <= self.now)
+        {
+            self.retry_snapshot();
         }
         if self.stated_addresses.deadline().is_some() {
             self.queues().follow_ups.push_back(FollowUp::Addresses);

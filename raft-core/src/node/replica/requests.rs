@@ -169,6 +169,7 @@ impl Replica {
             lagging: self.raft.lagging_members(),
             outdated: self.outdated_members(),
             unknown_entry: self.unknown_entry().map(str::to_owned),
+            snapshot_failure: self.snapshot_failure().map(str::to_owned),
             unloadable_snapshot: self.unloadable_snapshot().map(str::to_owned),
             start_obstacle: self.start_obstacle(),
             disk_free: None,

@@ -10,7 +10,7 @@ use crate::consensus::Event;
 use crate::id::{LogId, LogIndex};
 use crate::node::error::SnapshotError;
 use crate::node::events::NodeEvent;
-use crate::node::requests::pending_snapshots::{SNAPSHOT_TIMEOUT, SnapshotResult};
+use crate::node::requests::pending_snapshots::{FailureCause, SNAPSHOT_TIMEOUT, SnapshotResult};
 use crate::node::requests::retention::Removal;
 use crate::node::workers::jobs::{Delivery, Frozen, Job, Replaced, UnstoredState};
 use crate::snapshot::SnapshotMeta;
@@ -104,20 +104,63 @@ impl Replica {
 
     /// The disk has no room for the present snapshot. The members that wait for it get the state without one.
     pub(super) fn on_snapshot_too_large(&mut self, detail: String) {
-        for delivery in self.snapshotting.take_deliveries() {
+        let deliveries = self.snapshotting.take_deliveries();
+        if deliveries.is_empty() || self.snapshotting.is_awaited_here() {
+            let free_bytes = self.snapshotting.free_bytes_at_begin;
+            self.note_failed_snapshot(&detail, FailureCause::TooLarge { free_bytes });
+        }
+
+        for delivery in deliveries {
             self.output(Output::Apply(Job::FreezeForMember(Box::new(delivery))));
         }
-        self.on_snapshot_ended(&Err(SnapshotError::Failed(detail)));
+        self.end_snapshot(&Err(SnapshotError::Failed(detail)));
     }
 
     pub(super) fn on_snapshot_unloadable(&mut self, detail: String) {
-        self.snapshotting.unloadable = Some(detail.as_str().into());
-        self.on_snapshot_ended(&Err(SnapshotError::Failed(detail)));
+        self.note_failed_snapshot(&detail, FailureCause::Unloadable);
+        self.end_snapshot(&Err(SnapshotError::Failed(detail)));
     }
 
-    /// The reason why a snapshot has not loaded. `None` if one was stored since.
+    fn note_failed_snapshot(&mut self, detail: &str, cause: FailureCause) {
+        // A state that is corrupt or missing has its own report and its own remedy.
+        if self.snapshot_refusal().is_none() {
+            self.snapshotting.note_failure(detail, cause, self.now);
+        }
+    }
+
+    /// The error of the last snapshot. `None` if one was stored since.
+    #[inline]
+    pub(crate) fn snapshot_failure(&self) -> Option<&str> {
+        Some(&self.snapshotting.failure.as_ref()?.detail)
+    }
+
+    /// As [`Self::snapshot_failure`], if the cause is that the snapshot does not load.
+    #[inline]
     pub(crate) fn unloadable_snapshot(&self) -> Option<&str> {
-        self.snapshotting.unloadable.as_deref()
+        let failure = self.snapshotting.failure.as_ref()?;
+        (failure.cause == FailureCause::Unloadable).then_some(&failure.detail)
+    }
+
+    /// Repeats the snapshot that has failed, if that is possible now.
+    #[cold]
+    pub(super) fn retry_snapshot(&mut self) {
+        let free_bytes = self.raft.snapshot_cost().room.free_bytes;
+        let margin = self.raft.config().disk_reserve / 8;
+        let has_state = self.snapshot_refusal().is_none() && !self.is_installing_snapshot();
+        let Some(failure) = &mut self.snapshotting.failure else {
+            return;
+        };
+
+        failure.look_again(self.now);
+        if !has_state || !failure.may_fit(free_bytes, margin) {
+            return;
+        }
+
+        if failure.was_for_purge {
+            self.core_asks_for_snapshot();
+        } else if self.snapshotting.begin_unasked() {
+            self.begin_snapshot(Job::TakeSnapshot);
+        }
     }
 
     /// As [`Self::deliver`], for a state that is in no snapshot.
@@ -136,6 +179,8 @@ impl Replica {
     }
 
     fn begin_snapshot(&mut self, job: Job) {
+        let free_bytes = self.raft.snapshot_cost().room.free_bytes;
+        self.snapshotting.free_bytes_at_begin = free_bytes.unwrap_or(0);
         self.latency.snapshot_begun(self.now);
         self.output(Output::Apply(job));
         self.digest_for_healing();
@@ -165,6 +210,13 @@ impl Replica {
     }
 
     pub(super) fn on_snapshot_ended(&mut self, result: &SnapshotResult) {
+        if let Err(SnapshotError::Failed(detail)) = result {
+            self.note_failed_snapshot(detail, FailureCause::Other);
+        }
+        self.end_snapshot(result);
+    }
+
+    fn end_snapshot(&mut self, result: &SnapshotResult) {
         let ended = self.snapshotting.ended(result);
         self.latency.snapshot_ended(result.is_ok(), self.now);
 

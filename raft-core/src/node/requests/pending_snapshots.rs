@@ -1,9 +1,12 @@
 //! Tracks the snapshot that is being taken, and the callers that wait for it.
 
+mod failure;
+
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+pub(crate) use self::failure::{FailureCause, SnapshotFailure};
 use crate::id::LogIndex;
 use crate::node::error::{SnapshotError, StopReason};
 use crate::node::workers::jobs::Delivery;
@@ -41,8 +44,10 @@ pub(crate) struct Snapshotting {
     is_for_purge: bool,
     /// Whether a caller waits who is going to destroy the group.
     precedes_destruction: bool,
-    /// The reason why the state machine could not read its own snapshot, until one is stored.
-    pub(crate) unloadable: Option<Box<str>>,
+    /// The free space on the disk when the present snapshot began, in bytes. Zero if it was not known.
+    pub(crate) free_bytes_at_begin: u64,
+    /// `None` unless a snapshot has failed, and none was stored since.
+    pub(crate) failure: Option<Box<SnapshotFailure>>,
 }
 
 /// The consequences of a snapshot's end.
@@ -90,7 +95,7 @@ impl Snapshotting {
         let replaces = |newest: &SnapshotMeta| newest.id().index <= meta.id().index;
         if self.newest.as_ref().is_none_or(replaces) {
             self.newest = Some(meta.clone());
-            self.unloadable = None;
+            self.failure = None;
         }
     }
 
@@ -168,10 +173,30 @@ impl Snapshotting {
         self.refuse_all(&SnapshotError::Restoring);
     }
 
+    /// Whether the core or a caller waits for the present snapshot, and not only members.
+    pub(crate) fn is_awaited_here(&self) -> bool {
+        self.for_core || !self.waiting.is_empty()
+    }
+
+    /// The present snapshot has failed, and is about to end.
+    pub(crate) fn note_failure(&mut self, detail: &str, cause: FailureCause, now: Timestamp) {
+        let former = self.failure.as_deref();
+        let failure = SnapshotFailure::new(detail, cause, self.is_for_purge, former, now);
+        self.failure = Some(Box::new(failure));
+    }
+
+    /// The time at which a failed snapshot is tried again.
+    #[inline]
+    pub(crate) fn retry_at(&self) -> Option<Timestamp> {
+        let failure = self.failure.as_ref()?;
+        (!self.in_progress).then_some(failure.retry_at)
+    }
+
     /// The present snapshot has ended.
     pub(crate) fn ended(&mut self, result: &SnapshotResult) -> Ended {
         if let Ok(meta) = result {
             self.stored(meta);
+            self.failure = None;
         }
         self.is_delayed = false;
         for Caller { reply, .. } in std::mem::take(&mut self.waiting) {

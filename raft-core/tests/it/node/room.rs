@@ -205,6 +205,20 @@ async fn a_leader_without_room_for_a_snapshot_sends_its_state_to_a_new_member() 
 }
 
 #[cluster_test]
+async fn a_snapshot_that_does_not_fit_is_reported_and_retried_when_the_disk_has_room() {
+    let cluster = with_free(64 * MIB + MIB / 2);
+    let node = start(&cluster, state()).await;
+    succeeds(node.read_barrier(ReadMode::Linearizable)).await;
+    let failure = async || node.status().await.unwrap().snapshot_failure;
+
+    node.snapshot().await.unwrap_err();
+    assert!(failure().await.unwrap().contains("disk_reserve"));
+
+    cluster.disks[&1].set_free_bytes(MUCH);
+    until(failure, Option::is_none).await;
+}
+
+#[cluster_test]
 async fn a_new_member_rejects_a_snapshot_until_the_state_fits_beside_it() {
     let (mut cluster, leader) = with_purged_log(MUCH).await;
     let mut events = leader.events();

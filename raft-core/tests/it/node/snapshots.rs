@@ -2,6 +2,7 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,8 +15,8 @@ use raft_core::transport::{Inbox, SnapshotReceiver};
 use raft_core::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_test_support::{
     AlteredTransport, Book, Cluster, add_learner, add_voter, assert_matches, assert_says,
-    cluster_test, event, fails, found_if_new, id, is_hosted, known_leader, members, next_snapshot,
-    on_snapshot_create, on_snapshot_open, soon, succeeds, write_at_once,
+    cluster_test, count_down, event, fails, found_if_new, id, is_hosted, known_leader, members,
+    next_snapshot, on_snapshot_create, on_snapshot_open, soon, succeeds, write_at_once,
 };
 
 use crate::fixtures::{header, link};
@@ -206,6 +207,32 @@ async fn a_snapshot_that_cannot_be_written_does_not_stop_the_node() {
     assert_matches!(error, SnapshotError::Failed(_));
     node.propose("on").await.unwrap();
     assert_eq!(book.lines().len(), 16);
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_failed_snapshot_is_reported_until_a_retry_succeeds_without_a_write() {
+    let cluster = Cluster::unstarted(1);
+    let builder = cluster.builder(1, Book::new()).stores(|stores| {
+        let failures = AtomicUsize::new(2);
+        on_snapshot_create(stores, move |store, header| match count_down(&failures) {
+            true => Err(StoreError::io("spoilt", "create")(ErrorKind::Other.into())),
+            false => store.create(header),
+        })
+    });
+    let node = succeeds(builder.start()).await;
+    found_if_new(&node).await;
+    known_leader(&node).await;
+    succeeds(node.propose("a")).await;
+    let failure = async || node.status().await.unwrap().snapshot_failure;
+
+    fails(node.snapshot()).await;
+    for pause in [10, 20] {
+        assert_says(failure().await.unwrap(), "spoilt: create failed");
+        tokio::time::sleep(Duration::from_secs(pause + 1)).await;
+    }
+
+    assert_eq!(failure().await, None);
+    assert_eq!(node.status().await.unwrap().counters.snapshots_failed, 2);
 }
 
 #[cluster_test(start_paused = true)]
