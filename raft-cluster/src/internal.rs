@@ -53,6 +53,7 @@ pub mod health {
     pub use crate::health::host_readiness::Answers;
     pub use crate::health::hosts::HostsReport;
     pub use crate::health::listed::Listed;
+    pub use crate::health::strangers::{set_strange_hosts_apart, set_strangers_apart};
     pub use crate::health::tasks::TASK_PANICKED;
     pub use crate::health::unmigrated::Unmigrated;
     pub use crate::health::verdict::{

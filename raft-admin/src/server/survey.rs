@@ -14,7 +14,7 @@ use super::state::BackupMeter;
 use super::urls::Location;
 use crate::api::{ConditionKind, NodeCondition, NodeView, now};
 use crate::erased::join_all;
-use crate::health::ClusterReport;
+use crate::health::{ClusterReport, set_strangers_apart};
 
 /// The time that each node has to answer.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
@@ -65,9 +65,7 @@ pub(super) async fn own_view(api: &Api) -> NodeView {
 
 /// `status` is `None` if the node has stopped.
 fn conditions(api: &Api, status: Option<&Status>) -> Vec<NodeCondition> {
-    let unloadable = status
-        .and_then(|status| status.unloadable_snapshot.clone())
-        .map(|reason| NodeCondition::new(ConditionKind::SnapshotUnloadable, reason));
+    let snapshot = status.and_then(snapshot_condition);
     let unknown = status
         .and_then(|status| status.unknown_entry.clone())
         .map(|reason| NodeCondition::new(ConditionKind::UnknownEntry, reason));
@@ -75,10 +73,18 @@ fn conditions(api: &Api, status: Option<&Status>) -> Vec<NodeCondition> {
         .unmigrated()
         .map(|reason| NodeCondition::new(reason.kind(), format!("this node {reason}")));
 
-    [api.tls_rejection(), unloadable, unknown, unmigrated]
+    [api.tls_rejection(), snapshot, unknown, unmigrated]
         .into_iter()
         .flatten()
         .collect()
+}
+
+fn snapshot_condition(status: &Status) -> Option<NodeCondition> {
+    let kind = match status.unloadable_snapshot {
+        Some(_) => ConditionKind::SnapshotUnloadable,
+        None => ConditionKind::SnapshotFailed,
+    };
+    Some(NodeCondition::new(kind, status.snapshot_failure.clone()?))
 }
 
 /// Asks all nodes at the same time.
@@ -101,10 +107,11 @@ async fn ask_all(api: &Api) -> ClusterReport {
     let last = Some((Instant::now(), others.clone()));
     api.surveys.last.send_replace(last);
 
-    judge(others, own)
+    judge(api, others, own)
 }
 
-fn judge(mut others: Vec<NodeView>, own: NodeView) -> ClusterReport {
+fn judge(api: &Api, mut others: Vec<NodeView>, mut own: NodeView) -> ClusterReport {
+    set_strangers_apart(&mut own, &mut others, &api.urls.others);
     others.push(own);
     ClusterReport::new(others)
 }
@@ -114,7 +121,7 @@ fn judge(mut others: Vec<NodeView>, own: NodeView) -> ClusterReport {
 pub(super) async fn recent_survey(api: &Api) -> ClusterReport {
     let last = api.surveys.last.borrow().clone();
     match last.filter(|(at, _)| at.elapsed() < RECENT) {
-        Some((_, others)) => judge(others, own_view(api).await),
+        Some((_, others)) => judge(api, others, own_view(api).await),
         None => survey(api).await,
     }
 }

@@ -7,8 +7,8 @@ use raft_admin::http::{HttpClient, HttpServer};
 use raft_admin::server::{Access, AdminOptions, ClusterReport};
 use raft_core::id::ClusterId;
 use raft_core::membership::Membership;
-use raft_test_support::{Disk, GROUP, cluster_test, is_hosted, succeeds};
-use serde_json::Value;
+use raft_test_support::{Disk, GROUP, cluster_test, found_if_new, is_hosted, succeeds};
+use serde_json::{Value, json};
 use tokio::sync::watch;
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
@@ -229,6 +229,66 @@ async fn a_cluster_of_a_different_name_at_a_known_url_is_no_second_cluster() {
     let status = async || said(&group.raftctl("status").await);
     until(status, |text| text.contains("answers at its URL")).await;
     group.done("backup file", "wrote").await;
+}
+
+#[cluster_test(lone = "the next test has a host")]
+async fn a_cluster_on_a_node_that_is_not_a_member_is_only_a_warning_until_it_is_named() {
+    let mut group = Group::start(3, 0, &Access::Loopback).await;
+    group.done("wait", "healthy").await;
+
+    let alone = Membership::of_voters([(4, address(4))]).unwrap();
+    group
+        .start_by(4, |cluster, _| {
+            let builder = cluster.builder_that_joins(4, Last::default());
+            builder.initial_membership(alone)
+        })
+        .await;
+    found_if_new(group.node(4)).await;
+    let (listener, url) = listen("http", "/raft").await;
+    let options = AdminOptions::new(Access::Loopback)
+        .url(&url)
+        .others(&group.urls);
+    group.serve(4, HttpServer::new(listener), options);
+
+    let warning = format!("warning: node 4 ({url}) is not a member");
+    for member in &group.urls {
+        let health = async || cluster_at(member).await.health.to_string();
+        until(health, |text| text.contains(&warning)).await;
+    }
+    let status = group.done("status", "healthy").await;
+    assert_eq!(status.matches(&warning).count(), 1, "{status}");
+    group.done("backup file", "wrote").await;
+
+    // A new node learns the stranger's URL from the members.
+    let others = group.urls.clone();
+    start_joining(&mut group, 5, &others).await;
+    group.done("wait --node 5 --within 60s", "").await;
+
+    group.urls.push(url);
+    group.fails("backup second", REJECTED).await;
+}
+
+#[tokio::test]
+async fn a_cluster_on_a_host_that_is_not_a_member_is_only_a_warning_until_it_is_named() {
+    let site = Site::with_tenants(&[1], &["acme"]).await;
+    let test = Site::with_tenants(&[2], &[]).await;
+
+    let url = test.url(2);
+    let announcement = json!({
+        "from": 2,
+        "cluster": ClusterId::from_name(site.name).to_string(),
+        "known": {"2": {"url": url, "since": 1, "is_host": true}},
+        "library": env!("CARGO_PKG_VERSION"),
+    });
+    let (status, answer) = site.post(1, "/nodes", &announcement.to_string()).await;
+    assert_eq!(status, 200, "{answer}");
+
+    let warning = format!("warning: host 2 ({url}) is not a member");
+    site.comes_to("status", 0, &warning).await;
+    site.run("backup folder", 0, "1 of 1").await;
+
+    let named = format!("backup second --nodes {},{url}", site.url(1));
+    site.run(&named, 1, "several cluster directories").await;
 }
 
 #[cluster_test(lone = "a host does not join a group by itself")]

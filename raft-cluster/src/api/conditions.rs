@@ -22,6 +22,8 @@ pub enum ConditionKind {
     TlsRejected,
     /// The node's state does not load from its own snapshot.
     SnapshotUnloadable,
+    /// The node's last snapshot has failed for a different reason.
+    SnapshotFailed,
     /// The node waits for an upgrade, because it does not understand a committed entry.
     UnknownEntry,
     /// A lone node has not found out since its start whether its migrations succeed.

@@ -107,6 +107,9 @@ pub struct HostView {
     pub report: Option<HostReport>,
     /// The reason why there is no report.
     pub error: Option<String>,
+    /// The strangers that this host has found when it asked the others. They have no view of their own.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub strangers: Vec<super::Stranger>,
 }
 
 /// One replica in a list.
@@ -120,7 +123,7 @@ pub struct GroupReport {
     pub label: String,
     /// The state of the replica: `starting`, `leader`, `follower`, `leaderless`, `stopped` or `deleting`.
     pub state: String,
-    /// The reason why it is stopped, why it ignores a member while it has no leader, or why its snapshot does not load.
+    /// The reason why it is stopped, why it ignores a member while it has no leader, or why its last snapshot has failed.
     pub problem: Option<String>,
     /// The leader, if the replica knows one.
     pub leader: Option<u64>,

@@ -77,6 +77,9 @@ pub struct HostVerdict {
     /// The healings in the first three groups that the host leads, and that have the finding `healed`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub healed: Vec<HealedMember>,
+    /// The first group with the finding `failed_snapshot`, and its error, for people.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot_failure: Option<String>,
     /// The hosts that the cluster directory has retired. Only the host that makes this verdict knows them.
     #[serde(skip)]
     pub(crate) retired_hosts: Vec<u64>,
@@ -142,6 +145,10 @@ impl HostVerdict {
 
         Self {
             healed: healed.collect(),
+            snapshot_failure: sums
+                .snapshot_failure
+                .as_ref()
+                .map(|(group, error)| format!("group {group}: {}", printable::line(error))),
             tolerance: sums.tolerance,
             findings: findings.map(|(it, count)| (name(it), *count)).into_map(),
             not_serving: sums.not_serving,

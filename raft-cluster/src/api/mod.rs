@@ -14,6 +14,7 @@ mod progress;
 pub(crate) mod restore;
 pub(crate) mod samples;
 pub(crate) mod settings;
+mod stranger;
 
 pub use conditions::{Backups, ConditionKind, NodeCondition};
 pub use host::{GroupList, GroupReport, HostReport, HostView, NewGroup, PeerReport};
@@ -26,3 +27,4 @@ pub use node::{EventReport, MemberReport, NodeReport, NodeView, ProgressReport, 
 pub use problem::Problem;
 pub use progress::{MemberFault, ProgressState, ReplicationMode};
 pub use settings::{SettingReport, SettingValues, SettingsChanged, SettingsReport};
+pub use stranger::Stranger;

@@ -227,6 +227,9 @@ pub struct NodeView {
     /// was found.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_ahead: Option<i64>,
+    /// The strangers that this node has found when it asked the others. They have no view of their own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub strangers: Vec<super::Stranger>,
 }
 
 /// The kind of the event which says that the last backup before a destruction or a restore has failed.

@@ -370,12 +370,21 @@ pub fn days_of_old_certificate(validity: Option<(u64, u64)>) -> Option<u64> {
     (left < limit).then_some(left / DAY_SECONDS)
 }
 
+/// The end of the advice about a failed snapshot.
+pub(super) const SNAPSHOT_REMEDY: &str =
+    "fix that cause, or the log grows and backups fail. The snapshot is retried after a pause";
+
 fn snapshot_trouble(node: &NodeView) -> Option<String> {
-    let condition = node.condition(ConditionKind::SnapshotUnloadable)?;
+    let id = node.id;
+    let error_of = |kind| Some(printable::line(&node.condition(kind)?.text));
+
+    // This error has its own remedy.
+    if let Some(error) = error_of(ConditionKind::SnapshotUnloadable) {
+        return Some(format!("node {id}: {error}"));
+    }
+    let error = error_of(ConditionKind::SnapshotFailed)?;
     Some(format!(
-        "node {}: {}",
-        node.id,
-        printable::line(&condition.text)
+        "node {id} has failed to take a snapshot ({error}): {SNAPSHOT_REMEDY}"
     ))
 }
 

@@ -7,6 +7,7 @@ use super::backups::add_backup_troubles;
 use super::engines::compare_engines;
 use super::foreign::{cluster_of, clusters};
 use super::migrations::{add_edited_migrations, add_migration_failures};
+use super::strangers;
 use super::tasks::add_task_panics;
 use super::verdict::{StopVerdict, newest_report};
 use crate::api::{NodeReport, NodeView};
@@ -45,6 +46,8 @@ impl ClusterReport {
         let members = newest_report(&views)
             .map(|report| report.members.clone())
             .unwrap_or_default();
+
+        let warnings = strangers::warnings("node", views.iter().flat_map(|view| &view.strangers));
 
         let mut nodes: Vec<NodeView> = Vec::new();
         let missing = members.iter().map(|member| NodeView {
@@ -89,6 +92,10 @@ impl ClusterReport {
         add_backup_troubles(&mut health, &nodes);
         add_task_panics(&mut health, &nodes);
         add_edited_migrations(&mut health, &nodes);
+        // A stranger that was asked itself is reported as a second cluster.
+        if !is_split {
+            health.troubles.extend(warnings);
+        }
         Self { health, nodes }
     }
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use raft_core::host::Finding;
 
-use super::advice::{SLOW_DISK_MILLIS, days_of_old_certificate, rejected_tls_files};
+use super::advice::{
+    SLOW_DISK_MILLIS, SNAPSHOT_REMEDY, days_of_old_certificate, rejected_tls_files,
+};
 use super::backups;
 use super::engines::of_engines;
 use super::healings::AFTER_A_MISMATCH;
@@ -192,6 +194,10 @@ fn of_findings(
             ),
             Finding::UnloadableSnapshot => format!(
                 "cannot load its own snapshots in {groups}, so logs grow and backups fail: fix the state's serialization"
+            ),
+            Finding::FailedSnapshot => format!(
+                "has failed to take a snapshot in {groups} ({}): {SNAPSHOT_REMEDY}",
+                verdict.snapshot_failure.as_deref().unwrap_or("its log has the error")
             ),
             Finding::Outdated => format!(
                 "waits for an upgrade in {groups}: keep its data, and start a program there that understands their entries"

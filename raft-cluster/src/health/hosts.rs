@@ -16,6 +16,7 @@ use super::host_advice::{
 use super::migrations;
 use super::placement::{Placement, expected_hosts};
 use super::restores;
+use super::strangers;
 use super::verdict::Fault;
 use super::zones::has_unclear_zones;
 use crate::api::directory::{DirectoryReport, DirectoryState, HostState};
@@ -81,6 +82,7 @@ impl HostsReport {
 
         // The hosts of two clusters may have the same ids.
         let split = second_cluster(&hosts);
+        let warnings = strangers::warnings("host", hosts.iter().flat_map(|host| &host.strangers));
 
         sort_by_key(&mut hosts, |host| (host.id, host.report.is_none()));
         hosts.dedup_by_key(|host| host.id);
@@ -103,6 +105,7 @@ impl HostsReport {
             &hosts,
             directory.as_ref().unwrap_or(&DirectoryReport::default()),
         );
+        health.troubles.extend(warnings);
         if let Some(trouble) = split {
             // Every other remedy would judge the hosts of one cluster by the records of the other.
             health.troubles = vec![trouble];

@@ -17,6 +17,7 @@ pub(crate) mod listed;
 mod migrations;
 mod placement;
 mod restores;
+pub(crate) mod strangers;
 pub(crate) mod tasks;
 pub(crate) mod unmigrated;
 pub(crate) mod verdict;

@@ -139,6 +139,7 @@ fn troubles() -> Vec<String> {
         vec![of_cluster(1, "a"), of_cluster(2, "b")],
         vec![rejects_files],
         vec![unloadable],
+        vec![with_condition(ConditionKind::SnapshotFailed, "no file")],
         vec![with_condition(ConditionKind::MigrationPending, "")],
         vec![with_condition(ConditionKind::MigrationFailed, "")],
         vec![sick],

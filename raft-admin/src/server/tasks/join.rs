@@ -70,9 +70,8 @@ async fn attempt(api: &Api, address: &str) -> Result<bool, String> {
 async fn ask(api: &Api, own: &NodeReport, address: &str) -> Result<(), String> {
     // Only nodes of this group answer an announcement.
     let (nodes, mut errors) = announce_once(Announcer::Replica(api)).await;
-    check_one_cluster(api, &nodes).await?;
 
-    for node in nodes {
+    for node in of_one_cluster(api, nodes).await? {
         match ask_at(api, &node, own, address).await {
             Ok(()) => return Ok(()),
             Err(error) => errors.push(error),
@@ -84,16 +83,29 @@ async fn ask(api: &Api, own: &NodeReport, address: &str) -> Result<(), String> {
     })
 }
 
-/// Fails if this node would choose between two clusters by asking one of `nodes` (rule 412). Those need not know of each other.
-async fn check_one_cluster(api: &Api, nodes: &[Location]) -> Result<(), String> {
+/// Leaves out the strangers among `nodes`. Fails if this node would choose between two clusters by asking one of the rest (rule
+/// 412). Those need not know of each other.
+async fn of_one_cluster(api: &Api, nodes: Vec<Location>) -> Result<Vec<Location>, String> {
     let look = |node| api.ask::<ClusterReport>(node, (Method::GET, "/cluster"), &(), LOOK_WITHIN);
     let answers = join_all(nodes.iter().map(look)).await;
-
     let views = answers
         .into_iter()
-        .flatten()
-        .flat_map(|answer| answer.nodes);
-    two_clusters(&ClusterReport::new(views.collect()).nodes).map_or(Ok(()), Err)
+        .map(|answer| answer.map(|cluster| cluster.nodes).unwrap_or_default());
+    let mut answers = Vec::from_iter(nodes.into_iter().zip(views));
+
+    // A stranger takes the members for strangers too, so only the nodes that the operator has named can tell.
+    let is_named = |node: &Location| api.urls.others.contains(&node.url);
+    let strangers: Vec<String> = answers
+        .iter()
+        .filter(|(node, _)| is_named(node))
+        .flat_map(|(_, views)| views)
+        .flat_map(|view| &view.strangers)
+        .map(|stranger| stranger.url.clone())
+        .collect();
+    answers.retain(|(node, _)| is_named(node) || !strangers.contains(&node.url));
+
+    let (nodes, views): (Vec<_>, Vec<_>) = answers.into_iter().unzip();
+    two_clusters(&ClusterReport::new(views.concat()).nodes).map_or(Ok(nodes), Err)
 }
 
 async fn ask_at(api: &Api, node: &Location, own: &NodeReport, address: &str) -> Result<(), String> {

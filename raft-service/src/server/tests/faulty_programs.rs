@@ -1,7 +1,9 @@
 //! A program with a bug in its state or its `apply` says where the bug is, and the fixed program finds all data.
 
 use axum::Router;
-use serde::{Deserialize, Serialize};
+use serde::ser::Error as _;
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::Value;
 
 use super::application::{Application, CounterFile};
 use super::{Cluster, DEADLINE, until};
@@ -126,6 +128,75 @@ async fn a_host_has_the_finding_until_a_snapshot_loads() {
         r#""groups":[]"#,
     )
     .await;
+    application.service.shutdown().await.unwrap();
+}
+
+/// Its snapshots fail from the command `true` until the command `false`.
+#[derive(Default, Serialize, Deserialize)]
+struct Export {
+    #[serde(serialize_with = "unless_broken")]
+    is_broken: bool,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes references")]
+fn unless_broken<S: Serializer>(is_broken: &bool, serializer: S) -> Result<S::Ok, S::Error> {
+    match is_broken {
+        true => Err(S::Error::custom("the export is broken")),
+        false => serializer.serialize_bool(false),
+    }
+}
+
+impl Replicated for Export {
+    type Command = bool;
+    type Response = ();
+
+    fn apply(&mut self, _: EntryMeta, is_broken: bool) {
+        self.is_broken = is_broken;
+    }
+}
+
+/// Checks the verdict at `path` before and after a snapshot succeeds.
+async fn assert_failed_snapshot(cluster: &Cluster, export: &Group<Export>, path: &str) {
+    let health = async || {
+        let report = cluster.send(1, "GET", path).await.1;
+        serde_json::from_str::<Value>(&report).unwrap()["health"].take()
+    };
+    let node = export.node().await.unwrap();
+
+    export.execute(true).await.unwrap();
+    node.snapshot().await.unwrap_err();
+    until(async || {
+        let health = health().await;
+        let troubles = health["troubles"].to_string();
+        health["state"] == "degraded"
+            && troubles.contains("1 has failed to take a snapshot")
+            && troubles.contains("the export is broken")
+    })
+    .await;
+
+    export.execute(false).await.unwrap();
+    node.snapshot().await.unwrap();
+    until(async || health().await["state"] == "healthy").await;
+}
+
+#[tokio::test]
+async fn the_verdict_of_a_lone_node_has_the_error_of_a_failed_snapshot_until_one_succeeds() {
+    let cluster = Cluster::with_elections(1, "");
+    let (application, export) = start(&cluster, Group::in_memory(Export::default)).await;
+
+    assert_failed_snapshot(&cluster, &export, "/raft/cluster").await;
+    application.service.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_verdict_of_hosts_has_the_error_of_a_failed_snapshot_until_one_succeeds() {
+    let cluster = Cluster::with_elections(1, "");
+    let exports = Groups::in_memory(|_| Export::default()).with_timeout(DEADLINE);
+    let service = Service::many_groups("test-exports", exports.clone(), Router::new());
+    let application = cluster.embed(1, service).await;
+    let export = exports.get_or_create("daily").await.unwrap();
+
+    assert_failed_snapshot(&cluster, &export, "/raft/hosts").await;
     application.service.shutdown().await.unwrap();
 }
 
