@@ -241,14 +241,14 @@ impl fmt::Debug for Database {
     }
 }
 
-pub(crate) fn builder(config: &RedbConfig) -> redb::Builder {
+fn builder(config: &RedbConfig) -> redb::Builder {
     let mut builder = redb::Builder::new();
     builder.set_cache_size(config.cache.in_memory());
     builder
 }
 
 /// Opens an existing database and verifies every page.
-fn open_verified(
+pub(crate) fn open_verified(
     place: &str,
     backend: impl StorageBackend,
     config: &RedbConfig,

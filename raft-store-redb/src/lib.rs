@@ -79,7 +79,8 @@
 //!
 //! - every opening verifies the whole file (about a second per GiB);
 //! - a page that is read again later is compared with a checksum kept in memory;
-//! - every record is verified on every read, and a panic of redb is corruption;
+//! - every record is verified on every read;
+//! - redb never reads a file that has failed its verification, so a rebuild also works with `panic = "abort"`;
 //! - a database with fewer commits than its watermark is corrupt;
 //! - a directory with a watermark or a snapshot but without a database is corrupt, and never gets a new
 //!   log.

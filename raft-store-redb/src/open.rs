@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use raft_core::entry::Entry;
 use raft_core::id::LogIndex;
+use raft_core::internal::stores::{reject_any_other_store, unless_corrupt};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
     DirectoryLock, HostStore, LogReader, ReadOnlyHostStore, ReadOnlySnapshots, ReadOnlyStores,
@@ -24,7 +25,7 @@ use crate::database::{self, Database};
 use crate::error::{Failure, guarded};
 use crate::overlay::Overlay;
 use crate::pages::Pages;
-use crate::salvage::salvage;
+use crate::salvage::{salvage, salvage_stable};
 use crate::tables;
 
 /// Opens the stores in `directory` with default settings; creates them if it is new.
@@ -200,6 +201,21 @@ impl Format for Redb<'_> {
     const NAME: &'static str = "raft.redb";
     const NOUN: &'static str = "database";
 
+    fn reject_other_store(directory: &Path) -> Result<(), StoreError> {
+        reject_any_other_store(directory, Self::NAME)?;
+
+        let main = directory.join(Self::NAME);
+        if !main.is_dir() {
+            return Ok(());
+        }
+        Err(StoreError::Misuse {
+            place: main.display().to_string(),
+            detail: "it is a folder, and redb keeps its log in a file: remove it. To give the log a disk of its own, put the data \
+                     directory there, and link its other folders elsewhere"
+                .to_owned(),
+        })
+    }
+
     fn create(&self, path: &Path, stable: &StableRecords) -> Result<(), StoreError> {
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(true);
@@ -210,14 +226,15 @@ impl Format for Redb<'_> {
         database::create(&path.display().to_string(), backend, self.0, stable)
     }
 
-    /// Reads only the pages on the path to the stable records.
+    /// redb may panic on a page that it has not verified, so it reads only a file that is intact as a whole.
     fn salvage(&self, paths: &Paths) -> Result<StableRecords, StoreError> {
         let place = paths.place();
         let overlay = overlay(paths)?;
-        guarded(&place, "read", || {
-            let database = database::builder(self.0).create_with_backend(overlay)?;
+        let read = guarded(&place, "read", || {
+            let database = database::open_verified(&place, overlay, self.0)?;
             tables::stable_records(&database.begin_read()?, &place)
-        })
+        });
+        unless_corrupt(read)?.map_or_else(|| salvage_stable(&paths.main), Ok)
     }
 }
 

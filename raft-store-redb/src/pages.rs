@@ -86,8 +86,22 @@ impl Pages {
         name: &str,
         key_bytes: Option<usize>,
     ) -> Result<Option<Pointer>, StoreError> {
+        self.table_in(self.tables(0), name, key_bytes)
+    }
+
+    /// As [`Self::table`], in the commit before the newest, for keys of any size. Its pages may have been used again.
+    pub(crate) fn table_before(&self, name: &str) -> Result<Option<Pointer>, StoreError> {
+        self.table_in(self.tables(1), name, None)
+    }
+
+    fn table_in(
+        &self,
+        tables: Option<Pointer>,
+        name: &str,
+        key_bytes: Option<usize>,
+    ) -> Result<Option<Pointer>, StoreError> {
         let mut root = None;
-        self.walk(self.tables(), |pair| {
+        self.walk(tables, |pair| {
             if pair.key == name.as_bytes() && pair.value.get(9) == Some(&1) {
                 root = root_at(pair.value, 10).map(|root| Pointer {
                     is_verified: pair.is_verified,
@@ -133,8 +147,8 @@ impl Pages {
         Ok(())
     }
 
-    /// The root of the tree of tables. If a slot is corrupt, the other one may not be the newest.
-    fn tables(&self) -> Option<Pointer> {
+    /// The root of the tree of tables, `age` commits before the newest. If a slot is corrupt, the other one may not be the newest.
+    fn tables(&self, age: usize) -> Option<Pointer> {
         let slots = self
             .header
             .get(SLOTS_AT..)?
@@ -144,11 +158,11 @@ impl Pages {
             let parts = slot.split_last_chunk();
             parts.is_some_and(|(checked, sum)| xxh3_128(checked) == u128::from_le_bytes(*sum))
         };
-        let intact: Vec<&[u8]> = slots.filter(is_intact).collect();
-        let newest = intact
-            .iter()
-            .max_by_key(|slot| field(slot, 104).map(u64::from_le_bytes))?;
-        let root = root_at(newest, 8).filter(|_| newest.starts_with(&[VERSION, 1]))?;
+        let mut intact: Vec<&[u8]> = slots.filter(is_intact).collect();
+        intact.sort_by_key(|slot| field(slot, 104).map(u64::from_le_bytes));
+
+        let slot = intact.iter().nth_back(age)?;
+        let root = root_at(slot, 8).filter(|_| slot.starts_with(&[VERSION, 1]))?;
         Some(Pointer {
             is_verified: intact.len() == 2,
             ..root

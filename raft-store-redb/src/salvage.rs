@@ -1,11 +1,12 @@
-//! Reads the records and the entries in the corrupt database of a host.
+//! Reads the records and the entries in a corrupt database, without redb.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use raft_core::id::{GroupId, LogIndex};
+use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{StoreError, stored_entry};
-use raft_storage_common::{FoundEntry, Records, SalvagedDatabase};
+use raft_storage_common::{FoundEntry, LONE_KEY, Records, SalvagedDatabase};
 use redb::TableHandle;
 
 use crate::pages::{Pages, Pair, Pointer};
@@ -49,6 +50,34 @@ pub(crate) fn salvage(path: &Path) -> Result<SalvagedDatabase, StoreError> {
         Ok(entries)
     });
     Ok(found)
+}
+
+/// The stable records of a lone node.
+pub(crate) fn salvage_stable(path: &Path) -> Result<StableRecords, StoreError> {
+    let pages = Pages::open(path)?;
+    let place = path.display().to_string();
+    let name = records::stable_name(LONE_KEY);
+
+    // The record has a checksum of its own, so it may be intact in a corrupt page.
+    let mut found = None;
+    pages.walk(pages.table(RECORDS.name(), None)?, |pair| {
+        if pair.key == name.as_bytes()
+            && (pair.is_verified || found.is_none())
+            && let Ok(stable) = records::decode_stable(&place, LONE_KEY, pair.value)
+        {
+            found = Some(stable);
+        }
+    })?;
+
+    // A crash may have torn the newest commit. redb would then open the one before.
+    if found.is_none() && !pages.was_closed() {
+        pages.walk(pages.table_before(RECORDS.name())?, |pair| {
+            if pair.key == name.as_bytes() && pair.is_verified {
+                found = records::decode_stable(&place, LONE_KEY, pair.value).ok();
+            }
+        })?;
+    }
+    records::present(&place, &name, found)
 }
 
 fn entry_key(pair: &Pair<'_>) -> Option<(GroupId, LogIndex)> {

@@ -11,4 +11,5 @@ mod refusals;
 #[path = "../shared/mod.rs"]
 mod shared;
 mod store;
+mod without_unwinding;
 mod written;

@@ -25,6 +25,16 @@ fn a_file_that_is_no_database_is_damage() {
     assert_corrupt(filled.path(), "raft.redb: ");
 }
 
+#[test]
+fn a_folder_in_the_place_of_the_database_is_rejected() {
+    let directory = raft_conformance::directory();
+    fs::create_dir(directory.path().join("raft.redb")).expect("create");
+
+    let error = raft_store_redb::open(directory.path()).expect_err("rejected");
+
+    assert!(error.to_string().contains("its log in a file"), "{error}");
+}
+
 /// The store writes to an open file, which would succeed.
 #[cfg(unix)]
 #[test]
