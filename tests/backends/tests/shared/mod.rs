@@ -9,6 +9,8 @@ mod commits;
 mod denied;
 pub(crate) mod files;
 pub(crate) mod opening;
+#[cfg(target_os = "linux")]
+mod own_disk;
 mod read_only;
 pub(crate) mod rebuild;
 pub(crate) mod rejoin;

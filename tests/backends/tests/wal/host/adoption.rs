@@ -118,16 +118,16 @@ fn stores_that_were_migrated_away_are_not_adopted() {
 
 #[cfg(unix)]
 #[test]
-fn a_lone_node_with_snapshots_behind_a_link_is_not_adopted_and_still_starts() {
+fn a_lone_node_is_adopted_into_a_folder_that_is_prepared_for_the_snapshots_of_a_host() {
     let directory = directory();
     let filled = fill(open_small(directory.path()).expect("open"), 7);
-    let snapshots = directory.path().join("snapshots");
-    fs::rename(&snapshots, directory.path().join("elsewhere")).expect("rename");
-    std::os::unix::fs::symlink("elsewhere", &snapshots).expect("link");
-    let error = open_host(directory.path(), &small()).expect_err("rejected");
-    assert!(error.to_string().contains("a link or a mount"), "{error}");
-    let stores = open_small(directory.path()).expect("open");
-    assert_eq!(Contents::of(&stores).expect("read"), filled);
+    let disk = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("create");
+    std::os::unix::fs::symlink(disk.path(), directory.path().join("host-snapshots")).expect("link");
+
+    let found = contents(&mut open_host(directory.path(), &small()).expect("open"));
+
+    assert_eq!(found, BTreeMap::from([(7, filled)]));
+    assert!(disk.path().join("7/7").is_dir() && !directory.path().join("snapshots").exists());
 }
 
 #[test]
