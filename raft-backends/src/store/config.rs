@@ -474,6 +474,9 @@ mod tests {
         for (name, file) in MAIN_FILES {
             let place = tempfile::tempdir().unwrap();
             std::fs::create_dir(place.path().join(file)).unwrap();
+            assert!(StoreConfig::detect(place.path()).is_none(), "it is empty");
+
+            std::fs::write(place.path().join(file).join("data"), "").unwrap();
             let found = StoreConfig::detect(place.path()).unwrap();
             assert_eq!(found.name().as_str(), name);
             if let Err(missing) = found.kind.compiled() {

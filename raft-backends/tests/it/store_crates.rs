@@ -107,7 +107,7 @@ fn no_function_of_a_store_opens_the_directory_of_a_different_one() {
 fn a_store_on_a_key_value_engine_is_recognised_by_its_folder() {
     for kind in durable_kinds() {
         let place = tempdir().unwrap();
-        fs::create_dir(place.path().join("raft-engine-lmdb")).unwrap();
+        fs::create_dir_all(place.path().join("raft-engine-lmdb/data")).unwrap();
 
         assert_rejects(kind, place.path(), "holds a lmdb store");
         let checked = StoreConfig::new(kind, place.path()).reject_other_store();
