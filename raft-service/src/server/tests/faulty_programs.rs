@@ -132,7 +132,7 @@ async fn a_host_has_the_finding_until_a_snapshot_loads() {
 }
 
 /// Its snapshots fail from the command `true` until the command `false`.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 struct Export {
     #[serde(serialize_with = "unless_broken")]
     is_broken: bool,
@@ -153,6 +153,11 @@ impl Replicated for Export {
     fn apply(&mut self, _: EntryMeta, is_broken: bool) {
         self.is_broken = is_broken;
     }
+
+    // An error on the thread that applies commands would stop the node.
+    fn frozen_copy(&self) -> Option<Self> {
+        Some(self.clone())
+    }
 }
 
 /// Checks the verdict at `path` before and after a snapshot succeeds.
@@ -162,6 +167,9 @@ async fn assert_failed_snapshot(cluster: &Cluster, export: &Group<Export>, path:
         serde_json::from_str::<Value>(&report).unwrap()["health"].take()
     };
     let node = export.node().await.unwrap();
+    // The first snapshot uses no frozen copy.
+    export.execute(false).await.unwrap();
+    node.snapshot().await.unwrap();
 
     export.execute(true).await.unwrap();
     node.snapshot().await.unwrap_err();
