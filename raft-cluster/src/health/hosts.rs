@@ -197,10 +197,13 @@ impl HostHealth {
         let is_unavailable =
             has_outage || has_conflict || reserved > 0 || placement.serves_nothing();
 
+        let cannot_commit = sum_of(Finding::Unavailable, &reports);
+        let all_are_down = has_outage && knows_all_leaders && led <= cannot_commit;
+
         let mut troubles = troubles(hosts, &placement, has_outage);
         let was_healed = sum_of(Finding::Healed, &reports) > 0;
         let (state, word) = match () {
-            () if placement.serves_nothing() && !has_outage => {
+            () if all_are_down || (placement.serves_nothing() && !has_outage) => {
                 (HealthState::Unavailable, "UNAVAILABLE")
             }
             () if is_unavailable => (HealthState::Unavailable, "PARTLY UNAVAILABLE"),
@@ -245,7 +248,6 @@ impl HostHealth {
             counted(led, "group")
         );
 
-        let cannot_commit = sum_of(Finding::Unavailable, &reports);
         let leaderless = reports
             .iter()
             .map(|host| without_leader(host, &reports))
@@ -534,6 +536,18 @@ mod tests {
         directory.groups += 1;
         let health = HostHealth::of(&hosts, &directory);
         assert!(health.troubles[0].starts_with("no host leads 1 group"));
+    }
+
+    #[test]
+    fn an_outage_is_partial_only_while_some_group_commits() {
+        let (mut hosts, directory) = in_zones();
+        for (down, word) in [(5, "PARTLY UNAVAILABLE"), (6, "UNAVAILABLE")] {
+            for host in &mut hosts[..down] {
+                verdict_of(host).findings.insert("unavailable".into(), 1);
+            }
+            let health = HostHealth::of(&hosts, &directory);
+            assert!(health.summary.starts_with(word), "{health}");
+        }
     }
 
     fn verdict_of(host: &mut HostView) -> &mut HostVerdict {
