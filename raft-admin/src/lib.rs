@@ -39,6 +39,8 @@
 //! ```
 
 #[cfg(feature = "server")]
+mod actions;
+#[cfg(feature = "server")]
 mod api;
 #[cfg(feature = "server")]
 pub mod autopilot;
@@ -46,6 +48,7 @@ pub mod backup;
 mod cli;
 #[cfg(feature = "server")]
 pub mod cluster;
+mod group_ref;
 #[cfg(feature = "server")]
 pub mod health;
 #[cfg(feature = "server")]

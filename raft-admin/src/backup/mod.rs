@@ -57,6 +57,8 @@ mod config;
 #[cfg(feature = "server")]
 pub(crate) mod destination;
 pub(crate) mod document;
+#[cfg(feature = "server")]
+pub(crate) mod download;
 pub(crate) mod file;
 #[cfg(test)]
 mod fuzzing;

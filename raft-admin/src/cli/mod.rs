@@ -6,7 +6,6 @@ mod bulk;
 pub mod config_source;
 mod dry_run;
 pub mod failure;
-mod group_ref;
 pub(crate) mod offline;
 #[cfg(feature = "client")]
 pub mod online;

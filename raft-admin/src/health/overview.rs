@@ -120,7 +120,8 @@ impl Effect {
         }
     }
 
-    fn of_replacement(verdict: &Verdict<'_>, nodes: &[NodeView], id: u64) -> Self {
+    /// The effect of putting a working voter in the place of a member.
+    pub(crate) fn of_replacement(verdict: &Verdict<'_>, nodes: &[NodeView], id: u64) -> Self {
         let mut leader = verdict.leader.clone();
         for voters in &mut leader.voter_sets {
             voters.retain(|voter| *voter != id);

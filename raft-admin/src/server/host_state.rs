@@ -17,6 +17,7 @@ use super::endpoint::Endpoint;
 use super::options::AdminOptions;
 use super::replica::Api;
 use super::state::Admin;
+use super::urls::Location;
 use super::usage::UsageMeter;
 use crate::api::{GroupList, HostReport, HostVerdict, Problem, now};
 use crate::cluster::{Directory, DirectoryReport, HostRecord, HostState};
@@ -142,6 +143,16 @@ impl HostShared {
     pub(super) fn url_of_host(&self, host: u64) -> Option<String> {
         let recorded = || self.roster().into_iter().find(|it| it.id == host)?.url;
         self.urls.url(host).or_else(recorded)
+    }
+
+    /// As [`Self::url_of_host`], for a request that needs this host.
+    pub(super) fn location_of_host(&self, host: u64) -> Result<Location, Problem> {
+        self.url_of_host(host).map(Location::from).ok_or_else(|| {
+            Problem::unavailable(&format!(
+                "host {} does not know the URL of host {host}: see `status`",
+                self.id
+            ))
+        })
     }
 
     /// The report of this host, with what only its API knows.

@@ -36,6 +36,7 @@ mod old_data;
 mod one_url;
 mod online;
 mod place;
+mod placed_members;
 mod raftctl;
 mod salvage;
 mod scheduled_backups;

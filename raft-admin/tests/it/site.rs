@@ -112,11 +112,16 @@ impl Site {
 
     /// One host in each of these zones, with a cluster directory that is ready and has all its voters.
     pub(crate) async fn in_zones(zones: &[&str]) -> Self {
+        Self::unstarted(zones.len() as u64).form(zones).await
+    }
+
+    /// As [`Site::in_zones`], with the settings of this site.
+    pub(crate) async fn form(self, zones: &[&str]) -> Self {
         let count = zones.len() as u64;
         let mut placement = PlacementConfig::default();
         placement.move_delay = HumanDuration::from_millis(100);
 
-        let mut site = Self::unstarted(count);
+        let mut site = self;
         site.placement = Some(placement);
         site.zones = (1..).zip(zones.iter().map(|it| (*it).to_owned())).collect();
         site.start(&Vec::from_iter(1..=count)).await;

@@ -13,7 +13,7 @@ use crate::cluster::Cluster;
 use crate::common::{http, unhurried};
 
 /// The operations with JSON responses whose requests need a body, and those that are not tried.
-const BODIES: [(&str, Option<&str>); 9] = [
+const BODIES: [(&str, Option<&str>); 10] = [
     ("batch", Some(r#"[{"key": "other", "value": ""}]"#)),
     ("changeMembers", Some(r#"{"set_priority": [[1, 7]]}"#)),
     ("changeSettings", Some(r#"{"reads_max": 777}"#)),
@@ -23,6 +23,7 @@ const BODIES: [(&str, Option<&str>); 9] = [
     ("bootstrap", None),
     ("restore", None),
     ("checkRestore", None),
+    ("previewRestore", None),
 ];
 
 #[tokio::test]

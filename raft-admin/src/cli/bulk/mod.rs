@@ -7,4 +7,6 @@ mod selection;
 mod tally;
 
 pub(super) use selection::{SELECTION_HELP, Selection, Selector};
-pub(super) use tally::{Outcome, Summary, Tally, some_of};
+pub(super) use tally::{Outcome, Summary, Tally};
+
+pub(super) use crate::group_ref::some_of;

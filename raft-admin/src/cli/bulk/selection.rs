@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use crate::cli::failure::Failure;
-use crate::cli::group_ref::{Candidate, GroupRef};
+use crate::group_ref::{Candidate, GroupRef};
 
 pub(in crate::cli) const SELECTION_HELP: &str = "On hosts: all, names and ids such as acme,7,100-199, name=TEXT or label=TEXT. A * at the end of TEXT \
      matches any rest. May be given several times";

@@ -8,9 +8,9 @@ use indicatif::ProgressBar;
 use serde::Serialize;
 
 use crate::cli::failure::Failure;
-use crate::cli::group_ref::Candidate;
 use crate::cli::terminal::{complain, progress, say_json, say_text, thousands};
 use crate::erased::sort_by_key;
+use crate::group_ref::{Candidate, some_of};
 use crate::printable;
 
 /// The number of different reasons that are printed. The JSON has all.
@@ -240,16 +240,6 @@ impl fmt::Display for Summary {
             write!(f, "; {} needed nothing", thousands(self.already))?;
         }
         Ok(())
-    }
-}
-
-/// The first few ids, and the number of the others.
-pub(in crate::cli) fn some_of(ids: &[impl ToString]) -> String {
-    const SHOWN: usize = 10;
-    let shown: Vec<String> = ids.iter().take(SHOWN).map(ToString::to_string).collect();
-    match ids.len().saturating_sub(SHOWN) {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
     }
 }
 

@@ -10,10 +10,10 @@ use crate::backup::catalog::{Backup, Catalog, Depth, History, SOURCE_HELP};
 use crate::backup::name::rfc3339;
 use crate::cli::bulk::{SELECTION_HELP, Selection, Selector};
 use crate::cli::failure::{Failure, OrFail as _};
-use crate::cli::group_ref::Candidate;
 use crate::cli::runtime::block_on;
 use crate::cli::terminal::{Table, complain, say_json, say_text, thousands};
 use crate::erased::{IntoTree as _, sort_by};
+use crate::group_ref::Candidate;
 use crate::printable;
 
 /// List the backups of a cluster by name and time.

@@ -13,7 +13,7 @@ use raft_core::store::ReadOnlyHostStore;
 use super::hosted;
 use crate::cli::bulk::some_of;
 use crate::cli::failure::{Failure, OrFail as _};
-use crate::cli::group_ref::{Candidate, GroupRef};
+use crate::group_ref::{Candidate, GroupRef};
 
 /// The id of a group of the host. A rebuild may have lost the group, so this also looks into the stores that were set aside.
 pub(super) fn find(store: &StoreConfig, group: &GroupRef) -> Result<GroupId, Failure> {

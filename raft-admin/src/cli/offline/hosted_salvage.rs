@@ -14,7 +14,7 @@ use raft_core::store::ReadOnlyStores;
 use super::hosted::{self, Replica};
 use super::salvage;
 use crate::cli::failure::{Failure, OrFail};
-use crate::cli::group_ref::{Candidate, GroupRef};
+use crate::group_ref::{Candidate, GroupRef};
 
 /// A replica on a stopped host. The value keeps no store open.
 pub(super) struct Survivor<'a> {

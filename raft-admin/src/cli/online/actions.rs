@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use raft_core::membership::Priority;
-use serde_json::Value;
 use tokio::time::sleep;
 
 use super::client::Session;
 use super::wait::stop_verdict;
-use crate::api::{ChangeRequest, Changed, TransferRequest, Transferred};
+use crate::actions::results;
+use crate::api::{ChangeRequest, Changed, SnapshotTaken, TransferRequest, Transferred};
 use crate::cli::failure::Failure;
 use crate::cli::terminal::{complain, progress};
 use crate::health::Verdict;
@@ -18,7 +18,6 @@ pub(super) async fn change(
     session: &Session<'_>,
     change: &ChangeRequest,
     accepts_loss: bool,
-    done: &str,
 ) -> Result<(), Failure> {
     if let ([id], []) = (
         &[&change.remove[..], &change.demote].concat()[..],
@@ -35,9 +34,9 @@ pub(super) async fn change(
         changed = session.command(path, change) => changed,
         () = show_progress(session, change) => return Ok(()), // It has no end.
     };
-    let changed = changed?;
-    let Changed { index, term } = changed;
-    session.tell(&changed, &format_args!("{done} (entry {index}.{term})"))
+    let changed: Changed = changed?;
+    let text = results::changed(change, session.group.is_some(), &changed);
+    session.tell(&changed, &text)
 }
 
 /// Warns if the group would tolerate no failure without this voter.
@@ -104,27 +103,14 @@ pub(super) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure>
     let report = report.ok_or_else(|| Failure::new(before.health.to_string()))?;
     let member = report.members.iter().find(|member| member.id == id);
     let member = member.ok_or_else(|| Failure::new(format!("node {id} is not a member")))?;
-    let lowest = ChangeRequest {
-        set_priority: vec![(id, Priority::LEAST)],
-        ..ChangeRequest::default()
-    };
-    let changed: Changed = session.command("/members", &lowest).await?;
+    let changed: Changed = session.command("/members", &results::drain_of(id)).await?;
     let mut text = String::new();
     if before.leader().is_none_or(|leader| leader.id == id) {
         let to = TransferRequest::default();
-        let Transferred { leader } = session.command("/transfer", &to).await?;
-        text = format!("node {leader} leads\n");
+        text = results::transferred(&session.command("/transfer", &to).await?) + "\n";
     }
 
-    // After an earlier drain, the former priority is not known any more.
-    let undo = match Priority::new(member.priority) {
-        Priority::LEAST => format!(
-            "Its priority was 0 already: it was drained before, or is a tie-breaker. For the default priority: priority {id} {}",
-            Priority::default()
-        ),
-        former => format!("To undo this: priority {id} {former}"),
-    };
-    text += &format!("node {id} leads only if no other node can. {undo}");
+    text += &results::node_drained(id, Priority::new(member.priority));
     session.tell(&changed, &text)?;
 
     let verdict = stop_verdict(session, id, SETTLES_WITHIN).await?;
@@ -138,20 +124,18 @@ pub(super) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure>
 
 pub(super) async fn found(session: &Session<'_>) -> Result<(), Failure> {
     session.command::<()>("/found", &()).await?;
-    let text = "the group is bootstrapped. When others have joined, add `join` to this node's configuration too: it then cannot \
-                begin a second group on a new disk";
-    session.tell(&(), &text)
+    session.tell(&(), &results::BOOTSTRAPPED)
 }
 
 pub(super) async fn snapshot(session: &Session<'_>) -> Result<(), Failure> {
-    let taken: Value = session.command("/snapshot", &()).await?;
-    session.tell(&taken, &format_args!("the snapshot is taken: {taken}"))
+    let taken: SnapshotTaken = session.command("/snapshot", &()).await?;
+    session.tell(&taken, &results::snapshot_taken(taken.last))
 }
 
 pub(super) async fn transfer(session: &Session<'_>, to: Option<u64>) -> Result<(), Failure> {
     let to = TransferRequest { to };
     let done: Transferred = session.command("/transfer", &to).await?;
-    session.tell(&done, &format_args!("node {} leads", done.leader))
+    session.tell(&done, &results::transferred(&done))
 }
 
 /// A new leader first has to hear its followers.

@@ -130,7 +130,7 @@ impl ChangeCommand {
         let mut change = ChangeRequest::default();
         let mut accepts_loss = false;
 
-        let (client, done) = match self {
+        let client = match self {
             Self::Add {
                 id,
                 address,
@@ -143,18 +143,18 @@ impl ChangeCommand {
                     &mut change.add
                 };
                 list.push(member(*id, address));
-                (client, format!("node {id} is a member"))
+                client
             }
             Self::Remove { id, loss, client } => return remove(client, *id, *loss).await,
             Self::Replace(command) => return Box::pin(command.run()).await,
             Self::Promote { id, client } => {
                 change.promote.push(*id);
-                (client, format!("node {id} votes"))
+                client
             }
             Self::Demote { id, loss, client } => {
                 change.demote.push(*id);
                 accepts_loss = loss.is_accepted;
-                (client, format!("node {id} is a learner"))
+                client
             }
             Self::SetAddress {
                 id,
@@ -162,7 +162,7 @@ impl ChangeCommand {
                 client,
             } => {
                 change.set_address.push(member(*id, address));
-                (client, format!("node {id} is at {address}"))
+                client
             }
             Self::Priority {
                 id,
@@ -170,18 +170,18 @@ impl ChangeCommand {
                 client,
             } => {
                 change.set_priority.push((*id, Priority::new(*priority)));
-                (client, format!("node {id} has priority {priority}"))
+                client
             }
             Self::Abort { client } => {
                 change.abort = true;
                 let session = client.open_one_group().await?;
-                return actions::change(&session, &change, false, "the change is aborted").await;
+                return actions::change(&session, &change, false).await;
             }
         };
 
         change.unchanged_since = client.unchanged_since;
         let session = client.client.open_one_group().await?;
-        actions::change(&session, &change, accepts_loss, &done).await
+        actions::change(&session, &change, accepts_loss).await
     }
 }
 
@@ -218,8 +218,7 @@ impl Replace {
             unchanged_since: self.client.unchanged_since,
             ..ChangeRequest::default()
         };
-        let done = format!("node {new} has replaced node {old}");
-        actions::change(session, &change, false, &done).await
+        actions::change(session, &change, false).await
     }
 }
 
@@ -236,9 +235,7 @@ async fn remove(client: &ChangeClient, id: u64, loss: AcceptLoss) -> Result<(), 
         unchanged_since: client.unchanged_since,
         ..ChangeRequest::default()
     };
-    let done =
-        format!("node {id} is removed: stop it, and keep its data until the group is healthy");
-    actions::change(&session, &change, loss.is_accepted, &done).await
+    actions::change(&session, &change, loss.is_accepted).await
 }
 
 fn member(id: u64, address: &str) -> NewMember {

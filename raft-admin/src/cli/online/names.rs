@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cluster::{GroupRecord, RecordState};
 use crate::group_name::may_be_named;
+use crate::group_ref::{Candidate, GroupRef};
 
 /// The names of some groups, by id.
 #[derive(Clone, Default)]

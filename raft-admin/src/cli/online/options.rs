@@ -7,7 +7,7 @@ use clap::{Args, value_parser};
 use super::client::{AdminClient, NEEDS_GROUP, Session};
 use crate::cli::bulk::{SELECTION_HELP, Selection, Selector};
 use crate::cli::failure::Failure;
-use crate::cli::group_ref::GroupRef;
+use crate::group_ref::GroupRef;
 
 /// The id of `--group`.
 pub(super) const GROUP: &str = "raft-group";

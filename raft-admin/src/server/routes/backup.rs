@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::body::{Body, Bytes};
-use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::response::IntoResponse;
 use futures_util::stream::poll_fn;
@@ -21,8 +21,10 @@ use tokio::time::timeout;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::parameters::{RESTORE, value};
-use crate::api::{NodeReport, Problem, SettingsReport};
+use crate::actions::{Told, results};
+use crate::api::{Changed, NodeReport, Problem, SettingsReport, SnapshotTaken};
 use crate::backup::archive::Source;
+use crate::backup::download::content_disposition;
 use crate::backup::file::Header;
 use crate::backup::stream::BackupStream;
 use crate::erased::{boxed, join_all, spawn_blocking};
@@ -31,12 +33,15 @@ use crate::server::replica::Api;
 use crate::server::survey::ANSWER_WITHIN;
 use crate::server::urls::Location;
 
-pub(super) async fn snapshot(api: Api) -> Result<Json<Value>, Problem> {
+pub(super) async fn snapshot(api: Api) -> Result<Json<Told<SnapshotTaken>>, Problem> {
     let node = &api.node;
     let meta = node.snapshot().await?;
-    Ok(Json(
-        json!({ "last": meta.id().index.get(), "bytes": meta.size }),
-    ))
+    let result = SnapshotTaken {
+        last: meta.id().index.get(),
+        bytes: meta.size,
+    };
+    let message = results::snapshot_taken(result.last);
+    Ok(Json(Told { result, message }))
 }
 
 /// Sends the state with every write that was answered before the request.
@@ -59,13 +64,21 @@ pub(super) async fn backup(api: Api) -> Result<impl IntoResponse, Problem> {
             CONTENT_TYPE,
             HeaderValue::from_static("application/octet-stream"),
         ),
+        (
+            CONTENT_DISPOSITION,
+            content_disposition(&source.header, source.hosted.as_ref()),
+        ),
         // So the client can tell how much is missing.
         (CONTENT_LENGTH, file.length.into()),
     ];
     Ok((headers, Body::from_stream(file.pieces)))
 }
 
-pub(super) async fn restore(api: Api, uri: Uri, body: Body) -> Result<Json<Value>, Problem> {
+pub(super) async fn restore(
+    api: Api,
+    uri: Uri,
+    body: Body,
+) -> Result<Json<Told<Changed>>, Problem> {
     let restore = value(&uri, RESTORE, "the number of a restore")?;
     let (sender, mut parts) = mpsc::channel(PARTS_AHEAD);
     tokio::spawn(boxed(receive_parts(body, sender)));
@@ -94,9 +107,12 @@ pub(super) async fn restore(api: Api, uri: Uri, body: Body) -> Result<Json<Value
         admin.backups.send_modify(|meter| meter.restored_at = index);
     }
 
-    Ok(Json(
-        json!({ "index": entry.index.get(), "term": entry.term.get() }),
-    ))
+    let result = Changed {
+        index: entry.index.get(),
+        term: entry.term.get(),
+    };
+    let message = results::restored(&result);
+    Ok(Json(Told { result, message }))
 }
 
 /// Takes the first line of a backup, and fails as its restore would before the upload.

@@ -7,11 +7,14 @@ use futures_util::future::join;
 use raft_cluster::internal::join::unmark_promoted;
 use raft_core::consensus::{TransferError, TransferTarget};
 use raft_core::id::NodeId;
+use raft_core::membership::Priority;
 use raft_core::node::TransferLeadershipError;
 
 use super::forward::{Hops, route_of};
 use super::loss::check_removal;
 use super::parameters::{ACCEPT_LOSS, invalid, is_set};
+use super::placement::check_lasts;
+use crate::actions::{Told, results};
 use crate::api::{
     ChangeRequest, Changed, NodeReport, Problem, SettingValues, SettingsChanged, TransferRequest,
     Transferred, with_values,
@@ -37,6 +40,11 @@ pub(super) async fn members(
         .unchanged_since
         .is_none_or(|entry| entry == raft.membership_at);
 
+    let report = NodeReport::of(&status);
+    if leads && is_current {
+        check_lasts(&api, &report, &request).await?;
+    }
+
     let mut reservation = api.reservations.prepare(node.identity().group, own.get());
     if leads && is_current && !accepts_loss {
         check_removal(&api, &request, &mut reservation).await?;
@@ -61,7 +69,8 @@ pub(super) async fn members(
             .unwrap_or(Err(problem));
     }
 
-    unmark_promoted(&mut request, &NodeReport::of(&status));
+    let asked = request.clone();
+    unmark_promoted(&mut request, &report);
     let release = async {
         // The node serves requests in order, so from now on its report shows the change.
         drop(node.status().await);
@@ -75,7 +84,22 @@ pub(super) async fn members(
 
     let at = changed?;
     let (index, term) = (at.index.get(), at.term.get());
-    Ok(Json(Changed { index, term }).into_response())
+    let result = Changed { index, term };
+    let message = drain_message(&asked, &report)
+        .unwrap_or_else(|| results::changed(&asked, api.lone().is_none(), &result));
+    Ok(Json(Told { result, message }).into_response())
+}
+
+/// `None` unless the change only drains a member. `before` has its former priority.
+fn drain_message(change: &ChangeRequest, before: &NodeReport) -> Option<String> {
+    let (id, _) = *change.set_priority.first()?;
+    let member = before.members.iter().find(|member| member.id == id)?;
+
+    let drain = ChangeRequest {
+        unchanged_since: change.unchanged_since,
+        ..results::drain_of(id)
+    };
+    (*change == drain).then(|| results::node_drained(id, Priority::new(member.priority)))
 }
 
 /// An abort would ignore every other part of the change.
@@ -96,7 +120,7 @@ fn check_abort(request: &ChangeRequest) -> Result<(), Problem> {
 pub(super) async fn transfer(
     api: Api,
     Json(request): Json<TransferRequest>,
-) -> Result<Json<Transferred>, Problem> {
+) -> Result<Json<Told<Transferred>>, Problem> {
     let node = &api.node;
     let to = request.to.map(NodeId::new);
     let to = to.map_or(TransferTarget::Best, TransferTarget::Node);
@@ -106,7 +130,9 @@ pub(super) async fn transfer(
         transferred => transferred?,
     };
     let leader = leader.get();
-    Ok(Json(Transferred { leader }))
+    let result = Transferred { leader };
+    let message = results::transferred(&result);
+    Ok(Json(Told { result, message }))
 }
 
 /// Bootstraps a group of one node. A larger group bootstraps itself.
@@ -119,14 +145,16 @@ pub(super) async fn found(api: Api) -> Result<Json<()>, Problem> {
 pub(super) async fn settings(
     api: Api,
     Json(values): Json<SettingValues>,
-) -> Result<Json<SettingsChanged>, Problem> {
+) -> Result<Json<Told<SettingsChanged>>, Problem> {
     let node = &api.node;
     let config = with_values(&node.config(), values);
     let config =
         config.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, "refused", &error))?;
     let changed = node.set_config(config).await?;
-    Ok(Json(SettingsChanged {
+    let result = SettingsChanged {
         node: node.id().get(),
         changed: changed.iter().map(ToString::to_string).collect(),
-    }))
+    };
+    let message = results::settings_changed(std::slice::from_ref(&result));
+    Ok(Json(Told { result, message }))
 }

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::{FromRequestParts, RawPathParams, Request, State};
 use axum::http::request::Parts;
-use axum::http::{StatusCode, Uri};
+use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::Response;
 use raft_cluster::internal::group_name::is_name_of;
@@ -12,6 +12,7 @@ use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::cluster::HostLayer;
 use raft_core::membership::Membership;
 
+use super::filter::{BEHIND_ON, Filter, TEXT};
 use super::loss::{check_discard, is_confirmed_rival};
 use super::order::Order;
 use super::parameters::{ACCEPT_LOSS, ERASE, IF_ABSENT, invalid, is_set, pairs, parse};
@@ -19,6 +20,7 @@ use crate::api::{Deleted, GroupList, GroupReport, NewGroup, NewMember, Problem};
 use crate::cluster::{Directory, RecordState};
 use crate::server::host_state::{HostApi, HostShared};
 use crate::server::replica::Addressed;
+use crate::server::survey::ANSWER_WITHIN;
 
 /// The group that the path names.
 pub(super) struct Named(pub(super) GroupId);
@@ -41,27 +43,42 @@ pub(super) async fn list(State(api): State<HostApi>, uri: Uri) -> Result<Json<Gr
     Ok(Json(page(&api, &uri).await?))
 }
 
+/// The page of any host's replicas. `path` is that of the list, with its query.
+pub(super) async fn page_at(api: &HostShared, host: u64, path: &str) -> Result<GroupList, Problem> {
+    if host == api.id.get() {
+        let uri = path.parse().map_err(|_| invalid("the query is too long"))?;
+        return page(api, &uri).await;
+    }
+
+    let host = api.location_of_host(host)?;
+    api.request(&host, (Method::GET, path), &(), ANSWER_WITHIN)
+        .await
+}
+
 /// The page of this host's replicas that the query of `uri` selects.
-pub(super) async fn page(api: &HostShared, uri: &Uri) -> Result<GroupList, Problem> {
+async fn page(api: &HostShared, uri: &Uri) -> Result<GroupList, Problem> {
     const LIMIT_MAX: usize = 10_000;
 
     let mut query = query(uri)?;
     let order = Order::of(uri)?;
-    if !order.is_by_label {
+    let filter = Filter::of(uri)?;
+    if !order.is_by_label && filter.admits_all() {
         return api.list(query).await;
     }
 
-    // The host lists by id, so any of its pages may have the first labels.
     let limit = query.limit.clamp(1, LIMIT_MAX);
     query.limit = GroupQuery::default().limit;
-    query.after = None;
+    // The host lists by id, so any of its pages may have the first labels.
+    query.after = query.after.filter(|_| !order.is_by_label);
 
     let mut page = GroupList::default();
     loop {
-        let part = api.list(query.clone()).await?;
+        let mut part = api.list(query.clone()).await?;
+        part.groups.retain(|group| filter.admits(group));
         order.extend(&mut page, part.groups, limit);
+
         query.after = part.next.map(GroupId::new);
-        if query.after.is_none() {
+        if query.after.is_none() || (page.next.is_some() && !order.is_by_label) {
             return Ok(page);
         }
     }
@@ -249,10 +266,11 @@ pub(super) fn query(uri: &Uri) -> Result<GroupQuery, Problem> {
                 query.state = Some(state.map_err(|error| invalid(&format!("state: {error}")))?);
             }
             "order" | "after_label" => {} // `Order` reads these.
+            TEXT | BEHIND_ON => {}        // `Filter` reads these.
             "node" => {}                  // The request has reached that host.
             _ => {
                 return Err(invalid(&format!(
-                    "unknown parameter {name:?}: use after, limit, state, finding, behind, label, member, leader, order, after_label or node"
+                    "unknown parameter {name:?}: use after, limit, state, finding, behind, behind_on, label, text, member, leader, order, after_label or node"
                 )));
             }
         }

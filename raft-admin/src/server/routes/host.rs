@@ -1,36 +1,52 @@
 //! Reports the state of a host and of the other hosts, and moves its leaderships.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::{Method, StatusCode};
 use futures_util::future::join;
+use serde::Serialize;
 
 use super::probes::{Answer, unavailable};
+use crate::actions::{Told, results};
 use crate::api::{Drained, HostReport, HostView, Problem, Rebalanced};
 use crate::erased::join_all;
-use crate::health::HostsReport;
+use crate::health::{HostsReport, set_strange_hosts_apart};
 use crate::server::history::HistoryReport;
 use crate::server::host_state::{HostApi, HostShared};
 use crate::server::survey::ANSWER_WITHIN;
 use crate::server::urls::Location;
 use crate::server::usage::UsageReport;
 
+/// The response to `POST /hosts/rebalance`.
+#[derive(Serialize)]
+pub(super) struct AllRebalanced {
+    hosts: Vec<Rebalanced>,
+    /// The hosts that were skipped, because they do not answer.
+    silent: Vec<u64>,
+}
+
 pub(super) async fn status(State(api): State<HostApi>) -> Result<Json<HostReport>, Problem> {
     Ok(Json(api.report().await?))
 }
 
-/// Asks all known hosts at the same time.
 pub(super) async fn all(State(api): State<HostApi>) -> Result<Json<HostsReport>, Problem> {
+    Ok(Json(survey_hosts(&api).await?))
+}
+
+/// Asks all known hosts at the same time.
+pub(super) async fn survey_hosts(api: &HostShared) -> Result<HostsReport, Problem> {
     let own = api.report().await?;
     let mut ids: BTreeSet<u64> = own.peers.iter().map(|peer| peer.id).collect();
     ids.extend(api.urls.hosts());
     ids.extend(api.other_hosts());
     ids.insert(own.id);
-    let views = ids.into_iter().map(|id| view_of(&api, &own, id));
-    let (views, directory) = join(join_all(views), api.directory_report()).await;
-    Ok(Json(HostsReport::new(views, directory)))
+    let views = ids.into_iter().map(|id| view_of(api, &own, id));
+    let (mut views, directory) = join(join_all(views), api.directory_report()).await;
+    set_strange_hosts_apart(&own, directory.as_ref(), &mut views);
+    Ok(HostsReport::new(views, directory))
 }
 
 pub(super) async fn history(State(api): State<HostApi>) -> Json<HistoryReport> {
@@ -67,20 +83,57 @@ async fn view_of(api: &HostShared, own: &HostReport, id: u64) -> HostView {
     view
 }
 
-pub(super) async fn drain(State(api): State<HostApi>) -> Result<Json<Drained>, Problem> {
+pub(super) async fn drain(State(api): State<HostApi>) -> Result<Json<Told<Drained>>, Problem> {
     let (node, leading) = (api.id.get(), api.host.drain().await?);
-    Ok(Json(Drained { node, leading }))
+    let result = Drained { node, leading };
+
+    let mut lines = vec![results::host_drained(node)];
+    lines.extend(results::still_leading(result));
+    let message = lines.join("\n");
+    Ok(Json(Told { result, message }))
 }
 
-pub(super) async fn resume(State(api): State<HostApi>) -> Result<Json<Drained>, Problem> {
+pub(super) async fn resume(State(api): State<HostApi>) -> Result<Json<Told<Drained>>, Problem> {
     api.host.resume().await?;
     let (node, leading) = (api.id.get(), api.host.status().await?.groups.leader);
-    Ok(Json(Drained { node, leading }))
+    let result = Drained { node, leading };
+    let message = results::host_resumed(node);
+    Ok(Json(Told { result, message }))
 }
 
 pub(super) async fn rebalance(State(api): State<HostApi>) -> Result<Json<Rebalanced>, Problem> {
     let (node, transfers) = (api.id.get(), api.host.rebalance().await?);
     Ok(Json(Rebalanced { node, transfers }))
+}
+
+pub(super) async fn rebalance_all(
+    State(api): State<HostApi>,
+) -> Result<Json<Told<AllRebalanced>>, Problem> {
+    let views = survey_hosts(&api).await?.hosts;
+    let (answering, silent): (Vec<_>, Vec<_>) =
+        views.iter().partition(|host| host.report.is_some());
+
+    let each = join_all(answering.iter().map(|host| rebalance_at(&api, host.id))).await;
+    let result = AllRebalanced {
+        hosts: each.into_iter().collect::<Result<_, _>>()?,
+        silent: silent.iter().map(|host| host.id).collect(),
+    };
+
+    let mut lines = vec![results::rebalanced(&result.hosts)];
+    lines.extend(result.silent.iter().copied().map(results::host_skipped));
+    let message = lines.join("\n");
+    Ok(Json(Told { result, message }))
+}
+
+async fn rebalance_at(api: &HostShared, node: u64) -> Result<Rebalanced, Problem> {
+    if node == api.id.get() {
+        let transfers = api.host.rebalance().await?;
+        return Ok(Rebalanced { node, transfers });
+    }
+
+    let route = (Method::POST, "/rebalance");
+    api.request(&api.location_of_host(node)?, route, &(), REBALANCED_WITHIN)
+        .await
 }
 
 pub(super) async fn is_running(State(api): State<HostApi>) -> Answer {
@@ -100,5 +153,7 @@ pub(super) async fn is_ready(State(api): State<HostApi>) -> Answer {
     }
 }
 
+/// Ends the wait for a host that has frozen. The transfers of a working one continue.
+const REBALANCED_WITHIN: Duration = Duration::from_secs(600);
 /// A probe needs no credentials, so it does not tell the reason.
 const HAS_STOPPED: &str = "the host has stopped: its log has the reason";

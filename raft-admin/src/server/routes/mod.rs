@@ -1,9 +1,11 @@
 //! The routes of the admin API, each with the permission that it needs.
 
 mod backup;
+mod can_stop_host;
 mod changes;
 mod copies;
 mod directory;
+mod filter;
 mod forward;
 mod groups;
 mod host;
@@ -13,9 +15,11 @@ mod openapi;
 mod order;
 mod page;
 mod parameters;
+mod placement;
 mod probes;
 mod relay;
 mod reports;
+mod restore_preview;
 mod restores;
 mod search;
 mod to_replica;
@@ -64,6 +68,7 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .merge(directory::read())
         .merge(restores::read())
         .route("/hosts", get(host::all))
+        .route("/can-stop", get(can_stop_host::can_stop))
         .route("/search", get(search::search));
 
     let operate = Router::new()
@@ -79,6 +84,7 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .route_layer(to_named())
         .merge(directory::operate())
         .merge(restores::operate())
+        .route("/hosts/rebalance", post(host::rebalance_all))
         .route("/nodes", post(announce::answer_as_host));
 
     let open = Router::new()
@@ -146,6 +152,7 @@ fn of_group(endpoint: &Arc<Endpoint>, access: &Access, announced: MethodRouter) 
         .route_layer(to_named());
     let operate = Router::new()
         .route("/found", post(changes::found))
+        .route("/preview-restore", post(restore_preview::preview))
         .route("/nodes", announced);
 
     let openapi = ([(CONTENT_TYPE, "application/json")], OPENAPI);

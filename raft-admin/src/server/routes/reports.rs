@@ -9,8 +9,12 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use futures_util::stream::poll_fn;
 use raft_cluster::internal::previous_release::mark_clusters;
+use serde::Serialize;
 
 use super::forward::named_node;
+use super::placement::HostedGroup;
+use crate::actions::Told;
+use crate::actions::offers::{GroupKind, Offer, offers};
 use crate::api::{NodeReport, NodeView, Problem, SettingReport, SettingsReport, now};
 use crate::health::StopVerdict;
 use crate::health::overview::Overview;
@@ -19,6 +23,16 @@ use crate::server::events::RecentEvents;
 use crate::server::history::{History, HistoryReport};
 use crate::server::replica::Api;
 use crate::server::survey::{own_view, survey};
+
+/// The response to `GET /cluster`.
+#[derive(Serialize)]
+pub(super) struct ClusterResponse {
+    #[serde(flatten)]
+    overview: Overview,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    group: Option<HostedGroup>,
+    actions: Vec<Offer>,
+}
 
 pub(super) async fn status(api: Api) -> Result<Json<NodeReport>, Problem> {
     let report = api.report().await?;
@@ -73,14 +87,23 @@ pub(super) async fn own(api: Api) -> Json<NodeView> {
     })
 }
 
-pub(super) async fn cluster(api: Api) -> Json<Overview> {
+pub(super) async fn cluster(api: Api) -> Json<ClusterResponse> {
     let mut report = survey(&api).await;
     mark_clusters(&mut report.nodes);
-    Json(Overview::new(&report))
+
+    let group = HostedGroup::of(&api).await;
+    let kind = group.as_ref().map_or(GroupKind::Lone, HostedGroup::kind);
+    Json(ClusterResponse {
+        overview: Overview::new(&report),
+        group,
+        actions: offers(&report, kind),
+    })
 }
 
 /// Tells whether the node that the query names is safe to stop, or else this one.
-pub(super) async fn can_stop(api: Api, uri: Uri) -> Result<Json<StopVerdict>, Problem> {
+pub(super) async fn can_stop(api: Api, uri: Uri) -> Result<Json<Told<StopVerdict>>, Problem> {
     let node = named_node(&uri)?.unwrap_or(api.node.id());
-    Ok(Json(survey(&api).await.can_stop(node.get())))
+    let result = survey(&api).await.can_stop(node.get());
+    let message = result.to_string();
+    Ok(Json(Told { result, message }))
 }

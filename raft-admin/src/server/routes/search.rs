@@ -4,22 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::{Method, Uri};
+use axum::http::{StatusCode, Uri};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use raft_core::host::GroupQuery;
-use raft_core::id::GroupId;
+use raft_core::id::{GroupId, NodeId};
 use serde::Serialize;
 use tokio::task::yield_now;
 
-use super::groups::{page, query};
+use super::filter::{BEHIND_ON, Filter, TEXT, for_previous_release};
+use super::groups::{page_at, query};
 use super::order::{Order, Position};
 use super::parameters::{check_query, invalid, pairs, value};
 use crate::api::{GroupList, GroupReport, MemberReport, Problem};
 use crate::cluster::{Directory, GroupRecord, Shortfall};
 use crate::erased::join_all;
 use crate::server::host_state::{HostApi, HostShared};
-use crate::server::survey::ANSWER_WITHIN;
-use crate::server::urls::Location;
 
 /// Each host sends a page of this size.
 const LIMIT_MAX: usize = 1_000;
@@ -27,7 +26,7 @@ const LIMIT_DEFAULT: usize = 100;
 /// The state of a reserved group that no replica reports.
 const RESTORING: &str = "restoring";
 /// The filters that only a replica can answer.
-const OF_REPLICAS: [&str; 5] = ["state", "finding", "behind", "member", "leader"];
+const OF_REPLICAS: [&str; 5] = ["state", "finding", "behind", BEHIND_ON, "leader"];
 
 /// The response to `GET /search`.
 #[derive(Serialize)]
@@ -52,6 +51,7 @@ struct Search {
     /// The path of the list at each host.
     path: String,
     query: GroupQuery,
+    filter: Filter,
     order: Order,
     problem: Option<Shortfall>,
     host: Option<u64>,
@@ -111,16 +111,12 @@ pub(super) async fn search(
 }
 
 async fn list_at(api: &HostShared, host: u64, path: String) -> (u64, Option<GroupList>) {
-    let page = async {
-        if host == api.id.get() {
-            return page(api, &path.parse().ok()?).await.ok();
-        }
-        let url = Location::from(api.url_of_host(host)?);
-        api.ask(&url, (Method::GET, &path), &(), ANSWER_WITHIN)
-            .await
-            .ok()
-    };
-    (host, page.await)
+    let mut page = page_at(api, host, &path).await;
+    // This host has checked the query, so only one that lacks a parameter rejects it.
+    if matches!(&page, Err(problem) if problem.status() == StatusCode::BAD_REQUEST) {
+        page = page_at(api, host, &for_previous_release(&path)).await;
+    }
+    (host, page.ok())
 }
 
 impl Search {
@@ -130,7 +126,7 @@ impl Search {
             uri,
             &[
                 OWN.as_slice(),
-                &["after", "after_label", "order", "label"],
+                &["after", "after_label", "order", "label", TEXT, "member"],
                 &OF_REPLICAS,
             ]
             .concat(),
@@ -163,6 +159,7 @@ impl Search {
         Ok(Self {
             path,
             query,
+            filter: Filter::of(uri)?,
             order: Order::of(uri)?,
             problem,
             host: value(uri, "host", "the id of a host")?,
@@ -177,6 +174,12 @@ impl Search {
             Some(Shortfall::Unreachable) => &["&state=leaderless", "&finding=unavailable"],
             Some(_) => &["&finding=degraded"],
         }
+    }
+
+    /// Whether a group from the directory meets the filters that need no replica.
+    fn admits(&self, group: &GroupReport) -> bool {
+        let has_member = |id: NodeId| group.members.iter().any(|member| member.id == id.get());
+        self.filter.admits(group) && self.query.member.is_none_or(has_member)
     }
 
     /// The groups that a restore has reserved. They are unavailable, and may have no replica yet.
@@ -199,6 +202,7 @@ impl Search {
                 .into_iter()
                 .filter(|(_, record)| record.label.contains(label))
                 .map(|(_, record)| describe(record, RESTORING))
+                .filter(|group| self.admits(group))
                 .collect();
             self.order.extend(&mut page, groups, self.query.limit);
             yield_now().await;
@@ -221,7 +225,8 @@ impl Search {
             after = records.get(LIMIT_MAX - 1).map(|last| last.id);
             let groups = records
                 .into_iter()
-                .map(|record| describe(record, wanted.as_str()));
+                .map(|record| describe(record, wanted.as_str()))
+                .filter(|group| self.admits(group));
             self.order.extend(&mut page, groups.collect(), limit);
 
             // The directory lists by id, so any of its records may have the first label.

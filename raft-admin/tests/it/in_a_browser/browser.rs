@@ -1,8 +1,9 @@
 //! Drives Chromium by the WebDriver protocol. `driver.js` is its counterpart in the page.
 
 use std::error::Error;
+use std::fs::DirEntry;
 use std::io::{BufRead as _, BufReader};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::panicking;
 use std::time::Duration;
@@ -61,7 +62,12 @@ impl Browser {
             "profile.default_content_setting_values.automatic_downloads": 1,
         });
         let chromium = json!({ "args": ARGUMENTS, "prefs": preferences });
-        let options = json!({ "goog:chromeOptions": chromium, "timeouts": { "script": 60_000 } });
+        let options = json!({
+            "goog:chromeOptions": chromium,
+            "timeouts": { "script": 60_000 },
+            // The browser lacks the CA that a test makes.
+            "acceptInsecureCerts": true,
+        });
         let begun = browser.post("", &json!({ "capabilities": { "alwaysMatch": options } }));
         browser.session += &format!("/{}", begun["sessionId"].as_str().unwrap());
         let script = json!({ "source": include_str!("driver.js") });
@@ -93,11 +99,23 @@ impl Browser {
         self.run("await driver.sees(...arguments)", &json!([selector, words]));
     }
 
-    /// As [`Self::sees`], and lets the page's timeouts expire.
+    /// Waits until the elements have exactly these texts.
     #[track_caller]
-    pub(super) fn sees_after_timeout(&self, selector: &str, words: &str) {
-        let arguments = json!([selector, words, 60_000]);
-        self.run("await driver.sees(...arguments)", &arguments);
+    pub(super) fn lists(&self, selector: &str, texts: &[&str]) {
+        self.run(
+            "await driver.lists(...arguments)",
+            &json!([selector, texts]),
+        );
+    }
+
+    /// Chooses an option of a list by its text.
+    #[track_caller]
+    pub(super) fn select(&self, selector: &str, text: &str) {
+        let script = "
+            const list = await driver.usable(arguments[0]);
+            list.value = [...list.options].find((option) => option.text.startsWith(arguments[1])).value;
+            list.dispatchEvent(new Event('input', { bubbles: true }))";
+        self.run(script, &json!([selector, text]));
     }
 
     #[track_caller]
@@ -131,6 +149,15 @@ impl Browser {
         self.run(script, &json!([member.to_string(), choice]));
     }
 
+    /// Chooses a backup for a restore, and waits for its preview.
+    #[track_caller]
+    pub(super) fn begin_restore(&self, backup: &Path) {
+        self.click("fieldset.danger button[data-action=restore]");
+        self.press_keys("#fields input", backup.to_str().unwrap());
+        self.answer(&[]);
+        self.sees("#effect", "what was written since is lost");
+    }
+
     /// Checks both themes, on a phone and on a wide screen, which stays selected.
     #[track_caller]
     pub(super) fn assert_is_readable(&self) {
@@ -158,14 +185,29 @@ impl Browser {
         self.post("/goog/cdp/execute", &command);
     }
 
-    /// Waits for a file that the browser stores, and moves it aside. The browser renames it when it is complete.
-    pub(super) fn downloaded(&self, name: &str) -> PathBuf {
-        let file = self.downloads.path().join(name);
+    /// Waits for a backup whose name has this beginning, and moves it aside. The browser renames it when it is complete.
+    pub(super) fn downloaded(&self, beginning: &str) -> PathBuf {
+        let is_wanted = |file: &DirEntry| {
+            let name = file.file_name().into_string().unwrap();
+            let is_complete = file.metadata().is_ok_and(|file| file.len() > 0);
+            name.starts_with(beginning) && name.ends_with(".backup") && is_complete
+        };
+
         let deadline = Instant::now() + Duration::from_secs(60);
-        while !file.metadata().is_ok_and(|file| file.len() > 0) {
-            assert!(Instant::now() < deadline, "{name} is not stored");
+        let file = loop {
+            if let Some(file) = self
+                .downloads
+                .path()
+                .read_dir()
+                .unwrap()
+                .flatten()
+                .find(is_wanted)
+            {
+                break file.path();
+            }
+            assert!(Instant::now() < deadline, "{beginning} is not stored");
             self.run("await new Promise(requestAnimationFrame)", &json!([]));
-        }
+        };
         let kept = file.with_extension("kept");
         std::fs::rename(file, &kept).unwrap();
         kept

@@ -1,13 +1,12 @@
 // Runs in every page before the page's own scripts. It is the test's eyes and hands, and the page's clock.
 //
-// The page's timers fire only while the test waits for something, and its timeouts expire only on the test's command.
+// The page's timers fire only while the test waits for something, and its timeouts never expire.
 // So the page polls no more than is needed, and no check depends on the speed of the machine.
 {
   const realTimeout = setTimeout.bind(window);
   /** @type {{due: number, fire: () => void}[]} */
   let timers = [];
   let timerClock = 0;
-  let timeoutClock = 0;
   /** @type {string[]} */
   const errors = [];
 
@@ -18,12 +17,13 @@
   const realFetch = fetch.bind(window);
   /** @type {Promise<unknown>[]} */
   const posts = [];
+  let isImpatient = false;
   window.fetch = (path, request) => {
+    if (isImpatient && request?.headers instanceof Headers) request.headers.set("Prefer", "wait=0");
     const response = realFetch(path, request);
     if (request?.method === "POST") posts.push(response.then((it) => it.clone().text()));
     return response;
   };
-  performance.now = () => timeoutClock;
   AbortSignal.timeout = () => new AbortController().signal;
   addEventListener("error", (event) => errors.push(event.message));
   addEventListener("unhandledrejection", (event) => errors.push(String(event.reason)));
@@ -42,9 +42,8 @@
    * Waits for an element that meets a condition. Whenever the page is idle, a second passes for its timers.
    * @param {string} selector
    * @param {(element: HTMLInputElement) => boolean} isReady
-   * @param {number} skip The milliseconds that pass for its timeouts, too.
    */
-  const until = async (selector, isReady, skip = 0) => {
+  const until = async (selector, isReady) => {
     for (let pause = 40; ; ) {
       if (errors.length) throw new Error(errors.join("; "));
       const element = /** @type {HTMLInputElement | null} */ (document.querySelector(selector));
@@ -52,7 +51,6 @@
       if (await changes(pause)) continue;
       pause = Math.min(2 * pause, 500);
       timerClock += 1000;
-      timeoutClock += skip;
       const due = timers.filter((timer) => timer.due <= timerClock);
       timers = timers.filter((timer) => timer.due > timerClock);
       for (const { fire } of due) fire();
@@ -87,10 +85,14 @@
   };
 
   const driver = {
-    /** @type {(selector: string, words: string, skip?: number) => Promise<unknown>} */
-    sees: (selector, words, skip) => until(selector, (element) => element.textContent.includes(words), skip),
+    /** @type {(selector: string, words: string) => Promise<unknown>} */
+    sees: (selector, words) => until(selector, (element) => element.textContent.includes(words)),
+    /** @type {(selector: string, texts: string[]) => Promise<unknown>} Waits until exactly these texts are listed. */
+    lists: (selector, texts) => until("body", () => String([...document.querySelectorAll(selector)].map((one) => one.textContent)) === String(texts)),
     /** Waits for the responses to all changes, so that a late one cannot replace the result of the next step. */
     settled: () => Promise.all(posts),
+    /** From now on, the node does not wait for an election. */
+    expectNoLeader: () => (isImpatient = true),
     /** @param {string} selector */
     usable: (selector) => until(selector, isUsable),
     /** @param {string} selector */

@@ -53,7 +53,7 @@ pub(super) fn groups_are_searched_and_opened(browser: &Browser) {
         &json!([]),
     );
     browser.open(link.as_str().unwrap());
-    browser.sees("#hosted", "Group 1");
+    browser.sees("#hosted", "Group shard 1");
     browser.sees("#members", "leader");
 }
 

@@ -3,11 +3,19 @@
 //! It needs Chromium (Debian: `apt-get install chromium chromium-driver`). Without `chromedriver`, `scripts/test.sh`
 //! skips this module by its name, and says so. The gate installs both.
 //!
-//! Starting a browser costs more than all checks together, so they are the steps of one test.
+//! Starting a browser costs more than all checks together, so they are the steps of a few tests.
 
 mod browser;
+mod drains;
 mod hosts;
+#[cfg(feature = "certs")]
+mod https;
+mod outages;
 mod secret;
+mod tenants;
+#[cfg(all(unix, feature = "certs"))]
+mod through_proxies;
+mod tokens;
 
 use raft_admin::server::Access;
 use raft_core::change::MembershipChange;
@@ -22,10 +30,29 @@ use browser::{Browser, ENTER};
 
 #[test]
 fn an_operator_watches_a_group_and_changes_it() {
+    with_browser(watch_and_change);
+}
+
+#[test]
+fn the_web_ui_reports_no_success_for_harm_and_shows_nothing_outdated() {
+    with_browser(|browser| {
+        tokens::an_invalid_token_is_asked_for_again(browser);
+        drains::a_drain_is_shown_and_its_advice_stays_true(browser);
+        #[cfg(feature = "certs")]
+        https::the_web_ui_works_over_https(browser);
+        tenants::tenants_are_looked_after(browser);
+        outages::the_filters_list_exactly_their_groups(browser);
+    });
+}
+
+fn with_browser(steps: fn(&Browser)) {
     let mut runtime = Builder::new_multi_thread();
     let runtime = runtime.worker_threads(1).enable_all().build().unwrap();
     let _context = runtime.enter();
-    let browser = &Browser::start();
+    steps(&Browser::start());
+}
+
+fn watch_and_change(browser: &Browser) {
     a_single_node_is_bootstrapped(browser);
     events_have_the_time_of_their_first_report(browser);
     routine_events_do_not_bury_an_outage(browser);
@@ -77,9 +104,10 @@ fn a_single_node_is_bootstrapped(browser: &Browser) {
 
     browser.click("fieldset.danger #found");
     browser.answer(&[]);
+    browser.sees("#result", "add join to this node's configuration");
     browser.sees("#health", "healthy, cannot lose another node");
     browser.click("#backup");
-    browser.downloaded("raft.backup");
+    browser.downloaded("orders_2");
 }
 
 fn events_have_the_time_of_their_first_report(browser: &Browser) {
@@ -161,27 +189,29 @@ fn large_ids_name_their_nodes(browser: &Browser) {
     browser.click("button[data-action=add]");
     browser.click("#fields input[name=learner]");
     browser.answer(&[("id", &large.to_string()), ("address", "large:1")]);
-    browser.sees("#result", &format!("Node {large} is a member."));
+    browser.sees("#result", &format!("Node {large} is a member (entry"));
     browser.sees(&format!("#members [data-member='{large}']"), "");
 
     // The dialog suggests the id.
     browser.click("button[data-action=add]");
     browser.click("#fields input[name=learner]");
     browser.answer(&[("address", "next:1")]);
-    browser.sees("#result", &format!("Node {next} is a member."));
+    browser.sees("#result", &format!("Node {next} is a member (entry"));
     browser.sees(
         &format!("#members tr:has([data-member='{next}'])"),
         "next:1",
     );
 
-    browser.change(next, "prioritize");
+    // The menu of a learner has no priority.
+    let prioritize = "(await import('./ui/actions.js')).act('prioritize', arguments[0])";
+    browser.run(prioritize, &json!([next.to_string()]));
     browser.answer(&[("priority", "7")]);
-    browser.sees("#result", &format!("Node {next} has priority 7."));
+    browser.sees("#result", &format!("Node {next} has priority 7 (entry"));
     assert_eq!(members().priority(next.into()), Priority::new(7));
 
     browser.change(large, "remove");
     browser.answer(&[]);
-    browser.sees("#result", &format!("Node {large} is removed."));
+    browser.sees("#result", &format!("Node {large} is removed: stop it"));
     assert!(!members().contains(large.into()) && members().contains(next.into()));
 }
 
@@ -206,20 +236,20 @@ fn every_membership_change_can_be_made(browser: &Browser, group: &Group) {
     browser.change(1, "demote");
     browser.sees("#effect", "Without node 1, the group cannot lose another");
     browser.answer(&[]);
-    browser.sees("#result", "Node 1 is a learner.");
+    browser.sees("#result", "Node 1 is a learner (entry");
     browser.sees("#members", "learner");
     browser.change(1, "promote");
-    browser.sees("#result", "Node 1 votes.");
+    browser.sees("#result", "Node 1 votes (entry");
     browser.click("button[data-action=add]");
     browser.answer(&[("id", "4"), ("address", "4:1")]);
-    browser.sees("#result", "Node 4 is a member.");
+    browser.sees("#result", "Node 4 is a member (entry");
     browser.change(2, "replace");
     browser.sees("#effect", "has caught up, the group can lose 1 more node");
     browser.answer(&[("id", "5"), ("address", "5:1")]);
-    browser.sees("#result", "Node 5 has replaced node 2.");
+    browser.sees("#result", "Node 5 has replaced node 2 (entry");
     browser.change(5, "move");
     browser.answer(&[("address", "5:2")]);
-    browser.sees("#result", "Node 5 is reached at 5:2.");
+    browser.sees("#result", "Node 5 is at 5:2 (entry");
     browser.change(4, "lead");
     browser.sees("#result", "Node 4 leads.");
     browser.sees("#members tr:has(.leader)", "4:1");
@@ -227,10 +257,10 @@ fn every_membership_change_can_be_made(browser: &Browser, group: &Group) {
     browser.sees("#result", "Node 4 can be stopped: ");
     browser.change(4, "prioritize");
     browser.answer(&[("priority", "90")]);
-    browser.sees("#result", "Node 4 has priority 90.");
+    browser.sees("#result", "Node 4 has priority 90 (entry");
     browser.change(3, "remove");
     browser.answer(&[]);
-    browser.sees("#result", "Node 3 is removed.");
+    browser.sees("#result", "Node 3 is removed: stop it");
     for id in [2, 3] {
         wait(group.node(id).shutdown()).unwrap();
     }
@@ -242,6 +272,8 @@ fn every_membership_change_can_be_made(browser: &Browser, group: &Group) {
     browser.answer(&[]);
     browser.sees("#change[hidden]", "");
     browser.run("await driver.settled()", &json!([]));
+    // The request for the change has failed by now, as the operator has wanted.
+    browser.sees("#result:not(.failed)", "The change is aborted");
 }
 
 fn a_node_is_looked_after(browser: &Browser) {
@@ -249,30 +281,29 @@ fn a_node_is_looked_after(browser: &Browser) {
     browser.click("#fields button[value=reads_max]");
     browser.answer(&[("value", "77")]);
     browser.sees("#result", "Node 4: reads_max");
+    browser.sees("#result", "This lasts until a node restarts");
     browser.change(4, "configure");
     browser.sees("#fields", "reads_max: 77");
     browser.click("#cancel");
     browser.change(4, "compact");
-    browser.sees("#result", "The snapshot of node 4 ends with entry");
+    browser.sees("#result", "The snapshot is taken");
     browser.click("button[data-action=snapshot]");
-    browser.sees("#result", "The snapshot ends with entry");
+    browser.sees("#result", "and ends with entry");
 }
 
 fn a_backup_is_downloaded_with_a_token_and_restored(browser: &Browser) {
     // A restore waits two election timeouts for a silent member, and those are very long here.
     browser.change(9, "remove");
     browser.answer(&[]);
-    browser.sees("#result", "Node 9 is removed.");
+    browser.sees("#result", "Node 9 is removed: stop it");
     browser.change(5, "lead");
     browser.sees("#result", "Node 5 leads.");
     browser.sees("#members tr:has(.leader)", "5:2");
     browser.click("#backup");
     browser.sees("#result", "is in the file");
-    let backup = browser.downloaded("raft.backup");
-    browser.click("fieldset.danger button[data-action=restore]");
-    browser.press_keys("#fields input", backup.to_str().unwrap());
+    browser.begin_restore(&browser.downloaded("orders_2"));
     browser.answer(&[]);
-    browser.sees("#result", "The backup is the state of the group.");
+    browser.sees("#result", "The backup is the state of the group");
 }
 
 /// While the operator thinks, somebody else changes the membership, and the leadership moves to node 1.
@@ -296,7 +327,7 @@ fn a_dead_node_is_marked_and_makes_the_others_indispensable(browser: &Browser, g
     browser.sees("#do.danger:disabled", "Remove");
     browser.click("#cancel");
     browser.change(4, "drain");
-    browser.sees_after_timeout("#result.failed", "Do not stop node 4");
+    browser.sees("#advice.warning", "Do not stop node 4");
 }
 
 fn everything_is_readable_in_both_themes_and_on_a_phone(browser: &Browser) {
@@ -316,7 +347,14 @@ fn a_group_without_a_quorum_is_unavailable(browser: &Browser, group: &Group) {
     wait(group.node(1).set_config(impatient)).unwrap();
     browser.sees("#members:not(:has(.leader))", "");
     browser.sees("#health", "UNAVAILABLE");
-    browser.change(5, "lead");
+
+    browser.sees("#add[hidden]", "");
+    browser.click("button[data-member='5']");
+    browser.sees("#fields", "No action works");
+    browser.click("#cancel");
+
+    browser.run("driver.expectNoLeader()", &json!([]));
+    browser.click("#backup");
     browser.sees("#result.failed", "leader");
 }
 

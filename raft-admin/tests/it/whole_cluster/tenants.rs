@@ -22,7 +22,7 @@ impl Site {
     }
 
     /// Hosts with these tenants, each of which has its name as its state.
-    pub(super) async fn with_tenants(ids: &[u64], names: &[&str]) -> Self {
+    pub(crate) async fn with_tenants(ids: &[u64], names: &[&str]) -> Self {
         let mut site = Self::on_files();
         site.start(ids).await;
         site.directory().ready().await.unwrap();
@@ -76,12 +76,12 @@ impl Site {
     }
 
     /// Runs `raftctl` beside the hosts' directories. It must end with this code, and print these words.
-    pub(super) async fn run(&self, words: &str, code: i32, expected: &str) -> String {
+    pub(crate) async fn run(&self, words: &str, code: i32, expected: &str) -> String {
         says(&self.raftctl(self.first(), words).await, code, expected)
     }
 
     /// As [`Self::run`], and repeats the command until it prints the words.
-    pub(super) async fn comes_to(&self, words: &str, code: i32, expected: &str) {
+    pub(crate) async fn comes_to(&self, words: &str, code: i32, expected: &str) {
         let run = async || self.raftctl(self.first(), words).await;
         let output = until(run, |it| said(it).contains(expected)).await;
         says(&output, code, expected);

@@ -10,10 +10,10 @@ use crate::backup::manifest::SavedGroup;
 use crate::backup::name::time_span;
 use crate::cli::bulk::{Outcome, Tally};
 use crate::cli::failure::{Failure, OrFail as _};
-use crate::cli::group_ref::Candidate;
 use crate::cli::runtime::block_on;
 use crate::cli::terminal::{Table, complain, say_text};
 use crate::erased::IntoTree as _;
+use crate::group_ref::Candidate;
 
 /// Whether the backups of a cluster or a schedule are at `path`.
 pub(super) fn is_at(path: &Path) -> bool {

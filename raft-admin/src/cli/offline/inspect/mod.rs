@@ -26,8 +26,8 @@ use self::scan::{kept, look_at_snapshots, scan};
 use super::{find_group, hosted};
 use crate::cli::backup_input::is_standard_stream;
 use crate::cli::failure::{Failure, OrFail};
-use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::terminal::{progress, say_json, say_text};
+use crate::group_ref::{Candidate, GroupRef};
 use raft_backends::{OpenError, StoreConfig, StoreKind, StoreSettings};
 
 /// The directory, and what to show.

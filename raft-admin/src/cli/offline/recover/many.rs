@@ -17,10 +17,10 @@ use super::survey::Survey;
 use crate::backup::document::Document as _;
 use crate::cli::bulk::{Outcome, SELECTION_HELP, Selection, Selector, Tally, some_of};
 use crate::cli::failure::{Failure, OrFail as _};
-use crate::cli::group_ref::Candidate;
 use crate::cli::offline::staged::{GROUPS_PER_COMMIT, staged};
 use crate::cli::terminal::{program, say_json, say_text};
 use crate::erased::IntoTree as _;
+use crate::group_ref::Candidate;
 
 /// The options of `recover` that are for a single group.
 const OF_ONE_GROUP: [&str; 9] = [

@@ -32,8 +32,8 @@ use super::salvage;
 use crate::cli::config_source::read_text;
 use crate::cli::dry_run;
 use crate::cli::failure::{Failure, OrFail};
-use crate::cli::group_ref::GroupRef;
 use crate::cli::terminal::{program, say_text};
+use crate::group_ref::GroupRef;
 use crate::printable;
 
 /// The node to recover, and the new members.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::backup::document::Document;
 use crate::cli::failure::Failure;
-use crate::cli::group_ref::Candidate;
+use crate::group_ref::Candidate;
 use crate::cli::offline::hosted;
 use crate::cli::terminal::progress;
 

@@ -9,10 +9,10 @@ use tokio::time::sleep;
 use super::{LOOK_WITHIN, Miss, Session};
 use crate::api::NodeReport;
 use crate::cli::failure::Failure;
-use crate::cli::group_ref::GroupRef;
 use crate::cli::online::names::{Names, ids_in};
 use crate::cluster::{GroupRecord, RecordList, RecordState};
 use crate::erased::join_all;
+use crate::group_ref::GroupRef;
 
 /// The number of names that are looked up at the same time.
 const LOOKUPS_MAX: usize = 8;

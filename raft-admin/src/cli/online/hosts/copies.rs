@@ -15,11 +15,11 @@ use super::inventory::Inventory;
 use crate::api::{CopyList, CopyReport, GroupReport};
 use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
-use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session, for_node};
 use crate::cli::online::options::DRY_RUN;
 use crate::cli::terminal::{Table, complain};
 use crate::erased::sort_by_key;
+use crate::group_ref::{Candidate, GroupRef};
 
 const LEADERLESS: &str = "raft-leaderless";
 

@@ -9,11 +9,11 @@ use crate::api::REPLICAS_MAX;
 use crate::api::{GroupReport, NewGroup, NewMember};
 use crate::cli::bulk::some_of;
 use crate::cli::failure::Failure;
-use crate::cli::group_ref::GroupRef;
 use crate::cli::online::client::{AdminClient, Session, for_node};
 use crate::cli::terminal::complain;
 use crate::cluster::{GroupRecord, NewPlacedGroup};
 use crate::erased::sort_by_key;
+use crate::group_ref::GroupRef;
 
 /// The options of `create-group`.
 #[derive(Clone, Debug, Args)]

@@ -15,12 +15,12 @@ use super::unsaved::warn_of_unsaved;
 use crate::api::{Deleted, GroupList, GroupReport};
 use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
-use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session, for_node};
 use crate::cli::online::options::ACCEPT_LOSS;
 use crate::cli::terminal::{Table, complain};
 use crate::cluster::{GroupRecord, RecordState};
 use crate::erased::sort_by_key;
+use crate::group_ref::{Candidate, GroupRef};
 use crate::health::Listed;
 
 const RIVALS: &str = "raft-rivals";

@@ -7,10 +7,10 @@ use super::fleet::Fleet;
 use crate::api::NodeReport;
 use crate::cli::bulk::{Selection, Tally, some_of};
 use crate::cli::failure::Failure;
-use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::{Miss, Session, for_node};
 use crate::cluster::{GroupRecord, RecordState};
 use crate::erased::IntoTree as _;
+use crate::group_ref::Candidate;
 use crate::health::Listed;
 
 pub(crate) struct Inventory<'a> {

@@ -6,6 +6,7 @@ use tokio::time::sleep;
 
 use super::can_stop::stop_verdict;
 use super::fleet::Fleet;
+use crate::actions::results;
 use crate::api::{Drained, HostReport, Rebalanced};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{PAUSE, Session, for_node};
@@ -38,13 +39,9 @@ pub(crate) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure>
     bar.finish_and_clear();
     let drained = drained?;
 
-    let text = format!("host {id} leads only where no other host can. To undo this: resume {id}");
-    session.tell(&drained, &text)?;
-    if drained.leading > 0 {
-        complain(format_args!(
-            "warning: host {id} still leads {} groups, in which no other voter was ready: see `groups --leader {id}`",
-            drained.leading
-        ));
+    session.tell(&drained, &results::host_drained(id))?;
+    if let Some(warning) = results::still_leading(drained) {
+        complain(format_args!("{warning}"));
     }
 
     match stop_verdict(session, id, SETTLES_WITHIN).await {
@@ -62,8 +59,7 @@ pub(super) async fn resume(session: &Session<'_>, id: u64) -> Result<(), Failure
     let fleet = Fleet::survey(session).await?;
     let (_, url) = fleet.host(id)?;
     let resumed: Drained = session.post(url, &for_node(id, "/resume"), &()).await?;
-    let text = format!("host {id} may lead again. To give it leaderships: rebalance");
-    session.tell(&resumed, &text)
+    session.tell(&resumed, &results::host_resumed(id))
 }
 
 pub(super) async fn rebalance(session: &Session<'_>) -> Result<(), Failure> {
@@ -82,11 +78,7 @@ pub(super) async fn rebalance(session: &Session<'_>) -> Result<(), Failure> {
         hosts.push(answer.map_err(|it| Failure::new(format!("host {id}: {it}")))?);
     }
     for host in fleet.silent() {
-        complain(format_args!(
-            "warning: host {} does not answer, and was skipped",
-            host.id
-        ));
+        complain(format_args!("{}", results::host_skipped(host.id)));
     }
-    let transfers: usize = hosts.iter().map(|host| host.transfers).sum();
-    session.tell(&hosts, &format_args!("leadership transfers: {transfers}"))
+    session.tell(&hosts, &results::rebalanced(&hosts))
 }

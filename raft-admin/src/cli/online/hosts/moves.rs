@@ -8,10 +8,10 @@ use super::directory::DirectoryClient;
 use super::each::TELL_AFTER;
 use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
-use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::PAUSE;
 use crate::cluster::{GroupRecord, HostRecord, MoveReport};
 use crate::cluster::{needs_zone, target};
+use crate::group_ref::Candidate;
 
 /// The move of a group on these hosts. `None` if it stays.
 pub(super) fn foresee(hosts: &[HostRecord], group: &GroupRecord) -> Option<MoveReport> {

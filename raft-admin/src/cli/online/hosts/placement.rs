@@ -11,10 +11,10 @@ use crate::api::REPLICAS_MAX;
 use crate::cli::bulk::{Outcome, SELECTION_HELP, Selection, Selector, Tally};
 use crate::cli::dry_run;
 use crate::cli::failure::Failure;
-use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::AdminClient;
 use crate::cli::online::options::{DryRun, GROUPS};
 use crate::cluster::{GroupRecord, HostRecord, HostState, NewPlacement, RecordState, is_reachable};
+use crate::group_ref::{Candidate, GroupRef};
 
 /// The limit of the route.
 const GROUPS_PER_REQUEST: usize = 10_000;

@@ -12,7 +12,6 @@ use super::moves::{follow, foresee, newly_needed_zones, planned};
 use crate::api::name;
 use crate::cli::bulk::{Tally, some_of};
 use crate::cli::failure::Failure;
-use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::{AdminClient, PAUSE, Session};
 use crate::cli::online::options::DryRun;
 use crate::cli::online::too_old::{lacks_route, too_old};
@@ -23,6 +22,7 @@ use crate::cluster::{
     NewHost, RecordState,
 };
 use crate::erased::sort_by_key;
+use crate::group_ref::Candidate;
 
 /// The number of moves that `hosts plan` prints. The JSON has all.
 const MOVES_SHOWN: usize = 50;

@@ -3,11 +3,11 @@
 use super::RestoreOptions;
 use crate::cli::bulk::{Outcome, Tally};
 use crate::cli::failure::Failure;
-use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::Session;
 use crate::cli::online::hosts::inventory::Inventory;
 use crate::cli::online::restore::reservations::Reservations;
 use crate::cluster::{RESERVATIONS_PER_REQUEST_MAX, RestoreStep, Subject};
+use crate::group_ref::Candidate;
 
 const STAYS_RESERVED: &str = "the restore has created it, and it is empty, so it stays reserved: restore it, or use `destroy-group`, \
                               after which its id cannot be used again";

@@ -30,13 +30,13 @@ pub(super) use self::options::RestoreOptions;
 use self::progress::{body_of, follow};
 use super::client::{NEEDS_GROUP, Session};
 use super::hosts::warn_of_unsaved;
+use crate::actions::restore::{difference, effect, is_foreign, origin};
 use crate::api::NodeReport;
 use crate::backup::catalog::is_source;
 use crate::backup::file::{Header, Verifier};
 use crate::backup::stream::{BackupStream, pieces};
 use crate::cli::backup_input::{BackupInput, is_standard_stream};
 use crate::cli::failure::{Failure, OrFail as _};
-use crate::cli::group_ref::Candidate;
 use crate::cli::terminal::{progress_of_bytes, say_text, thousands};
 
 /// A backup is described without a comparison if no node responds in this time.
@@ -112,7 +112,8 @@ async fn restore(
             None => say_text(&"no node has responded, so it was not compared with the group"),
         }
         say_text(&format_args!(
-            "nothing was changed: with --yes, the state of the group becomes that of {name}, and what was written since is lost"
+            "nothing was changed: with --yes, {}",
+            effect(&"the group", &name)
         ));
         return Ok(());
     }
@@ -189,13 +190,6 @@ async fn check(
     readiness::check_group(session, &header).await
 }
 
-fn is_foreign(header: &Header, target: &NodeReport) -> bool {
-    header
-        .backup
-        .cluster
-        .is_some_and(|it| it.to_string() != target.cluster)
-}
-
 /// Whether the input can be read again, unlike a pipe.
 fn is_regular_file(file: &Path) -> bool {
     !is_standard_stream(file) && file.is_file()
@@ -225,32 +219,14 @@ async fn describe(
     let backup = &header.backup;
 
     let mut lines = vec![format!("is an intact {backup}")];
-    if let Some(hosted) = &hosted {
-        lines.push(format!(
-            "it is of {}",
-            Candidate::new(hosted.group, &hosted.label)
-        ));
-    }
+    lines.extend(hosted.as_ref().map(origin));
 
     let Some(target) = target else {
         return Ok((header, lines.join("\n")));
     };
 
-    let bootstrap_id = backup.snapshot.header.membership.founding();
-    let bootstrap_ids = bootstrap_id.zip(target.bootstrap_id.as_deref());
-    let difference = if is_foreign(&header, target) {
-        Some("the nodes belong to a different cluster".to_owned())
-    } else if hosted.is_some_and(|it| it.group != target.group) {
-        Some(format!(
-            "it would replace group {}",
-            session.names.of(target.group)
-        ))
-    } else if bootstrap_ids.is_some_and(|(own, other)| own.to_string() != other) {
-        Some("the names are equal, but this group was bootstrapped separately".to_owned())
-    } else {
-        None
-    };
-    lines.extend(difference.map(|it| format!("warning: the backup is of a different group: {it}")));
+    let name = format!("group {}", session.names.of(target.group));
+    lines.extend(difference(&header, hosted.as_ref(), target, &name));
 
     if is_regular_file(file)
         && let Some(loader) = Loader::find(session).await

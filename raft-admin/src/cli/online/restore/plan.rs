@@ -11,11 +11,11 @@ use crate::backup::manifest::SavedGroup;
 use crate::backup::name::rfc3339;
 use crate::cli::bulk::some_of;
 use crate::cli::failure::{Failure, OrFail as _};
-use crate::cli::group_ref::Candidate;
 use crate::cli::online::hosts::inventory::{Group, Inventory};
 use crate::cli::time::PointInTime;
 use crate::cluster::{GroupRecord, LastRestore, PendingGroup, Subject};
 use crate::erased::{IntoTree as _, sort_by_key};
+use crate::group_ref::Candidate;
 
 const ID_IS_SPENT: &str = "it was destroyed, and its id cannot be used again: use `create-group` with a new id, and restore \
                            its file with --group";

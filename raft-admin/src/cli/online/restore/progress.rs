@@ -7,6 +7,7 @@ use futures_util::TryStreamExt as _;
 use indicatif::ProgressBar;
 use tokio::time::sleep;
 
+use crate::actions::results;
 use crate::api::Changed;
 use crate::backup::stream::Pieces;
 use crate::cli::failure::Failure;
@@ -36,11 +37,7 @@ pub(super) async fn follow(
     bar.finish_and_clear();
 
     let restored = restored?;
-    let Changed { index, term } = restored;
-    session.tell(
-        &restored,
-        &format_args!("the backup is the state of the group (entry {index}.{term})"),
-    )
+    session.tell(&restored, &results::restored(&restored))
 }
 
 /// Shows at a terminal what the group does after it has got the whole backup, until it is dropped.

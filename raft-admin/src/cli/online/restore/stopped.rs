@@ -11,12 +11,12 @@ use super::upload;
 use crate::api::{Changed, now};
 use crate::backup::manifest::SavedGroup;
 use crate::cli::failure::Failure;
-use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::{Miss, Session};
 use crate::cli::online::hosts::directory::DirectoryClient;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::Group;
 use crate::cluster::{GroupRecord, NewRestore, PendingGroup, RestoreStep};
+use crate::group_ref::Candidate;
 
 /// The record of the session's group, if that has a name, a stopped replica and no leader.
 pub(super) async fn find(session: &Session<'_>) -> Option<GroupRecord> {

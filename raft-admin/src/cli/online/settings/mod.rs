@@ -9,6 +9,7 @@ use raft_core::units::HumanDuration;
 use serde_json::Value;
 
 use super::client::{Session, for_node};
+use crate::actions::results;
 use crate::api::{
     NodeView, SettingReport, SettingValues, SettingsChanged, SettingsReport, with_values,
 };
@@ -103,14 +104,7 @@ pub(super) async fn change(
     }
 
     if !done.is_empty() {
-        let lines = done.iter().map(
-            |SettingsChanged { node, changed }| match changed.as_slice() {
-                [] => format!("node {node}: has these settings already\n"),
-                changed => format!("node {node}: {}\n", changed.join(", ")),
-            },
-        );
-        let last = "this lasts until a node restarts: change the configuration files, too";
-        session.tell(&done, &(lines.collect::<String>() + last))?;
+        session.tell(&done, &results::settings_changed(&done))?;
     }
 
     if refusals.is_empty() {

@@ -55,6 +55,7 @@ async fn module(uri: Uri) -> Result<impl IntoResponse, StatusCode> {
         "members.js" => include_str!("ui/members.js"),
         "message.js" => include_str!("ui/message.js"),
         "placement.js" => include_str!("ui/placement.js"),
+        "result.js" => include_str!("ui/result.js"),
         "usage.js" => include_str!("ui/usage.js"),
         _ => return Err(StatusCode::NOT_FOUND),
     };

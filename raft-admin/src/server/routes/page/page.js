@@ -1,13 +1,14 @@
 // The web UI of a cluster: polls the node that serves it, and shows the responses.
 
 /** @import { Cluster, History } from "./ui/types.js" */
-import { act, askForMissingToken, follow } from "./ui/actions.js";
-import { Problem, explain, idOf, needsToken, poll, sleep, token } from "./ui/api.js";
+import { act, askForMissingToken, follow, offerOf } from "./ui/actions.js";
+import { GROUP, explain, headlineOf, idOf, needsToken, poll, sleep, token } from "./ui/api.js";
 import { showCharts } from "./ui/charts.js";
 import { $, fill, make, offerOthers, timeOfDay } from "./ui/dom.js";
 import { showEvents } from "./ui/events.js";
 import { showMembers } from "./ui/members.js";
-import { message, nameOf, shownState } from "./ui/message.js";
+import { message, nameOf, sentence, shownState } from "./ui/message.js";
+import { refreshAdvice } from "./ui/result.js";
 
 /** In milliseconds. */
 const [POLL_EVERY, CHARTS_EVERY] = [1000, 5000];
@@ -18,11 +19,9 @@ const [POLL_EVERY, CHARTS_EVERY] = [1000, 5000];
  */
 let last;
 
-/** The id of the group, if a host serves this page. */
-const hosted = /\/groups\/(\d+)\/page$/.exec(location.pathname)?.[1];
-if (hosted) {
+if (GROUP) {
   $("hosted").hidden = false;
-  fill($("group"), `Group ${hosted}`);
+  fill($("group"), `Group ${GROUP}`);
   // A host keeps no history and no events for each group.
   $("charts").hidden = $("past").hidden = true;
 }
@@ -36,20 +35,23 @@ function show(cluster) {
   const name = cluster.cluster_name ?? (report ? `Cluster ${report.cluster.slice(0, 8)}` : (last?.name ?? "Raft cluster"));
   last = { cluster, at: Date.now(), name };
   fill($("cluster"), name);
-  if (hosted) fill($("group"), "Group ", make("bdi", { title: hosted }, nameOf(hosted)));
+  if (GROUP) fill($("group"), "Group ", make("bdi", { title: GROUP }, nameOfGroup(GROUP)));
+  $("placement").hidden = !cluster.group;
+  fill($("placement"), ...(cluster.group ? message(sentence(cluster.group.message)) : []));
   showHealth(shownState(health), health.summary, health.troubles);
   fill($("progress"), report ? `Term ${report.term} · entry ${report.committed.toLocaleString()} is committed` : "");
   $("elsewhere").hidden = true;
   showMembers(nodes, leader);
   showEvents(nodes);
   follow(cluster);
-  // A group of one node does not bootstrap itself. Nodes that wait to be added know no members.
-  const members = reports.map((report) => report.members.length).filter(Boolean);
-  $("found").hidden = Boolean(leader) || members.length !== 1 || members[0] !== 1;
+  for (const action of ["found", "add", "abort"]) $(action).hidden = !offerOf(action, null);
   $("change").hidden = !report?.changing_to;
   fill($("goal"), report?.changing_to ? `The membership is changing to ${report.changing_to}.` : "");
   $("token").hidden = !token.get();
 }
+
+/** @param {string} id */
+const nameOfGroup = (id) => last?.cluster.group?.label || nameOf(id);
 
 /**
  * @param {string} state
@@ -57,7 +59,7 @@ function show(cluster) {
  * @param {string[]} troubles
  */
 function showHealth(state, summary, troubles) {
-  document.title = `${last?.name ?? "Raft cluster"} · ${state}`;
+  document.title = [...(GROUP ? [nameOfGroup(GROUP)] : []), last?.name ?? "Raft cluster", state].join(" · ");
   document.body.dataset.state = state;
   fill($("health"), summary);
   fill($("troubles"), ...troubles.map((trouble) => make("li", {}, ...message(trouble))));
@@ -68,7 +70,8 @@ function showHealth(state, summary, troubles) {
  * @param {unknown} failure
  */
 function showFailure(failure) {
-  showHealth("unknown", failure instanceof Problem ? "This node rejects the request" : "This node does not answer", explain(failure));
+  showHealth("unknown", headlineOf(failure, "node"), explain(failure));
+  follow(undefined);
   if (!last) return;
   fill($("progress"), `The data below is from ${timeOfDay(last.at)}.`);
   offerOthers(last.cluster.nodes, "node");
@@ -76,13 +79,14 @@ function showFailure(failure) {
 
 async function pollCluster() {
   for (;;) {
+    refreshAdvice();
     try {
       const isFirst = !last;
       show(await poll("cluster"));
-      if (isFirst && !hosted) pollHistory();
+      if (isFirst && !GROUP) pollHistory();
     } catch (failure) {
+      showFailure(failure);
       if (needsToken(failure)) await askForMissingToken("node");
-      else showFailure(failure);
     }
     await sleep(POLL_EVERY);
   }
@@ -102,10 +106,7 @@ async function pollHistory() {
 
 document.addEventListener("click", (event) => {
   const { action, member = "" } = /** @type {HTMLElement} */ (event.target).dataset;
-  // The link stores a large backup piece by piece, but cannot send a token. Only a client certificate does without one.
-  if (!action || (action === "backup" && !token.get() && location.protocol === "https:")) return;
-  event.preventDefault();
-  act(action, idOf(member));
+  if (action) act(action, idOf(member));
 });
 $("filter").addEventListener("change", () => showEvents(last?.cluster.nodes ?? []));
 pollCluster();

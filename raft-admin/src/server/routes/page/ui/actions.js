@@ -1,10 +1,32 @@
-// What the buttons do.
+// What the buttons do. The node says which actions work, and has the words for their effects and their results.
 
-/** @import { Field } from "./dialog.js" */
-/** @import { Cluster, Effect, LogId, NodeId, Setting, StopVerdict } from "./types.js" */
-import { ID_MAX, TIMEOUT, call, messageOf, needsToken, poll, send, sleep, token } from "./api.js";
-import { ask, choose, showEffect, tell } from "./dialog.js";
+/** @import { Choice, Field } from "./dialog.js" */
+/** @import { Cluster, Effect, LogId, NodeId, Setting } from "./types.js" */
+import { GROUP, ID_MAX, PRIORITY_DEFAULT, ROOT, call, messageOf, needsToken, poll, send, token } from "./api.js";
+import { ask, choose, refreshDialog } from "./dialog.js";
 import { make } from "./dom.js";
+import { tell, tellDrained, tellError, tellProgress, wordsOf } from "./result.js";
+
+/** Holds the first line of a backup. */
+const BEGINNING_BYTES = 1 << 20;
+
+/** @type {Choice[]} */
+const CHOICES = [
+  ["lead", "Transfer the leadership to it"],
+  ["drain", "Drain it for maintenance"],
+  ["resume", "Resume it, with the default priority"],
+  ["promote", "Promote it to a voter"],
+  ["prioritize", "Set its priority as leader…"],
+  ["configure", "Change its settings…"],
+  ["compact", "Take a snapshot, so that its log gets shorter"],
+];
+/** @type {Choice[]} */
+const DANGEROUS_CHOICES = [
+  ["move", "Change its address…"],
+  ["demote", "Demote it to a learner…"],
+  ["replace", "Replace it with a new node…"],
+  ["remove", "Remove it…"],
+];
 
 /** @type {Cluster | undefined} */
 let cluster;
@@ -18,17 +40,31 @@ let newest;
  * @type {LogId | undefined}
  */
 let seen;
+/**
+ * The last abort from this page. It tells whether it has succeeded.
+ * @type {Promise<boolean> | undefined}
+ */
+let lastAbort;
 
 /**
  * Takes note of the state of the group.
- * @param {Cluster} view
+ * @param {Cluster | undefined} view Missing if the node has not given one.
  */
 export function follow(view) {
   cluster = view;
-  const leader = view.nodes.find((node) => node.id === view.leader)?.report;
+  const leader = leaderReport();
   if (leader) learn(leader.membership_at);
-  showEffect();
+  refreshDialog();
 }
+
+const leaderReport = () => cluster?.nodes.find((node) => node.id === cluster?.leader)?.report;
+
+/**
+ * Missing unless the action works now.
+ * @param {string} name
+ * @param {NodeId | null} id Null for an action on the whole group.
+ */
+export const offerOf = (name, id) => cluster?.actions.find(({ action, node }) => action === name && node === id);
 
 /** @param {LogId} entry */
 function learn(entry) {
@@ -55,10 +91,10 @@ export async function act(name, member) {
  * @param {unknown} failure
  */
 export async function tellFailure(failure) {
-  if (!needsToken(failure)) return tell(messageOf(failure), true);
+  if (!needsToken(failure)) return tellError(messageOf(failure));
 
-  tell("Nothing was done. Enter a token, and repeat the action.", true);
-  const url = new URL(".", location.href).href.replace(/\/groups\/\d+\/$|\/$/, "");
+  tellError("Nothing was done. Enter a token, and repeat the action.");
+  const url = new URL(ROOT || ".", location.href).href.replace(/\/$/, "");
   await askForToken(
     `Changes need a token. Enter the operate_token. If the node has no [access], run this on its machine, with its own port: raftctl token --nodes ${url}`,
   );
@@ -82,17 +118,16 @@ const text = (name, label, value = "") => ({ name, label, type: "text", value })
 const newId = (label) => ({ ...text("id", label, nextId()), inputMode: "numeric", pattern: "[1-9][0-9]*" });
 /** @type {(asked: Record<string, HTMLInputElement>) => {id: bigint, address: string}} */
 const newMember = (asked) => ({ id: BigInt(asked.id.value), address: asked.address.value });
-/** @type {(text: string) => () => Effect} */
-const warning = (text) => () => ({ allowed: true, tolerance: 0, text });
-const UNKNOWN = warning("no leader answers, so the effect on the fault tolerance is not known");
-/** @type {(id: NodeId, change: "if_removed" | "if_replaced") => () => Effect} */
-const effect = (id, change) => () => cluster?.nodes.find((node) => node.id === id)?.[change] ?? UNKNOWN();
+/** @type {Effect} */
+const IMPOSSIBLE = { allowed: false, tolerance: 0, text: "this does not work at present" };
+/** @type {(name: string, id: NodeId | null) => () => Effect} */
+const effect = (name, id) => () => offerOf(name, id)?.warning ?? IMPOSSIBLE;
 
-/** The id after the greatest one in use. Empty if there is none. */
+/** The id after the greatest one in use. Empty if there is none, and on a host, whose new members exist already. */
 function nextId() {
   const ids = (cluster?.nodes ?? []).map((node) => BigInt(node.id));
   const greatest = ids.reduce((one, other) => (one > other ? one : other), 0n);
-  return greatest < ID_MAX ? String(greatest + 1n) : "";
+  return greatest < ID_MAX && !GROUP ? String(greatest + 1n) : "";
 }
 
 /**
@@ -100,20 +135,30 @@ function nextId() {
  * @param {object} body
  */
 function request(path, body) {
-  tell("Waiting for the group…");
+  tellProgress("Waiting for the group…");
   return call(path, body);
 }
 
 /**
- * Changes the membership, unless it is no longer the one that the operator has seen.
+ * Changes the membership, unless it is no longer the one that the operator has seen. Returns the result in words, or nothing
+ * after an abort from this page.
  * @param {object} body
- * @param {string} done
  */
-async function change(body, done) {
+async function change(body) {
   const unchanged_since = seen && { index: BigInt(seen.index), term: BigInt(seen.term) };
-  learn(await request("members", { ...body, unchanged_since }));
-  return done;
+  const earlierAbort = lastAbort;
+  try {
+    const changed = await request("members", { ...body, unchanged_since });
+    learn(changed);
+    return wordsOf(changed);
+  } catch (failure) {
+    if (lastAbort !== earlierAbort && (await lastAbort)) return null;
+    throw failure;
+  }
 }
+
+/** @type {(id: NodeId, priority: number) => Promise<string | null>} */
+const setPriority = (id, priority) => change({ set_priority: [[BigInt(id), priority]] });
 
 /**
  * Each action returns its result in words, or nothing if the operator has cancelled it.
@@ -124,120 +169,106 @@ const actions = {
     const learner = { name: "learner", label: "Only as a learner, which does not vote", type: "checkbox", required: false };
     const fields = [newId("Node id"), text("address", "The address at which the other nodes reach it"), learner];
     const asked = await ask("Add a member", { fields });
-    if (!asked) return;
-    const member = newMember(asked);
-    return change({ [asked.learner.checked ? "add_learners" : "add"]: [member] }, `Node ${member.id} is a member.`);
+    return asked && change({ [asked.learner.checked ? "add_learners" : "add"]: [newMember(asked)] });
   },
-  snapshot: async () => `The snapshot ends with entry ${(await request("snapshot", {})).last}.`,
+  snapshot: async () => wordsOf(await request("snapshot", {})),
   async restore() {
     const fields = [{ name: "file", label: "The backup file", type: "file" }];
-    const danger = warning("every node loses everything that was written since the backup. The members stay the same");
-    const file = (await ask("Restore a backup?", { fields, confirm: "Restore", danger }))?.file.files?.[0];
-    if (!file) return;
-    await request("restore", file);
-    return "The backup is the state of the group.";
+    const file = (await ask("Restore a backup", { fields, confirm: "Continue" }))?.file.files?.[0];
+    if (!file || !(await confirmRestore(file))) return;
+    return wordsOf(await request("restore", file));
   },
   async backup() {
-    tell("Downloading the backup…");
-    const link = make("a", { download: "raft.backup", href: URL.createObjectURL(await (await send("backup")).blob()) });
+    tellProgress("Downloading the backup…");
+    // A plain link could neither send a token nor show an error.
+    const response = await send("backup");
+    const encoded = /filename\*=UTF-8''([^;]+)/.exec(response.headers.get("Content-Disposition") ?? "")?.[1];
+    const link = make("a", { download: decodeURIComponent(encoded ?? "raft.backup"), href: URL.createObjectURL(await response.blob()) });
     link.click();
     setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
-    return "The backup is in the file raft.backup.";
+    return `the backup is in the file \`${link.download}\``;
   },
   token: () => askForToken("Use a different token"),
   async found() {
-    const danger = warning("a group of one node cannot lose any node. If the group already exists elsewhere, this causes split brain");
-    if (!(await ask("Bootstrap a new group with this node as its only member?", { confirm: "Bootstrap", danger }))) return;
+    const result = offerOf("found", null)?.result;
+    if (!(await ask("Bootstrap a new group with this node as its only member?", { confirm: "Bootstrap", danger: effect("found", null) }))) return;
     await request("found", {});
-    return "The group is bootstrapped.";
+    return result;
   },
   async abort() {
     if (!(await ask("Abort the membership change?"))) return;
-    await request("members", { abort: true });
-    return "The change was aborted.";
+    const aborted = request("members", { abort: true });
+    lastAbort = aborted.then(Boolean, () => false);
+    return wordsOf(await aborted);
   },
   async member(id) {
-    const choice = await choose(
-      `Node ${id}`,
-      [
-        ["lead", "Transfer the leadership to it"],
-        ["drain", "Drain it for maintenance"],
-        ["promote", "Promote it to a voter"],
-        ["prioritize", "Set its priority as leader…"],
-        ["configure", "Change its settings…"],
-        ["compact", "Take a snapshot, so that its log gets shorter"],
-      ],
-      [
-        ["move", "Change its address…"],
-        ["demote", "Demote it to a learner…"],
-        ["replace", "Replace it with a new node…"],
-        ["remove", "Remove it…"],
-      ],
-    );
+    /** @param {Choice} choice */
+    const isOffered = ([name]) => offerOf(name, id);
+    const choice = await choose(`Node ${id}`, () => ({ choices: CHOICES.filter(isOffered), dangerous: DANGEROUS_CHOICES.filter(isOffered) }));
+    // The menu may have been open for long, and has followed the group.
+    seen = newest;
     return actions[choice]?.(id);
   },
-  lead: async (id) => `Node ${(await request("transfer", { to: BigInt(id) })).leader} leads.`,
+  lead: async (id) => wordsOf(await request("transfer", { to: BigInt(id) })),
   async drain(id) {
-    await change({ set_priority: [[BigInt(id), 0]] }, "");
+    const done = await setPriority(id, 0);
+    if (!done) return;
     if ((await poll("cluster")).leader === id) await request("transfer", {});
-    // A new leader first has to hear its followers.
-    const end = performance.now() + TIMEOUT;
-    for (;;) {
-      const { safe, reason } = await stopVerdict(id);
-      if (safe) return `Node ${id} is drained. Node ${id} can be stopped: ${reason}.`;
-      if (performance.now() > end) throw new Error(`Node ${id} is drained. Do not stop node ${id}: ${reason}.`);
-      await sleep(200);
-    }
+    await tellDrained(done, id);
   },
-  promote: (id) => change({ promote: [BigInt(id)] }, `Node ${id} votes.`),
+  resume: (id) => setPriority(id, PRIORITY_DEFAULT),
+  promote: (id) => change({ promote: [BigInt(id)] }),
   async prioritize(id) {
-    const fields = [{ name: "priority", label: "From 0, the lowest, to 255", type: "number", min: "0", max: "255", value: "100" }];
+    const value = String(leaderReport()?.members.find((member) => member.id === id)?.priority ?? "");
+    const fields = [{ name: "priority", label: "From 0, the lowest, to 255", type: "number", min: "0", max: "255", value }];
     const asked = await ask(`The priority of node ${id}`, { fields });
-    return asked && change({ set_priority: [[BigInt(id), Number(asked.priority.value)]] }, `Node ${id} has priority ${asked.priority.value}.`);
+    return asked && setPriority(id, Number(asked.priority.value));
   },
   async configure(id) {
     /** @type {{settings: Setting[]}} */
     const { settings } = await call(`settings?node=${id}`);
     const free = settings.filter((setting) => !setting.needs_restart);
-    const name = await choose(
-      `A setting of node ${id}, until it restarts`,
-      free.map(({ name, value }) => [name, `${name}: ${value ?? "off"}`]),
-    );
+    const name = await choose(`A setting of node ${id}, until it restarts`, () => ({
+      choices: free.map(({ name, value }) => [name, `${name}: ${value ?? "off"}`]),
+    }));
     const chosen = free.find((setting) => setting.name === name);
     const asked = chosen && (await ask(`Node ${id}`, { fields: [text("value", `${name}, or "off"`, String(chosen.value ?? "off"))] }));
-    if (!asked) return;
-    const { changed } = await request(`settings?node=${id}`, { [name]: parsed(asked.value.value) });
-    return `Node ${id}: ${changed.join(", ") || "nothing has changed"}.`;
+    return asked && wordsOf(await request(`settings?node=${id}`, { [name]: parsed(asked.value.value) }));
   },
-  compact: async (id) => `The snapshot of node ${id} ends with entry ${(await request(`snapshot?node=${id}`, {})).last}.`,
+  compact: async (id) => wordsOf(await request(`snapshot?node=${id}`, {})),
   async move(id) {
-    const danger = warning(`a wrong address cuts node ${id} off as if it were stopped: ${(await stopVerdict(id)).reason}`);
-    const asked = await ask(`Node ${id} has moved`, { fields: [text("address", "Its new address")], confirm: "Change the address", danger });
-    const address = asked?.address.value;
-    return address && change({ set_address: [{ id: BigInt(id), address }] }, `Node ${id} is reached at ${address}.`);
+    const fields = [text("address", "Its new address")];
+    const asked = await ask(`Node ${id} has moved`, { fields, confirm: "Change the address", danger: effect("move", id) });
+    return asked && change({ set_address: [{ id: BigInt(id), address: asked.address.value }] });
   },
   async demote(id) {
-    const asked = await ask(`Demote node ${id} to a learner?`, { confirm: "Demote", danger: effect(id, "if_removed") });
-    return asked && change({ demote: [BigInt(id)] }, `Node ${id} is a learner.`);
+    const asked = await ask(`Demote node ${id} to a learner?`, { confirm: "Demote", danger: effect("demote", id) });
+    return asked && change({ demote: [BigInt(id)] });
   },
   async replace(id) {
     const fields = [newId("The id of the new node"), text("address", "Its address")];
-    const asked = await ask(`Replace node ${id}`, { fields, confirm: "Replace", danger: effect(id, "if_replaced") });
-    if (!asked) return;
-    const member = newMember(asked);
-    return change({ remove: [BigInt(id)], add: [member] }, `Node ${member.id} has replaced node ${id}.`);
+    const asked = await ask(`Replace node ${id}`, { fields, confirm: "Replace", danger: effect("replace", id) });
+    return asked && change({ remove: [BigInt(id)], add: [newMember(asked)] });
   },
   async remove(id) {
-    const asked = await ask(`Remove node ${id} from the group?`, { confirm: "Remove", danger: effect(id, "if_removed") });
-    return asked && change({ remove: [BigInt(id)] }, `Node ${id} is removed.`);
+    const asked = await ask(`Remove node ${id} from the group?`, { confirm: "Remove", danger: effect("remove", id) });
+    return asked && change({ remove: [BigInt(id)] });
   },
 };
 
 /**
- * @param {NodeId} id
- * @returns {Promise<StopVerdict>}
+ * Shows what a backup is, and what it would replace. Fails if the group would reject it.
+ * @param {File} file
  */
-const stopVerdict = (id) => poll(`can-stop?node=${id}`).catch((failure) => ({ safe: false, reason: messageOf(failure) }));
+async function confirmRestore(file) {
+  const beginning = file.slice(0, BEGINNING_BYTES);
+  const preview = await call("preview-restore", beginning);
+  await call("check-restore", beginning);
+
+  const different = { name: "different", label: "Replace the data with that of a different group", type: "checkbox" };
+  const danger = () => ({ allowed: true, tolerance: 0, text: preview.message });
+  return ask(`Restore ${file.name}?`, { fields: preview.is_of_different_group ? [different] : [], confirm: "Restore", danger });
+}
 
 /**
  * Reads numbers, `true`, `false` and `off`. Everything else is text, as in the configuration file.

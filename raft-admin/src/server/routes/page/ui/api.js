@@ -1,9 +1,15 @@
 // Sends requests to the admin API of the node that serves the web UI.
 
 /** The time for a response to a poll, in milliseconds. */
-export const TIMEOUT = 5000;
+const TIMEOUT = 5000;
 
 export const ID_MAX = 2n ** 64n - 1n;
+export const PRIORITY_DEFAULT = 100;
+
+/** The id of the group, on the page of a host's group. */
+export const GROUP = /\/groups\/(\d+)\/page$/.exec(location.pathname)?.[1];
+/** The way to the API of the whole node or host. */
+export const ROOT = GROUP ? "../../" : "";
 
 export const token = {
   get: () => sessionStorage.getItem("raft-token") ?? "",
@@ -12,7 +18,7 @@ export const token = {
 };
 
 /** The node has responded with an error. */
-export class Problem extends Error {
+class Problem extends Error {
   /**
    * @param {number} status
    * @param {{code?: string, message?: string}} body
@@ -34,10 +40,21 @@ export const messageOf = (failure) => (failure instanceof Error ? failure.messag
 export const needsToken = (failure) => failure instanceof Problem && failure.code === "no_token";
 
 /**
+ * The headline for a failed poll.
+ * @param {unknown} failure
+ * @param {"node" | "host"} server
+ */
+export function headlineOf(failure, server) {
+  if (needsToken(failure)) return `This ${server} asks for a token`;
+  return failure instanceof Problem ? `This ${server} rejects the request` : `This ${server} does not answer`;
+}
+
+/**
  * The message of a failed poll, and the ways in if the node admits no token.
  * @param {unknown} failure
  */
 export function explain(failure) {
+  if (needsToken(failure)) return [];
   if (!(failure instanceof Problem && ["no_certificate", "not_local"].includes(failure.code))) return [messageOf(failure)];
 
   return [
@@ -57,13 +74,19 @@ export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
  * @param {AbortSignal} [signal]
  */
 export async function send(path, body, signal) {
-  const headers = new Headers(token.get() ? { Authorization: `Bearer ${token.get()}` } : {});
-  const isFile = body instanceof File;
+  const headers = new Headers(token.get() ? { Authorization: `Bearer ${asHeader(token.get())}` } : {});
+  const isFile = body instanceof Blob;
   if (body && !isFile) headers.set("Content-Type", "application/json");
   const response = await fetch(path, { headers, signal, method: body ? "POST" : "GET", body: isFile ? body : body && toJson(body) });
   if (response.ok) return response;
   throw new Problem(response.status, await response.json().catch(() => ({})));
 }
+
+/**
+ * The UTF-8 bytes of a text, without control characters. `Headers` would throw on others, and the node is the one to reject a token.
+ * @param {string} text
+ */
+const asHeader = (text) => Array.from(new TextEncoder().encode(text.replace(/\p{Cc}/gu, "").trim()), (byte) => String.fromCharCode(byte)).join("");
 
 /**
  * Returns the JSON at a path. It has a timeout, because a frozen node keeps its connections open.

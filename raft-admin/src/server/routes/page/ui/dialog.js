@@ -1,11 +1,12 @@
-// Asks the operator, and tells the results.
+// Asks the operator.
 
 /** @import { Effect } from "./types.js" */
 import { $, fill, make } from "./dom.js";
-import { message } from "./message.js";
+import { paragraphs } from "./message.js";
 
 /** @typedef {Partial<HTMLInputElement> & {name: string, label: string}} Field */
 /** @typedef {[value: string, text: string]} Choice */
+/** @typedef {{choices: Choice[], dangerous?: Choice[]}} Menu */
 
 const dialog = /** @type {HTMLDialogElement} */ ($("dialog"));
 const confirmation = /** @type {HTMLButtonElement} */ ($("do"));
@@ -14,6 +15,11 @@ const confirmation = /** @type {HTMLButtonElement} */ ($("do"));
  * @type {(() => Effect) | undefined}
  */
 let effect;
+/**
+ * The choices of the dialog, if it is a menu.
+ * @type {(() => Menu) | undefined}
+ */
+let menu;
 /**
  * Ends the wait for the open dialog.
  * @type {(answer: string) => void}
@@ -28,7 +34,6 @@ dialog.addEventListener("submit", (event) => {
 });
 dialog.addEventListener("close", () => dialog.open || answer(""));
 $("cancel").addEventListener("click", () => dialog.close());
-$("result").addEventListener("click", () => ($("result").hidden = true));
 
 /**
  * Asks for the fields. Returns their inputs by name, or null if the operator cancels.
@@ -42,55 +47,53 @@ export async function ask(question, { fields = [], confirm = "Confirm", danger }
   confirmation.textContent = confirm;
   confirmation.className = danger ? "danger" : "";
   confirmation.hidden = false;
-  return (await open(question, labels, danger)) === "do" ? inputs : null;
+  return (await open(question, { labels, danger })) === "do" ? inputs : null;
 }
 
 /**
  * Offers several actions. Returns the chosen one, or an empty string.
  * @param {string} question
- * @param {Choice[]} choices
- * @param {Choice[]} dangerous
+ * @param {() => Menu} offered
  */
-export function choose(question, choices, dangerous = []) {
-  /** @param {Choice} choice */
-  const button = ([value, text]) => make("button", { value }, text);
-  const apart = make("fieldset", { className: "danger" }, make("legend", {}, "Can lower the fault tolerance"), ...dangerous.map(button));
+export function choose(question, offered) {
   confirmation.hidden = true;
-  return open(question, [...choices.map(button), ...(dangerous.length ? [apart] : [])]);
+  return open(question, { offered });
 }
 
 /**
  * @param {string} question
- * @param {Node[]} contents
- * @param {() => Effect} [danger]
+ * @param {{labels?: Node[], danger?: () => Effect, offered?: () => Menu}} contents
  * @returns {Promise<string>}
  */
-function open(question, contents, danger) {
+function open(question, { labels = [], danger, offered }) {
   // A prompt for a token may replace an open dialog. Its answer must not confirm that one.
   answer("");
   $("question").textContent = question;
-  $("fields").replaceChildren(...contents);
+  $("fields").replaceChildren(...labels);
   effect = danger;
-  showEffect();
+  menu = offered;
+  refreshDialog();
   dialog.showModal();
   return new Promise((resolve) => (answer = resolve));
 }
 
-/** Brings the effect in the dialog up to date: a node may fail while the operator thinks. */
-export function showEffect() {
+/** Brings the effect and the choices up to date: a node may fail while the operator thinks. */
+export function refreshDialog() {
   const now = effect?.();
   $("effect").hidden = !now;
   $("effect").className = now?.tolerance ? "degraded" : "unavailable";
-  fill($("effect"), now ? `${now.text.charAt(0).toUpperCase()}${now.text.slice(1)}.` : "");
+  fill($("effect"), ...(now ? paragraphs(now.text) : []));
   confirmation.disabled = now?.allowed === false;
+
+  if (menu) fill($("fields"), ...buttonsOf(menu()));
 }
 
-/**
- * @param {string} text
- * @param {boolean} hasFailed
- */
-export function tell(text, hasFailed = false) {
-  fill($("result"), ...message(text));
-  $("result").className = hasFailed ? "failed" : "";
-  $("result").hidden = false;
+/** @param {Menu} offered */
+function buttonsOf({ choices, dangerous = [] }) {
+  if (choices.length + dangerous.length === 0) return [make("p", {}, "No action works at present.")];
+
+  /** @param {Choice} choice */
+  const button = ([value, text]) => make("button", { value }, text);
+  const apart = make("fieldset", { className: "danger" }, make("legend", {}, "Can lower the fault tolerance"), ...dangerous.map(button));
+  return [...choices.map(button), ...(dangerous.length ? [apart] : [])];
 }

@@ -67,20 +67,32 @@ function turnTo(pages) {
   return refreshGroups();
 }
 
+/** Whether the list shows the replicas on the chosen host. Otherwise it shows groups, as their leaders see them. */
+function listsReplicas() {
+  if (!host.value) return false;
+  if (state.value) return state.value.startsWith("state=") || state.value === "finding=unready";
+  return hosts.some(({ id, report }) => report && String(id) === host.value);
+}
+
+/** The chosen host and state, as parameters of the search. */
+function filters() {
+  if (!host.value) return state.value;
+  if (state.value === "behind") return `behind_on=${host.value}`;
+  return `${state.value}&${listsReplicas() ? "host" : "member"}=${host.value}`;
+}
+
 /**
  * @param {string} query
  * @returns {Promise<GroupList>}
  */
-function list(query) {
-  return poll(`search?${query}&${state.value}${host.value ? `&host=${host.value}` : ""}`);
-}
+const list = (query) => poll(`search?${query}&${filters()}`);
 
 /**
  * The groups of the current page whose label contains a text, and the position of the next page.
  * @param {string} text
  */
 async function listPage(text) {
-  const query = `limit=${PAGE_SIZE}&label=${encodeURIComponent(text)}`;
+  const query = `limit=${PAGE_SIZE}&text=${encodeURIComponent(text)}`;
   const page = await list(`${query}&${passed.at(-1) ?? "order=label"}`);
 
   const order = `order=label&after_label=${encodeURIComponent(page.groups.at(-1)?.label ?? "")}&`;
@@ -127,7 +139,7 @@ function describe(group) {
   const isFaulty = lacksReplicas || findings.includes("degraded") || findings.includes("unready");
   const isLed = group.leader !== null;
   const commits = lacksReplicas || (isLed && !findings.includes("unavailable"));
-  const shownState = host.value || group.state !== "leader" ? group.state.replace("_", "-") : stateOfLed(findings);
+  const shownState = listsReplicas() || group.state !== "leader" ? group.state.replace("_", "-") : stateOfLed(findings);
   const exists = group.state !== "restoring" || group.members.length > 0;
   return {
     className: commits && !group.is_restoring ? (isFaulty ? "faulty" : "up") : "down",

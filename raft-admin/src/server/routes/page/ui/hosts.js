@@ -2,13 +2,14 @@
 
 /** @import { Directory, Hosts, HostView, NodeId } from "./types.js" */
 import { askForMissingToken, askForToken, tellFailure } from "./actions.js";
-import { Problem, call, explain, needsToken, poll, sleep, token } from "./api.js";
-import { ask, tell } from "./dialog.js";
+import { call, explain, headlineOf, idOf, needsToken, poll, sleep, token } from "./api.js";
+import { ask } from "./dialog.js";
 import { $, actionButton, bar, bytes, counted, fill, fillTable, linkToNode, make, offerOthers, timeOfDay } from "./dom.js";
 import { showEvents } from "./events.js";
 import { offerHosts, refreshGroups, select } from "./groups.js";
 import { condition, message, shownState } from "./message.js";
 import { headline, refreshMoves, showPlacement } from "./placement.js";
+import { refreshAdvice, tell, tellDrained, tellProgress, wordsOf } from "./result.js";
 import { refreshUsage, storedBytes } from "./usage.js";
 
 /** In milliseconds. A search may look at every group of a host. */
@@ -55,7 +56,7 @@ function showHealth(state, summary, troubles) {
  * @param {unknown} failure
  */
 function showFailure(failure) {
-  showHealth("unknown", failure instanceof Problem ? "This host rejects the request" : "This host does not answer", explain(failure));
+  showHealth("unknown", headlineOf(failure, "host"), explain(failure));
   if (answeredAt) fill($("progress"), `The data below is from ${timeOfDay(answeredAt)}.`);
   offerOthers(hosts, "host");
 }
@@ -67,7 +68,7 @@ function showFailure(failure) {
 function lag(id) {
   const faults = hosts.flatMap(({ report }) => report?.verdict?.faults ?? []);
   const count = faults.filter(({ member, fault }) => member === id && LAGS.includes(fault)).reduce((sum, { groups }) => sum + groups, 0);
-  return count ? [make("div", {}, actionButton(`behind in ${counted(count, "group")}`, { action: "list", state: "behind" }, "link"))] : [];
+  return count ? [make("div", {}, actionButton(`behind in ${counted(count, "group")}`, { action: "list", host: String(id), state: "behind" }, "link"))] : [];
 }
 
 /** @param {Node[]} problems */
@@ -124,20 +125,15 @@ function describe({ id, url, report }, most, directory) {
 const actions = {
   list: select,
   token: () => askForToken("Use a different token"),
-  async drain({ host }) {
+  async drain({ host = "" }) {
     if (!(await ask(`Transfer all leaderships away from host ${host}?`, { confirm: "Drain" }))) return;
-    tell("Transferring the leaderships…");
-    const { leading } = await call(`drain?node=${host}`, {});
-    return `Host ${host} is drained${leading ? `, but no other voter was ready in ${leading} of its groups` : ""}.`;
+    tellProgress("Transferring the leaderships…");
+    await tellDrained(wordsOf(await call(`drain?node=${host}`, {})), idOf(host));
   },
-  async resume({ host }) {
-    await call(`resume?node=${host}`, {});
-    return `Host ${host} may lead again. Rebalance to give it leaderships.`;
-  },
+  resume: async ({ host }) => wordsOf(await call(`resume?node=${host}`, {})),
   async rebalance() {
-    tell("Transferring the leaderships…");
-    const each = await Promise.all(hosts.filter((host) => host.report).map(({ id }) => call(`rebalance?node=${id}`, {})));
-    return `Leadership transfers: ${each.reduce((sum, { transfers }) => sum + transfers, 0)}.`;
+    tellProgress("Transferring the leaderships…");
+    return wordsOf(await call("hosts/rebalance", {}));
   },
 };
 
@@ -145,6 +141,7 @@ async function pollHosts() {
   /** @type {NodeId | undefined} */
   let own;
   for (;;) {
+    refreshAdvice();
     try {
       own ??= /** @type {NodeId} */ ((await poll("host")).id);
       /** @type {Hosts} */
@@ -155,8 +152,8 @@ async function pollHosts() {
       offerHosts(hosts, own);
       await Promise.all([refreshGroups(), refreshMoves(all.directory?.moves ?? 0)]);
     } catch (failure) {
+      showFailure(failure);
       if (needsToken(failure)) await askForMissingToken("host");
-      else showFailure(failure);
     }
     await sleep(POLL_EVERY);
   }

@@ -1,6 +1,7 @@
 // The table of the members. The server judges their condition.
 
 /** @import { Histogram, Latencies, NodeId, NodeView, Report } from "./types.js" */
+import { PRIORITY_DEFAULT } from "./api.js";
 import { $, bytes, duration, fill, linkToNode, make } from "./dom.js";
 
 const COLUMNS = ["Node", "Role", "State", "Address", "Version", "Behind", "Applied", "Round trip p99", "Fsync p99", "Disk free", ""];
@@ -57,7 +58,7 @@ function describe({ id, url, address, version, report, condition, fault }, leade
   const role = roleOf(id, leader ?? report, leader?.id === id);
   return [
     linkToNode(url, String(id)),
-    role ? make("span", { className: role === "leader" ? "role leader" : "role" }, role) : [],
+    role ? [make("span", { className: role === "leader" ? "role leader" : "role" }, role), ...priorityOf(id, leader ?? report)] : [],
     [make("strong", { className: "condition" }, condition), ...(fault ? [" ", make("small", {}, fault)] : [])],
     address,
     version ?? [],
@@ -81,6 +82,17 @@ function roleOf(id, report, leads) {
   if (leads) return "leader";
   if (!member.voter) return "learner";
   return member.progress?.vote_counts === false ? "no vote yet" : "voter";
+}
+
+/**
+ * The mark of a voter that does not have the default priority. A drain lasts until it is undone, also through a restart.
+ * @param {NodeId} id
+ * @param {Report | null} report The report that has the membership.
+ */
+function priorityOf(id, report) {
+  const member = report?.members.find((member) => member.id === id);
+  if (!member?.voter || member.priority === PRIORITY_DEFAULT) return [];
+  return [" ", member.priority ? make("small", {}, `priority ${member.priority}`) : make("small", { className: "drained" }, "drained")];
 }
 
 /** @param {number[]} counts */

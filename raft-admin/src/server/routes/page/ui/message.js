@@ -1,16 +1,13 @@
 // Renders the messages of the admin API: commands as code, and groups by their names.
 
-import { poll } from "./api.js";
+import { ROOT, poll } from "./api.js";
 import { make } from "./dom.js";
 
-/** The id of a named group has 16 digits. One that is part of a path or a URL stays. */
-const NAMED_ID = /(?<=^|[ (])(\d{16})(?=$|[ ),.:;])/;
+/** The id of a named group has 16 digits. One that is part of a path or a URL stays, and so does one beside its name. */
+const NAMED_ID = /(?<=^|[ (])(?<!\(id )(\d{16})(?=$|[ ),.:;])/;
 const NAMES_MAX = 10000;
 /** In milliseconds. */
 const RETRY_AFTER = 30000;
-
-/** The page of a group is two levels below the API of its host. */
-const DIRECTORY = /\/groups\/\d+\/page$/.test(location.pathname) ? "../../directory" : "directory";
 
 /**
  * The labels of the groups that were looked up. Empty until the response arrives.
@@ -26,7 +23,7 @@ export function nameOf(id) {
   if (NAMED_ID.test(id) && !names.has(id)) {
     if (names.size >= NAMES_MAX) names.clear();
     names.set(id, "");
-    poll(`${DIRECTORY}/groups/${id}`).then(
+    poll(`${ROOT}directory/groups/${id}`).then(
       (record) => names.set(id, record.label),
       () => setTimeout(() => names.delete(id), RETRY_AFTER),
     );
@@ -42,6 +39,16 @@ export function nameOf(id) {
 export function message(text) {
   return text.split(/`([^`]+)`/).flatMap((part, index) => (index % 2 ? [make("code", {}, part)] : withNames(part)));
 }
+
+/** @param {string} line In the style of `raftctl`. */
+export const sentence = (line) => `${line.charAt(0).toUpperCase()}${line.slice(1)}${line.endsWith(".") ? "" : "."}`;
+
+/**
+ * The preview or the result of an action, with a paragraph for each line.
+ * @param {string} text
+ */
+export const paragraphs = (text) =>
+  text.split("\n").map((line) => make("p", { className: line.startsWith("warning:") ? "warning" : "" }, ...message(sentence(line))));
 
 /** @param {string} text */
 function withNames(text) {

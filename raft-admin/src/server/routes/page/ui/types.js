@@ -5,10 +5,11 @@
 /** @typedef {{counts: number[]}} Histogram */
 /** @typedef {{log_sync: Histogram, commit: Histogram, round_trips: Record<NodeId, Histogram>}} Latencies */
 /** @typedef {{matched: number, vote_counts: boolean}} Progress */
-/** @typedef {{id: NodeId, voter: boolean, progress: Progress | null}} Member */
+/** @typedef {{id: NodeId, voter: boolean, priority: number, progress: Progress | null}} Member */
 /** @typedef {{at: number, node: NodeId, kind: string, text: string, link?: string}} NodeEvent */
 /** @typedef {{allowed: boolean, tolerance: number, text: string}} Effect */
-/** @typedef {{safe: boolean, reason: string}} StopVerdict */
+/** @typedef {{safe: boolean, message: string}} StopVerdict */
+/** @typedef {{action: string, node: NodeId | null, warning?: Effect, result?: string}} Offer */
 /** @typedef {{name: string, value: string | number | boolean | null, needs_restart: boolean}} Setting */
 /** @typedef {{at: number, entries_per_second: number | null, commit_p50: number | null, commit_p99: number | null}} Sample */
 /** @typedef {{now: number, interval: number, samples: Sample[]}} History */
@@ -39,8 +40,6 @@
  * @property {NodeEvent[]} events
  * @property {"up" | "faulty" | "down" | "unknown"} condition
  * @property {string | null} fault
- * @property {Effect | null} if_removed
- * @property {Effect | null} if_replaced
  */
 
 /**
@@ -49,6 +48,8 @@
  * @property {NodeId | null} leader
  * @property {{state: string, was_healed?: boolean, summary: string, troubles: string[]}} health
  * @property {NodeView[]} nodes
+ * @property {{label: string, message: string}} [group]
+ * @property {Offer[]} actions
  */
 
 /** @typedef {Record<"starting" | "leader" | "follower" | "leaderless" | "stopped" | "deleting" | "behind", number>} GroupCounts */

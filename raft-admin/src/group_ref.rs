@@ -12,7 +12,7 @@ use crate::printable;
 
 /// A group as an operator refers to it. `Display` writes one word of a shell's command line, which refers to the same group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum GroupRef {
+pub(crate) enum GroupRef {
     Id(u64),
     Name(String),
     /// The group with this id. If there is none, the group that has these digits as its name.
@@ -24,14 +24,14 @@ pub(super) enum GroupRef {
 
 /// The properties by which a group is selected.
 #[derive(Clone, Copy)]
-pub(super) struct Candidate<'a> {
-    pub(super) id: u64,
-    pub(super) label: &'a str,
+pub(crate) struct Candidate<'a> {
+    pub(crate) id: u64,
+    pub(crate) label: &'a str,
 }
 
 impl GroupRef {
     /// The id that this may stand for.
-    pub(super) fn id(&self) -> Option<u64> {
+    pub(crate) fn id(&self) -> Option<u64> {
         match self {
             Self::Id(id) | Self::Number { id, .. } => Some(*id),
             Self::Name(_) => None,
@@ -39,7 +39,7 @@ impl GroupRef {
     }
 
     /// The name that this may stand for.
-    pub(super) fn name(&self) -> Option<&str> {
+    pub(crate) fn name(&self) -> Option<&str> {
         match self {
             Self::Name(name) | Self::Number { digits: name, .. } => Some(name),
             Self::Id(_) => None,
@@ -47,7 +47,7 @@ impl GroupRef {
     }
 
     /// The ids of the `groups` that this refers to. A name that was destroyed and created again has had several.
-    pub(super) fn select<'a>(
+    pub(crate) fn select<'a>(
         &self,
         groups: impl IntoIterator<Item = Candidate<'a>>,
     ) -> BTreeSet<u64> {
@@ -103,17 +103,17 @@ impl fmt::Display for GroupRef {
 }
 
 impl<'a> Candidate<'a> {
-    pub(super) fn new(id: u64, label: &'a str) -> Self {
+    pub(crate) fn new(id: u64, label: &'a str) -> Self {
         Self { id, label }
     }
 
     /// `None` unless the group was created by name.
-    pub(super) fn name(self) -> Option<&'a str> {
+    pub(crate) fn name(self) -> Option<&'a str> {
         is_name_of(GroupId::new(self.id), self.label).then_some(self.label)
     }
 
     /// The group's name, or its id if it has no name that could be pasted from a terminal.
-    pub(super) fn reference(self) -> GroupRef {
+    pub(crate) fn reference(self) -> GroupRef {
         match self.name() {
             // Shells disagree about a backslash between quotes.
             Some(name) if printable::line(name) == name && !name.contains('\\') => {
@@ -124,7 +124,7 @@ impl<'a> Candidate<'a> {
     }
 
     /// The words that stand for the group in a list, in place of its long id.
-    pub(super) fn title(self) -> Option<String> {
+    pub(crate) fn title(self) -> Option<String> {
         if self.label == INTERNAL_LABEL {
             return Some("(directory)".into());
         }
@@ -139,6 +139,16 @@ impl fmt::Display for Candidate<'_> {
             Some(name) => write!(f, "group {name:?} (id {})", self.id),
             None => write!(f, "group {} (label {:?})", self.id, self.label),
         }
+    }
+}
+
+/// The first few ids, and the number of the others.
+pub(crate) fn some_of(ids: &[impl ToString]) -> String {
+    const SHOWN: usize = 10;
+    let shown: Vec<String> = ids.iter().take(SHOWN).map(ToString::to_string).collect();
+    match ids.len().saturating_sub(SHOWN) {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
     }
 }
 
