@@ -419,7 +419,8 @@ async fn a_wrong_url_is_not_blamed_on_the_group() {
 async fn a_command_passes_over_a_host_that_has_just_deleted_its_replica() {
     let no_replica = async || Problem::from(GroupError::Unknown(GroupId::new(0)));
     let removed = serve(Router::new().route("/snapshot", post(no_replica))).await;
-    let leader = serve(Router::new().route("/snapshot", post(async || "{}"))).await;
+    let taken = async || r#"{"last": 9, "bytes": 0}"#;
+    let leader = serve(Router::new().route("/snapshot", post(taken))).await;
     let both = raftctl(&format!("snapshot --nodes {removed},{leader}"));
     says(&output_of(both).await, 0, "the snapshot is taken");
     let alone = raftctl(&format!("snapshot --nodes {removed}"));
