@@ -123,7 +123,8 @@ async fn every_member_answers_for_a_group_and_a_host_is_drained() {
     assert_eq!(site.get(2, "/groups/5/settings?node=3").await.1["node"], 3);
     assert_eq!(site.get(2, "/groups/5/ui/api.js").await.0, 200);
 
-    let drained = json!({ "node": 1, "leading": 0 });
+    let message = "host 1 leads only where no other host can. To undo this: resume 1";
+    let drained = json!({ "node": 1, "leading": 0, "message": message });
     until(
         async || site.post(2, "/drain?node=1", "").await.1,
         |it| *it == drained,
