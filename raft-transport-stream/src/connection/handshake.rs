@@ -67,6 +67,7 @@ pub(crate) async fn accept(
         let joins_hosts = context.is_host && hello.is_of_host();
         let is_of_group = !joins_hosts || (hello.lane == Lane::Snapshot && !is_probe);
         let answer = match is_of_group {
+            true if is_probe => answer_probe(context, &hello)?,
             true => answer_in_group(context, &hello)?,
             false => answer_for_all_groups(context, &hello)?,
         };
@@ -103,6 +104,19 @@ pub(crate) fn answer_in_group(context: &Context, hello: &Hello) -> Result<Hello,
         }
         LinkError::Refused(refusal)
     })
+}
+
+/// As [`answer_in_group`], but also for this node itself: a leader probes its own new address.
+fn answer_probe(context: &Context, hello: &Hello) -> Result<Hello, LinkError> {
+    let answer = answer_in_group(context, hello);
+    match (&answer, context.replica(hello.from.group)) {
+        (Err(LinkError::Refused(refusal)), Some((local, _)))
+            if refusal.reason == RefusalReason::SameNode =>
+        {
+            Ok(context.hello(local, local.node, hello.lane))
+        }
+        _ => answer,
+    }
 }
 
 fn answer_for_all_groups(context: &Context, hello: &Hello) -> Result<Hello, LinkError> {

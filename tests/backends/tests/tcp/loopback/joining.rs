@@ -248,10 +248,14 @@ async fn empty_nodes_that_know_each_other_join_a_recovered_group() {
     let joined = async {
         let disk = MemoryStores::new();
         let former = bind(1, "127.0.0.1:0");
-        let former = start_on(&disk, 1, former, Some(&alone), Duration::from_millis(200)).await;
-        former.found().await.unwrap();
-        former.propose("a").await.unwrap();
-        former.shutdown().await.unwrap();
+        let lost = bind(2, "127.0.0.1:0");
+        let addresses = [&former, &lost].map(|one| one.listen_address().to_string());
+        let pair = Membership::of_voters((1_u64..).zip(addresses)).unwrap();
+        let first_timeout = Duration::from_millis(500);
+        let former = start_on(&disk, 1, former, Some(&pair), first_timeout).await;
+        let lost = start(2, lost, Some(&pair), first_timeout).await;
+        former.caught_up().await.unwrap();
+        stop(&[former, lost]).await;
         let plan = plan(&disk.open(), alone).unwrap();
         force_membership(&mut disk.open(), &plan).unwrap();
 
