@@ -1,7 +1,7 @@
 //! Properties of the addresses that a transport announces, learns and dials.
 
 use raft_core::membership::Peer;
-use raft_core::transport::Inbound;
+use raft_core::transport::{AddressProbe, Inbound};
 
 use super::backend::{TransportBackend, Verdict};
 use super::endpoint::{End, Setup};
@@ -71,6 +71,30 @@ pub fn a_copy_of_a_member_is_not_taken_for_a_move(backend: &mut dyn TransportBac
         let is_duplicate = |notice: &Inbound| matches!(notice, Inbound::DuplicateNode { .. });
         two.told("the copy is reported", connect, is_duplicate)
             .await;
+        Verdict::Held
+    })
+}
+
+/// A membership change would move a running member to the address of its copy, or to that of a different node.
+pub fn a_probe_confirms_no_different_process(backend: &mut dyn TransportBackend) -> Verdict {
+    run_if_applicable(backend, async |net| {
+        let member = net.end(1);
+        let two = net.end(2);
+        if member.transport().stated_address().is_none() {
+            return Verdict::Skipped("stated address");
+        }
+
+        let others = [net.start(Setup::as_before(&member)), net.end(3)];
+        for other in &others {
+            let incarnation = member.voice.local.incarnation;
+            let (probe, confirmed) =
+                AddressProbe::new(two.voice.local, member.peer(), incarnation, other.address());
+            two.transport().probe_address(probe);
+            assert!(
+                confirmed.await.is_err(),
+                "a different process was confirmed as node 1"
+            );
+        }
         Verdict::Held
     })
 }

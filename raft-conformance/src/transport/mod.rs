@@ -107,6 +107,7 @@ macro_rules! transport_conformance {
         ] }
         $crate::transport_conformance_tests! { addresses, $backend, [
             a_node_without_addresses_answers_its_caller,
+            a_probe_confirms_no_different_process,
             a_fallback_address_is_dialed,
             the_own_address_has_the_declared_form,
         ] }

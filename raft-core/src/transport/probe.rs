@@ -4,6 +4,7 @@ use tokio::sync::oneshot;
 
 use crate::hard_state::Identity;
 use crate::id::{Incarnation, NodeId};
+use crate::membership::Peer;
 
 /// Asks a transport whether the process at a member's new address is that member. Dropping it means no.
 #[derive(Debug)]
@@ -19,10 +20,31 @@ pub struct AddressProbe {
     pub old_address: String,
     /// The address to check.
     pub new_address: String,
-    pub(crate) confirmation: oneshot::Sender<()>,
+    confirmation: oneshot::Sender<()>,
 }
 
 impl AddressProbe {
+    /// A probe for `member`, which is at its old address, and the receiver of the confirmation. For the node, and for tests
+    /// of transports.
+    #[doc(hidden)]
+    pub fn new(
+        local: Identity,
+        member: Peer,
+        incarnation: Incarnation,
+        new_address: String,
+    ) -> (Self, oneshot::Receiver<()>) {
+        let (confirmation, confirmed) = oneshot::channel();
+        let probe = Self {
+            local,
+            node: member.id,
+            incarnation,
+            old_address: member.address,
+            new_address,
+            confirmation,
+        };
+        (probe, confirmed)
+    }
+
     /// The member answers at the new address.
     pub fn confirm(self) {
         // Fails if the caller has gone.

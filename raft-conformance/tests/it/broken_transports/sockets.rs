@@ -11,7 +11,7 @@ use raft_core::address::AddressForm;
 use raft_core::id::NodeId;
 use raft_core::membership::Peer;
 use raft_core::message::Message;
-use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
+use raft_core::transport::{AddressProbe, Inbox, OutboundSnapshot, Transport};
 use raft_core::units::HumanDuration;
 use raft_core::wire::Lane;
 use raft_transport_stream::{
@@ -32,6 +32,7 @@ enum Fault {
     AdvertisesNoAddress,
     DoesNotConnect,
     IgnoresTheMembers,
+    ConfirmsEveryProbe,
     IgnoresFallbacks,
     HasASchemeInItsAddress,
     CountsClosedConnections,
@@ -54,6 +55,7 @@ const ROWS: &[(Fault, Property, &str)] = rows! {
     AdvertisesNoAddress => addresses::a_node_without_addresses_answers_its_caller: "at node 1",
     DoesNotConnect => addresses::connecting_announces_the_node: "address is reported",
     IgnoresTheMembers => addresses::a_copy_of_a_member_is_not_taken_for_a_move: "copy is reported",
+    ConfirmsEveryProbe => addresses::a_probe_confirms_no_different_process: "was confirmed",
     IgnoresFallbacks => addresses::a_fallback_address_is_dialed: "at node 2",
     HasASchemeInItsAddress => addresses::the_own_address_has_the_declared_form: "not of the form",
     NeverLiftsTheRate => snapshots::the_snapshot_rate_is_shared_and_can_be_lifted: "to node 2 is told",
@@ -243,6 +245,13 @@ impl Transport for Faulty {
     fn set_members(&self, members: &[Peer]) {
         if self.fault != Some(Fault::IgnoresTheMembers) {
             self.inner.set_members(members);
+        }
+    }
+
+    fn probe_address(&self, probe: AddressProbe) {
+        match self.fault {
+            Some(Fault::ConfirmsEveryProbe) => probe.confirm(),
+            _ => self.inner.probe_address(probe),
         }
     }
 

@@ -5,7 +5,7 @@ use tokio::sync::oneshot;
 use crate::change::{ChangeError, MembershipChange, Remaining};
 use crate::consensus::{ChangeRefusal, RoleName};
 use crate::id::{LogId, NodeId};
-use crate::membership::Membership;
+use crate::membership::{Membership, Peer};
 use crate::node::error::{ChangeMembershipError, FoundError, ReadError, StopReason};
 use crate::node::handle::Node;
 use crate::node::requests::request::Request;
@@ -98,20 +98,18 @@ impl Node {
             return Ok(false);
         };
 
-        let (confirmation, confirmed) = oneshot::channel();
-        let probe = AddressProbe {
-            local: status.identity,
-            node,
-            incarnation,
-            old_address: member.address.clone(),
-            new_address: address.to_owned(),
-            confirmation,
+        let Some(transport) = self.shared.host.transport() else {
+            return Ok(false);
         };
-        if let Some(transport) = self.shared.host.transport() {
-            transport.probe_address(probe);
-        } else {
-            drop(probe);
-        }
+        let member = Peer {
+            id: node,
+            address: member.address.clone(),
+        };
+        let (probe, confirmed) =
+            AddressProbe::new(status.identity, member, incarnation, address.to_owned());
+        transport.probe_address(probe);
+        // A handle must not keep the transport of a stopped node.
+        drop(transport);
         Ok(confirmed.await.is_ok())
     }
 
