@@ -75,7 +75,7 @@ impl NodeState {
     /// Whether this node is a member of a bootstrapped group by some membership that may be in force, and a voter by none.
     fn is_learner(&self) -> bool {
         let in_force = || self.memberships.since(self.committed);
-        self.founding().is_some()
+        !self.membership().is_founding()
             && in_force().any(|membership| membership.contains(self.id))
             && !in_force().any(|membership| membership.is_voter(self.id))
     }
