@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::backup::document::Document;
 use crate::cli::failure::Failure;
-use crate::group_ref::Candidate;
 use crate::cli::offline::hosted;
 use crate::cli::terminal::progress;
+use crate::group_ref::Candidate;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Survey {
