@@ -277,9 +277,9 @@ fn two_epochs(one: Identity, other: Identity) -> String {
     );
     if old.epoch == RecoveryEpoch::default() {
         return format!(
-            "{epochs}: the group was recovered without node {0}. Stop node {0}, move its directory aside, and start \
-             it as a new member with epoch {1} (a host: use discard-group)",
-            old.node, new.epoch
+            "{epochs}: the group was recovered without node {0}. It joins by itself if it has no data. Otherwise stop it, \
+             move its directory aside, and start it again (a host: use discard-group)",
+            old.node
         );
     }
     format!(

@@ -74,6 +74,11 @@ impl Raft {
         self.set_integrity(Integrity::Outdated);
     }
 
+    /// The machine has commands that a recovery may have given up, so only a snapshot can make it usable (rule 231).
+    pub(crate) fn set_outlived(&mut self) {
+        self.set_integrity(Integrity::Missing);
+    }
+
     /// The machine's database is the state before the first entry. It gets entries when it next reports progress.
     pub(crate) fn adopt_database(&mut self) {
         self.set_integrity(Integrity::Intact);

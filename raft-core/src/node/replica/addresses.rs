@@ -6,7 +6,7 @@ use super::stated_addresses::change_of;
 use crate::address::AddressForm;
 use crate::change::{ChangeError, MembershipChange};
 use crate::consensus::{Event, RaftStatus, RoleName};
-use crate::id::{NodeId, RecoveryEpoch};
+use crate::id::{NodeId, RecoveryEpoch, Term};
 use crate::node::events::NodeEvent;
 use crate::time::Timestamp;
 
@@ -129,5 +129,12 @@ impl Replica {
         self.published.later_epoch.replace(Some(epoch));
         self.output(Output::JoinEpoch(epoch));
         self.push_event(Event::EpochJoined(epoch));
+
+        // A start in that epoch would find the same.
+        if Term::ZERO < self.kept_term && self.kept_term < epoch.first_term() {
+            self.raft.set_outlived();
+            self.verifying.get_or_insert_default();
+            self.review_reads();
+        }
     }
 }

@@ -90,7 +90,7 @@ use crate::consensus::{
     Effects, Event, Leadership, LeadershipReason, Raft, Recovery, RoleName, Sequence, Setup, Write,
 };
 use crate::hard_state::Identity;
-use crate::id::{FoundingId, LogIndex, NodeId};
+use crate::id::{FoundingId, LogIndex, NodeId, Term};
 use crate::membership::Peer;
 use crate::message::Body;
 use crate::snapshot::SnapshotMeta;
@@ -125,6 +125,8 @@ pub struct Replica {
     schedule: Schedule,
     /// Otherwise it can never be healed.
     pub(crate) has_place_for_copies: bool,
+    /// The term of the last entry in a machine that has outlasted the loss of its log. Zero for any other machine.
+    pub(crate) kept_term: Term,
     /// `None` unless the process knows its build.
     pub(crate) builds: Option<Box<BuildTracker>>,
     /// The number of snapshots that the machine still has to restore.
@@ -234,6 +236,7 @@ impl Replica {
             verifying: None,
             schedule,
             has_place_for_copies: true,
+            kept_term: Term::ZERO,
             builds: None,
             restores: 0,
             applied: status.applied,

@@ -67,7 +67,7 @@ pub struct Applier {
     changed_at: LogIndex,
     /// The last command that the machine has stored itself, if the log that contained it is lost. Earlier
     /// commands are skipped when they come again.
-    kept: Option<LogId>,
+    pub(crate) kept: Option<LogId>,
     /// The last entry that the log had when the replica started.
     pub(crate) log_end_at_start: LogId,
     /// The latest version of commands that the machine knows.

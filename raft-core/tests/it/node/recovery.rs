@@ -1,9 +1,10 @@
 //! A group that has lost its quorum permanently, and is recovered by its operator.
 
-use raft_core::StateMachine;
 use raft_core::id::{NodeId, RecoveryEpoch};
 use raft_core::membership::Membership;
 use raft_core::recover::{RecoveryPlan, follow, force_membership, join, plan};
+use raft_core::store::StableRecord;
+use raft_core::{FormerIncarnations, Identity, MembershipChange, StateMachine};
 use raft_test_support::{
     Book, Cluster, Disk, Ledger, Member, cluster_test, lines, members, succeeds, until,
 };
@@ -234,4 +235,50 @@ async fn a_state_that_is_ahead_of_the_recovered_log_becomes_that_of_every_member
         }
         cluster.stop_all().await;
     }
+}
+
+#[cluster_test(
+    start_paused = true,
+    lone = "a host restarts its replica in the later epoch"
+)]
+async fn a_state_that_outlasts_its_log_is_replaced_when_its_node_joins_a_recovered_group() {
+    let mut cluster = Cluster::unstarted(3);
+    let ledgers = [(); 3].map(|()| Ledger::default());
+    let start = async |cluster: &mut Cluster, id: u64, ledger: &Ledger| {
+        let ledger = ledger.clone();
+        cluster
+            .start_by(id, |cluster, _| cluster.builder(id, ledger))
+            .await;
+    };
+    let reaches = async |ledger: &Ledger, expected: Vec<String>| {
+        until(async || ledger.lines(), |now| *now == expected).await
+    };
+    for (id, ledger) in (1..).zip(&ledgers) {
+        start(&mut cluster, id, ledger).await;
+    }
+    cluster.bootstrapped().await;
+    cluster.write_at_leader(0..5).await;
+    reaches(&ledgers[0], lines(0..5)).await;
+    cluster.stop_node(1).await;
+    cluster.write_at_leader(100..130).await;
+    reaches(&ledgers[1], [lines(0..5), lines(100..130)].concat()).await;
+    cluster.stop_all().await;
+
+    recover(&cluster, 1, &[1]);
+    start(&mut cluster, 1, &ledgers[0]).await;
+    cluster.write_at_leader(5..7).await;
+
+    // Node 2 has lost its log, and keeps the commands that the recovery has given up.
+    let identity = Identity::load(&*cluster.disks[&2].open_replica().stable).unwrap();
+    cluster.disks.insert(2, Disk::default());
+    let former = FormerIncarnations::new(identity, None, "rot");
+    former
+        .save(&mut *cluster.disks[&2].open_replica().stable)
+        .unwrap();
+    start(&mut cluster, 2, &ledgers[1]).await;
+
+    let change = MembershipChange::new().add_voter(2, "memory:2");
+    succeeds(cluster.node(1).ensure_membership(change)).await;
+    succeeds(cluster.node(2).caught_up()).await;
+    assert_eq!(ledgers[1].lines(), lines(0..7));
 }

@@ -228,6 +228,7 @@ impl<D: Driver> Groups<D> {
         }
         replica.set_hooks(self.settings.hooks.clone(), is_internal);
         replica.builds = recovered.builds;
+        replica.kept_term = recovered.applier.kept.unwrap_or_default().term;
         replica.has_place_for_copies = self.driver.has_place_for_copies(&*recovered.snapshots);
         if is_internal {
             replica.end_schedule();
