@@ -79,9 +79,15 @@ impl NodeState {
         since.map_or(Duration::ZERO, |since| self.now.since(since))
     }
 
-    /// Whether the oldest write has been waiting for the disk for too long.
+    /// The time for which the disk has finished no write, although one waits. The time in the queue behind a slow write that has
+    /// ended does not count, because that disk works.
+    pub(super) fn disk_silence(&self) -> Duration {
+        self.disk_waits().min(self.now.since(self.persisted_at.0))
+    }
+
+    /// Whether the disk has finished no write for too long.
     pub(super) fn has_stalled_disk(&self) -> bool {
-        self.disk_waits() >= self.config.stall_timeout()
+        self.disk_silence() >= self.config.stall_timeout()
             || (self.hosting.as_ref()).is_some_and(|hosting| hosting.is_disk_stalled)
     }
 

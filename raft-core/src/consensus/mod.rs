@@ -167,6 +167,7 @@ impl Raft {
             backoff: PriorityBackoff::default(),
             failures: BTreeMap::new(),
             undelivered_at: state::disk_speed::Unhashed(None),
+            persisted_at: state::disk_speed::Unhashed(now),
             delivered_bytes: state::disk_speed::Unhashed(0),
             halted: false,
         };

@@ -419,6 +419,7 @@ impl Raft {
     fn on_persisted(&mut self, sequence: Sequence, out: &mut Effects) {
         self.state.time_write();
         self.if_leader(|leader, state| leader.review_stall_allowance(state));
+        self.state.persisted_at.0 = self.state.now;
         let mut released = self.state.pending.persisted(sequence);
         self.state.compaction.cost.note_commit();
         if let Some(log_end) = released.log_end {

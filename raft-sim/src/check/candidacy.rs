@@ -55,7 +55,8 @@ impl Step<'_> {
         let local = self.moment.local;
         let stall = 2 * stall_timeout(self.config);
         let oldest = watched.writes.front();
-        let is_stalled = oldest.is_some_and(|(_, since)| local.since(*since) > stall);
+        let silent_since = oldest.map(|(_, since)| watched.persisted_at.max(*since));
+        let is_stalled = silent_since.is_some_and(|since| local.since(since) > stall);
         let overslept = self.moment.election_deadline.is_some_and(|deadline| {
             self.moment.took == Took::TimePassed
                 && self.moment.before.role == RoleName::Follower

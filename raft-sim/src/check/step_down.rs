@@ -48,7 +48,8 @@ impl Step<'_> {
         }
 
         let waits = |since: Timestamp| local.since(since);
-        let stalled = watched.writes.front().map(|(_, since)| waits(*since));
+        let stalled = watched.writes.front();
+        let stalled = stalled.map(|(_, since)| waits(watched.persisted_at.max(*since)));
         // A node may have been elected just now, by the first write that its disk has completed since.
         let has_looked = waits(watched.leads_since) > slack;
         let stall_max = stall_timeout(self.config).max(watched.stall_allowance) + slack;

@@ -38,6 +38,8 @@ pub(crate) struct Watched {
     /// The time since which it has led without a vote and with nothing left to do.
     pub(super) voteless: Option<Wait>,
     pub(super) transferring: Option<Wait>,
+    /// The time at which the disk has last finished a write.
+    pub(crate) persisted_at: Timestamp,
     /// The writes that are not durable.
     pub(crate) writes: VecDeque<(Sequence, Timestamp)>,
     /// The last entry through which this leader's appends and snapshots have shown that both logs are
@@ -245,6 +247,7 @@ impl Watched {
     fn note_writes(&mut self, step: &Step<'_>) {
         if let Took::Persisted(through) = step.moment.took {
             self.writes.retain(|(sequence, _)| *sequence > through);
+            self.persisted_at = step.moment.local;
         }
         for effect in step.effects {
             if let Effect::Persist(write) = effect {

@@ -57,7 +57,7 @@ impl Leader {
 
     /// Whether this leader must step down because of its disk (rule 7).
     pub(crate) fn is_stalled(&self, state: &NodeState) -> bool {
-        state.has_stalled_disk() && state.disk_waits() >= self.stall_allowance.0
+        state.has_stalled_disk() && state.disk_silence() >= self.stall_allowance.0
     }
 
     /// The commit index has advanced.

@@ -100,7 +100,7 @@ async fn a_slow_fsync_rejects_no_load_that_group_commit_can_take() {
         let options = ProposeOptions::new().forward();
         async move { node.propose_with(value, options).await.is_ok() }
     };
-    for millis in [700, 900] {
+    for millis in [700, 1_100] {
         fsync_millis.store(millis, Ordering::Relaxed);
         let seconds = soon(offer_with_timeouts(&[(20, 20)], |_| 8 * SECOND, write)).await;
         assert_eq!(successes(&seconds), 400, "{millis}: {seconds:?}");
