@@ -271,8 +271,17 @@ impl Driven {
         self.cluster.network.link_faults.insert(link, fault);
     }
 
-    /// Tells a node that its connection to `peer` has broken, as its transport does after a timeout.
+    /// Tells a node that its connection to `peer` has timed out.
     pub fn time_out_connection(&mut self, id: u64, peer: u64) {
+        self.reset_connection(id, peer);
+        if self.answers(id) {
+            let timed_out = Input::Inbound(Inbound::TimedOut(peer.into()));
+            self.act(|cluster| cluster.give(id.into(), timed_out));
+        }
+    }
+
+    /// Tells a node that its connection to `peer` has broken.
+    pub fn reset_connection(&mut self, id: u64, peer: u64) {
         if self.answers(id) {
             let broken = Input::Inbound(Inbound::Unreachable(peer.into()));
             self.act(|cluster| cluster.give(id.into(), broken));

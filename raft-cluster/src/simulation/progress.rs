@@ -103,16 +103,29 @@ fn check_blocked_stream(group: &mut Group) -> Outcome {
     }
     write_large(group, 1, 10 * SECOND)?;
 
-    // One suffices, unless a lost heartbeat makes a peer seem down just then.
+    // One timeout or two resets suffice, unless a lost heartbeat makes a peer seem down just then.
+    let times_out = group.chance().coin();
     for round in 0..6 {
         for peer in &followers {
-            group.sim.time_out_connection(leader, *peer);
+            match times_out {
+                true => group.sim.time_out_connection(leader, *peer),
+                false => group.sim.reset_connection(leader, *peer),
+            }
         }
         group.run_for(3 * SECOND)?;
 
         if group.leader().is_some_and(|(id, _)| id != leader) {
-            group.events.extend((round == 0).then_some("first timeout"));
-            return Ok(());
+            return match (round, times_out) {
+                (0, false) => Err(format!("{CALM}: one reset has deposed node {leader}")),
+                (0, true) => {
+                    group.events.push("first timeout");
+                    Ok(())
+                }
+                (_, _) => {
+                    group.events.extend((!times_out).then_some("resets"));
+                    Ok(())
+                }
+            };
         }
     }
     Err(format!("{MOVES_ON}: none of them leads"))
@@ -293,9 +306,9 @@ fn a_leader_that_loses_large_messages_makes_way() {
 
 #[test]
 fn a_leader_whose_connections_keep_timing_out_makes_way() {
-    let events = ["unheard", "first timeout"];
-    holds(Layout::Lone, check_blocked_stream, 6, &events);
-    holds(Layout::Hosts, check_blocked_stream, 6, &events);
+    let events = ["unheard", "first timeout", "resets"];
+    holds(Layout::Lone, check_blocked_stream, 8, &events);
+    holds(Layout::Hosts, check_blocked_stream, 8, &events);
 }
 
 #[test]

@@ -79,6 +79,8 @@ pub enum Inbound {
     Message(Message, Option<OwnedSemaphorePermit>),
     /// The connection to a peer broke, or cannot be made: messages to it may be lost.
     Unreachable(NodeId),
+    /// The connection for entries to a peer has delivered nothing until it timed out.
+    TimedOut(NodeId),
     /// A member has stated the address at which it is reached.
     AddressStated {
         /// The member. The transport has verified its identity like that of the sender of a message.
@@ -328,6 +330,13 @@ impl Inbox {
     pub fn unreachable(&self, peer: NodeId) {
         // If the lane is full, the hint is lost. Timeouts notice the loss too.
         self.hint(Inbound::Unreachable(peer));
+    }
+
+    /// Tells the node that the connection for entries to `peer` has timed out, in addition to [`Inbox::unreachable`]. A leader
+    /// that commits nothing for this reason then gives way at once. Otherwise it waits for a second loss.
+    pub fn timed_out(&self, peer: NodeId) {
+        // If the lane is full, the hint is lost. The next loss shows the same.
+        self.hint(Inbound::TimedOut(peer));
     }
 
     /// Tells the node where `node` is reached, according to that node. If the membership has another

@@ -136,6 +136,15 @@ impl LinkError {
         }
     }
 
+    /// Whether the network has delivered nothing for too long, in contrast to an end that somebody has chosen.
+    pub(crate) fn is_timeout(&self) -> bool {
+        match self {
+            Self::Io(error) => error.kind() == io::ErrorKind::TimedOut,
+            Self::TimedOut(_) => true,
+            _ => false,
+        }
+    }
+
     /// The error for a frame that may not come now.
     pub(crate) fn unexpected(kind: FrameKind) -> Self {
         let text = format!("a frame of kind {kind:?} is not expected here");

@@ -338,6 +338,10 @@ impl Sender {
     fn report(&self, address: &str, error: &LinkError) {
         self.lose(self.queue.clear());
         self.context.inbox.unreachable(self.peer);
+        if self.lane == Lane::Bulk && error.is_timeout() {
+            self.context.inbox.timed_out(self.peer);
+        }
+
         let (node, peer, lane) = (self.context.local.node, self.peer, self.lane);
 
         let resolver = Resolver::shared();

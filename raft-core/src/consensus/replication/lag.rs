@@ -56,19 +56,14 @@ impl Leader {
             || self.age_after(state, progress.matched) >= Duration::from_millis(BEHIND_MILLIS)
     }
 
-    /// `peer` has rejected entries, because earlier ones have not arrived.
-    pub(super) fn note_gap(&mut self, state: &NodeState, peer: NodeId) {
-        self.note_lost_entries(state, peer, state.now..state.now);
+    /// Entries for `peer` have not arrived, or their connection broke, at the time `at`.
+    pub(super) fn note_loss_at(&mut self, state: &NodeState, peer: NodeId, at: Timestamp) {
+        self.note_lost_entries(state, peer, at..at);
     }
 
-    /// The connection to `peer` broke at the time `at`. A stream delivers nothing after a lost packet, and breaks only when that
-    /// has lasted. So the loss covers all the time for which the commit has waited without an arrival.
-    pub(super) fn note_broken_connection(
-        &mut self,
-        state: &NodeState,
-        peer: NodeId,
-        at: Timestamp,
-    ) {
+    /// The connection to `peer` timed out at the time `at`. A stream delivers nothing after a lost packet, so the loss covers all
+    /// the time for which the commit has waited without an arrival.
+    fn note_timeout(&mut self, state: &NodeState, peer: NodeId, at: Timestamp) {
         let Some(progress) = self.peers.get(&peer) else {
             return;
         };
@@ -230,10 +225,17 @@ impl Raft {
     /// A connection between this host and that of `peer` broke at the time `at`. A repetition changes nothing.
     pub(crate) fn note_broken_connection(&mut self, peer: NodeId, at: Timestamp) {
         if let Role::Leader(leader) = &mut self.role {
-            leader.note_broken_connection(&self.state, peer, at);
+            leader.note_loss_at(&self.state, peer, at);
         } else if self.leadership().leader == Some(peer) {
             let unanswered = &mut self.state.forwards.unanswered.0;
             unanswered.take_if(|it| it.since <= at);
+        }
+    }
+
+    /// The connection for entries to `peer` timed out at the time `at`. A repetition changes nothing.
+    pub(crate) fn note_timeout(&mut self, peer: NodeId, at: Timestamp) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.note_timeout(&self.state, peer, at);
         }
     }
 

@@ -126,7 +126,7 @@ impl Leader {
             state.log.agreement_hint(latest, hint.term).index
         };
         progress.become_probe(agreed.next());
-        self.note_gap(state, from);
+        self.note_loss_at(state, from, state.now);
         self.replicate_to(from, state, out);
     }
 
@@ -265,7 +265,7 @@ impl Leader {
         if let Some(progress) = self.peers.get_mut(&peer) {
             progress.lose_connection();
         }
-        self.note_broken_connection(state, peer, state.now);
+        self.note_loss_at(state, peer, state.now);
     }
 
     /// The index after which followers still need entries, because they are receiving a snapshot or are

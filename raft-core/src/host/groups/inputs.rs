@@ -36,6 +36,7 @@ impl<D: Driver> Groups<D> {
             Inbound::HostMessage { from, data } => self.on_host_message(from, &data),
             Inbound::LoneNode(node) => self.on_lone_node(node),
             Inbound::Unreachable(peer) => self.on_unreachable(peer),
+            Inbound::TimedOut(peer) => self.on_timed_out(peer),
             Inbound::AddressStated { node, address } => self.on_address_stated(node, address),
             Inbound::DuplicateNode {
                 node,

@@ -202,6 +202,13 @@ impl<D: Driver> Groups<D> {
         }
     }
 
+    pub(super) fn on_timed_out(&mut self, peer: NodeId) {
+        let neighbor = self.neighbors.get_mut(&peer);
+        if let Some(neighbor) = neighbor.filter(|neighbor| neighbor.link.is_up()) {
+            neighbor.timed_out_at = Some(self.now);
+        }
+    }
+
     /// Tells a replica whose commit is late of broken connections (rule 418). To tell every replica at once would wake the idle ones.
     #[inline]
     pub(super) fn tell_broken_connections(&self, hosted: &mut Hosted<D::Workers>) {
@@ -210,8 +217,14 @@ impl<D: Driver> Groups<D> {
         }
 
         for peer in hosted.peer_states.iter().map(|it| it.peer) {
-            if let Some(at) = self.neighbors.get(&peer).and_then(|it| it.broken_at) {
+            let Some(neighbor) = self.neighbors.get(&peer) else {
+                continue;
+            };
+            if let Some(at) = neighbor.broken_at {
                 hosted.replica.raft_mut().note_broken_connection(peer, at);
+            }
+            if let Some(at) = neighbor.timed_out_at {
+                hosted.replica.raft_mut().note_timeout(peer, at);
             }
         }
     }

@@ -34,6 +34,8 @@ pub(super) struct Neighbor {
     pub(super) broken: u64,
     /// The last time at which a connection broke while the link was up.
     pub(super) broken_at: Option<Timestamp>,
+    /// The last time at which the connection for entries timed out while the link was up.
+    pub(super) timed_out_at: Option<Timestamp>,
     /// The flags of its last heartbeat.
     pub(super) needs_link: bool,
     pub(super) is_draining: bool,
@@ -76,6 +78,7 @@ impl Neighbor {
             changed: (0, now),
             broken: 0,
             broken_at: None,
+            timed_out_at: None,
             needs_link: false,
             is_draining: false,
             groups: 0,

@@ -27,6 +27,7 @@ impl Replica {
                 }
                 self.push_event(Event::Unreachable(peer));
             }
+            Inbound::TimedOut(peer) => self.raft.note_timeout(peer, self.now),
             Inbound::AddressStated { node, address } => self.stated_addresses.state(node, address),
             Inbound::DuplicateNode {
                 node,
