@@ -120,6 +120,8 @@ fn run_on(store: &str, transport: &str) {
     };
     let script = swap(script, "store", "redb", store);
     let script = swap(script, "transport", "quic", transport);
+    // So a stall of the test machine changes no leader in the middle of a command of the page.
+    let script = script.replace("\n[raft]\n", "\n[raft]\ntuning.election_timeout = \"2s\"\n");
 
     let place = tempfile::tempdir().unwrap();
     let said = run_page(place.path(), &[&script]);

@@ -77,7 +77,11 @@ async fn a_killed_node_is_shown(store: StoreKind) {
         &table,
         &["last entry", "snapshot through", "every checksum matches"],
     );
-    let (entries, _) = texts(&inspect(&data, &["--entries", &last.to_string()]));
+    let (entry, _) = texts(&inspect(&data, &["--entries", &last.to_string()]));
+    mentions(&entry, &[&format!("\n{last} ")]);
+    // A comparison of the states may follow the last command.
+    let stored = format!("{}..{}", purged + 1, last + 1);
+    let (entries, _) = texts(&inspect(&data, &["--entries", &stored]));
     let last_put = format!("put \"key {}\", 10 bytes", keys() - 1);
     mentions(&entries, &[&last_put]);
     let none = inspect(&data, &["--entries", "1..2"]);
