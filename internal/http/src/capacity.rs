@@ -38,8 +38,9 @@ pub(crate) const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(1);
 /// The pause after which a connection is idle. HTTP/1.1 cannot announce a closing between two requests, and a request that crosses one
 /// has an unknown outcome. A client with shorter pauses soon gets a response, which can announce it.
 pub(crate) const IDLE_MIN: Duration = Duration::from_secs(1);
-/// The time for which a connection that makes room counts as gone. Its last response may take much longer to reach a slow client.
-const LEAVES_WITHIN: Duration = Duration::from_secs(1);
+/// The time for which a connection that makes room counts as gone. An idle client of HTTP/2 takes half of it, but a last response
+/// may take much longer to reach a slow client.
+const LEAVES_WITHIN: Duration = Duration::from_secs(2);
 
 /// The number of connections beyond `connections_max`.
 const RESERVE: usize = 32;

@@ -22,13 +22,13 @@ use super::activity::Activity;
 use super::body::respond;
 use super::capacity::{self, Caller, Full, Place};
 use super::shared::{Client, Shared};
-use super::socket::{Stream, WriteLimit};
+use super::socket::{Socket, WriteLimit};
 
 impl Shared {
     /// Serves the whole connection on the application's runtime, so that its requests need no change of thread.
     pub(crate) async fn serve_http1(
         self: Arc<Self>,
-        stream: Box<dyn Stream>,
+        stream: Box<dyn Socket>,
         client: Client,
         place: Place,
     ) -> io::Result<()> {
@@ -55,7 +55,7 @@ impl Shared {
     /// Serves the requests of a connection, one after the other.
     pub(crate) async fn converse(
         self: &Arc<Self>,
-        stream: Box<dyn Stream>,
+        stream: Box<dyn Socket>,
         client: &Client,
         place: &Place,
     ) -> io::Result<()> {

@@ -27,7 +27,7 @@ use super::local::TokenOffer;
 use super::peers::PeerRoute;
 use super::port_runtime::{self, PortRuntime};
 use super::shared::{Client, ServerAddress, ServerTls, Shared};
-use super::socket::{self, Stream};
+use super::socket::{self, Socket};
 use super::trusted::WhileTrusted;
 
 /// Serves an axum [`Router`]. The module `raft_admin::http` has an example.
@@ -43,9 +43,9 @@ pub struct HttpServer {
 /// The rest of a connection after its protocol is known.
 enum Next {
     Close,
-    Http1(Box<dyn Stream>, Box<Client>),
+    Http1(Box<dyn Socket>, Box<Client>),
     #[cfg(feature = "http2")]
-    Http2(Box<dyn Stream>, Box<Client>),
+    Http2(Box<dyn Socket>, Box<Client>),
 }
 
 /// The first byte of a TLS record that begins a handshake.

@@ -9,6 +9,9 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
+use tokio_rustls::server::TlsStream;
+
+use crate::trusted::WhileTrusted;
 
 /// The interval of the probes that find out whether a silent machine still exists, and their number.
 const PROBE_EVERY: Duration = Duration::from_secs(10);
@@ -20,6 +23,34 @@ pub(crate) const GONE_AFTER: Duration = PROBE_EVERY.saturating_mul(PROBES);
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+/// The server's end of a connection.
+pub(crate) trait Socket: Stream {
+    #[cfg_attr(
+        not(feature = "http2"),
+        expect(dead_code, reason = "only HTTP/2 closes in stages")
+    )]
+    fn tcp(&self) -> Option<&TcpStream>;
+}
+
+impl Socket for TcpStream {
+    fn tcp(&self) -> Option<&TcpStream> {
+        Some(self)
+    }
+}
+
+impl Socket for WhileTrusted<TlsStream<TcpStream>> {
+    fn tcp(&self) -> Option<&TcpStream> {
+        Some(self.get_ref().get_ref().0)
+    }
+}
+
+#[cfg(test)]
+impl Socket for tokio::io::DuplexStream {
+    fn tcp(&self) -> Option<&TcpStream> {
+        None
+    }
+}
 
 /// Sends at once, and ends the connection soon if the other machine is gone without a word. The system would
 /// wait for a quarter of an hour.
@@ -46,14 +77,14 @@ pub(crate) fn prepare(stream: &TcpStream, unread_timeout: Duration) -> io::Resul
 
 /// A stream whose writes fail if the other end has taken nothing for a time.
 pub(crate) struct WriteLimit {
-    stream: Box<dyn Stream>,
+    pub(crate) stream: Box<dyn Socket>,
     within: Duration,
     /// Set while a write waits.
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
 impl WriteLimit {
-    pub(crate) fn new(stream: Box<dyn Stream>, within: Duration) -> Self {
+    pub(crate) fn new(stream: Box<dyn Socket>, within: Duration) -> Self {
         Self {
             stream,
             within,
@@ -64,7 +95,7 @@ impl WriteLimit {
     fn write<T>(
         &mut self,
         context: &mut Context<'_>,
-        write: impl FnOnce(Pin<&mut Box<dyn Stream>>, &mut Context<'_>) -> Poll<io::Result<T>>,
+        write: impl FnOnce(Pin<&mut Box<dyn Socket>>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         let written = write(Pin::new(&mut self.stream), context);
         if written.is_ready() {

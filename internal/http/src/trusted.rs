@@ -20,6 +20,10 @@ impl<S: Unpin> WhileTrusted<S> {
         Self { stream, distrusted }
     }
 
+    pub(crate) fn get_ref(&self) -> &S {
+        &self.stream
+    }
+
     fn stream(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut S>> {
         if self.distrusted.is_terminated() || self.distrusted.poll_unpin(context).is_ready() {
             let text = "the certificate of the other end has expired or is no longer trusted";

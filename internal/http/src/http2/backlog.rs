@@ -116,8 +116,6 @@ fn next_permit(permits: &Arc<Semaphore>) -> BoxFuture<'static, Permit> {
 
 #[cfg(test)]
 mod tests {
-    use std::task::{Context, Waker};
-
     use tokio::time::advance;
 
     use super::*;
@@ -135,9 +133,7 @@ mod tests {
         }
 
         fn may_read(&self) -> bool {
-            self.turns.begin_unless_paused();
-            let context = Context::from_waker(Waker::noop());
-            self.turns.poll_room(&context).is_ready()
+            self.turns.is_next_due() || self.turns.room().is_some()
         }
 
         /// Reads one turn. `is_rejected` is `None` if that has no request.

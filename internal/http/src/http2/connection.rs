@@ -2,9 +2,6 @@
 //!
 //! A request needs a place within `connections_max`, as it does with HTTP/1.1. One at a time borrows that of its connection, and
 //! each further one takes its own. A connection on which a peer has proved its identity needs none.
-//!
-//! A connection closes in stages (RFC 9112, section 9.6): GOAWAY, the last responses, the end of its output, and then the client's own
-//! close. The system may hold megabytes for a slow client, and would drop them if a window update met a closed socket.
 
 use std::convert::Infallible;
 use std::future::{pending, poll_fn, ready};
@@ -26,17 +23,17 @@ use tokio::time::{Instant, sleep};
 
 use super::backlog::Backlog;
 use super::batching::{AfterHandlers, serve_together};
+use super::closing::linger;
 use super::exchange::{self, Exchange, NOTICE_WITHIN};
 use super::held::HeldRejections;
 use super::send::Reply;
-use super::traffic::Traffic;
 use super::turns::Turns;
 use super::wire::{InTurns, Wire};
 use crate::capacity::{self, Caller, FIRST_REQUEST_WITHIN, Place};
 use crate::limits::HttpLimits;
 use crate::peers::{Answer, PeerProof};
 use crate::shared::{Client, Shared};
-use crate::socket::Stream;
+use crate::socket::Socket;
 
 /// The calls of the transport on one connection whose callers have not proved their identity yet.
 const UNPROVEN_CALLS_MAX: usize = 32;
@@ -83,7 +80,7 @@ enum Due {
 
 pub(crate) async fn serve(
     server: &Arc<Shared>,
-    stream: Box<dyn Stream>,
+    stream: Box<dyn Socket>,
     client: Client,
     place: Place,
 ) -> io::Result<()> {
@@ -119,22 +116,19 @@ pub(crate) async fn serve(
     };
     connection.run(&mut wire).await.map_err(io::Error::other)?;
 
-    let traffic = Arc::clone(&wire.traffic);
-    let flushed = connection.wait_for_client(&traffic, flush(wire)).await;
-    if flushed.transpose().map_err(io::Error::other)?.is_some() {
-        connection
-            .wait_for_client(&traffic, stream.discard_rest())
-            .await;
-    }
-    Ok(())
-}
+    // Nobody can get their responses any more.
+    connection.requests.abort_all();
+    connection.calls.abort_all();
 
-/// Runs the connection until the client has acknowledged the GOAWAY, and `h2` has ended its output.
-async fn flush(mut wire: Wire<'_>) -> Result<(), h2::Error> {
-    while let Some((_, mut reply)) = wire.accept(None).await? {
-        reply.send_reset(Reason::REFUSED_STREAM);
-    }
-    Ok(())
+    let finished = connection.unless_given_up(wire.finish()).await;
+    let Some(()) = finished.transpose().map_err(io::Error::other)? else {
+        return Ok(());
+    };
+
+    let heard_at = stream.heard_at.max(connection.idle_since);
+    let mut socket = stream.into_socket();
+    let closed = linger(&mut *socket, heard_at, connection.limits.unread_timeout.0);
+    connection.unless_given_up(closed).await.unwrap_or(Ok(()))
 }
 
 impl Connection<'_> {
@@ -263,15 +257,7 @@ impl Connection<'_> {
     }
 
     /// Runs a stage of the closing while the last responses may still be on their way. `None` if the client is given up.
-    async fn wait_for_client<T>(
-        &mut self,
-        traffic: &Traffic,
-        stage: impl Future<Output = T>,
-    ) -> Option<T> {
-        // Nobody can get their responses any more.
-        self.requests.abort_all();
-        self.calls.abort_all();
-
+    async fn unless_given_up<T>(&mut self, stage: impl Future<Output = T>) -> Option<T> {
         let gives_way = async {
             match &self.place {
                 // It has had no response.
@@ -286,7 +272,6 @@ impl Connection<'_> {
             done = stage => Some(done),
             never = &mut self.maintenance => match never {},
             () = gives_way => None,
-            () = traffic.silence(self.idle_since, self.limits.unread_timeout.0) => None,
         }
     }
 

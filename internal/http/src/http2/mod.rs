@@ -4,6 +4,7 @@
 
 mod backlog;
 mod batching;
+mod closing;
 mod connection;
 mod exchange;
 mod held;
@@ -12,7 +13,6 @@ mod receive;
 mod send;
 #[cfg(test)]
 mod tests;
-mod traffic;
 mod turns;
 mod wire;
 

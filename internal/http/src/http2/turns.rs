@@ -1,74 +1,163 @@
 //! Limits how much of a connection is read at a time. `h2` owns the socket, so the connection and the socket share this.
+//!
+//! `h2` queues a reset for each invalid frame, and goes on reading while it cannot write. So a client that does not read could fill the
+//! memory. Therefore a connection that is far ahead of its output gets no further turn.
 
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::task::{Context, Poll};
+use parking_lot::Mutex;
 
-/// A turn ends with the read that passes this many bytes.
+/// A turn ends with the read that passes this many bytes or frames. A tiny frame can cost as much time as a whole request.
 const TURN_BYTES: usize = 64 << 10;
+const TURN_FRAMES: usize = 100;
+/// The bytes that one read takes beyond the frame that has begun. They may be all tiny frames.
+const READ_BYTES: usize = 2 << 10;
+/// The frames that are read while output waits. Frames count and not bytes, so that an upload goes on beside a slow download.
+const READ_AHEAD_FRAMES: usize = 4096;
+/// The bytes before a client's first frame (RFC 9113, section 3.4).
+const PREFACE_BYTES: usize = 24;
+/// The rest of a frame's header, after the three bytes of its length (RFC 9113, section 4.1).
+const FIELD_BYTES: usize = 6;
 
 /// Only the connection's task uses it.
-pub(super) struct Turns {
-    /// The bytes that the current turn may still read.
-    left: AtomicUsize,
-    /// Whether a turn begins only by [`Self::begin`].
-    is_paused: AtomicBool,
-    is_drained: AtomicBool,
+pub(super) struct Turns(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    bytes_left: usize,
+    frames_left: usize,
+    /// Whether a turn begins only by [`Turns::begin`].
+    is_paused: bool,
+    is_drained: bool,
+    is_output_blocked: bool,
+    /// The frames that were read since all output was last written.
+    read_ahead: usize,
+    /// The bytes before the next frame, and what has arrived of that frame's length.
+    rest_of_frame: usize,
+    length: Vec<u8>,
 }
 
 impl Turns {
     pub(super) fn new() -> Self {
-        Self {
-            left: AtomicUsize::new(TURN_BYTES),
-            is_paused: AtomicBool::new(false),
-            is_drained: AtomicBool::new(false),
-        }
+        Self(Mutex::new(State {
+            bytes_left: TURN_BYTES,
+            frames_left: TURN_FRAMES,
+            rest_of_frame: PREFACE_BYTES,
+            ..State::default()
+        }))
     }
 
     /// Ends the turn, and begins no further one by itself. Responses are still written.
     pub(super) fn pause(&self) {
-        self.is_paused.store(true, Relaxed);
-        self.left.store(0, Relaxed);
+        let mut state = self.0.lock();
+        state.is_paused = true;
+        state.bytes_left = 0;
     }
 
     pub(super) fn resume(&self) {
-        self.is_paused.store(false, Relaxed);
+        self.0.lock().is_paused = false;
     }
 
+    /// Begins a turn of a paused connection. Only bytes count, because many cancellations in a row would leave it without a request.
     pub(super) fn begin(&self, bytes: usize) {
-        self.left.store(bytes, Relaxed);
-    }
-
-    pub(super) fn begin_unless_paused(&self) {
-        if !self.is_paused.load(Relaxed) {
-            self.begin(TURN_BYTES);
+        let mut state = self.0.lock();
+        if state.read_ahead < READ_AHEAD_FRAMES {
+            state.bytes_left = bytes;
+            state.frames_left = usize::MAX;
         }
     }
 
-    /// Ready if the turn may read more.
-    pub(super) fn poll_room(&self, context: &Context<'_>) -> Poll<()> {
-        if self.left.load(Relaxed) > 0 {
-            return Poll::Ready(());
-        }
-
-        if !self.is_paused.load(Relaxed) {
-            context.waker().wake_by_ref();
-        }
-        Poll::Pending
+    /// Whether the turn has ended, and the next one may begin.
+    pub(super) fn is_next_due(&self) -> bool {
+        let state = self.0.lock();
+        state.is_over() && !state.is_paused && state.read_ahead < READ_AHEAD_FRAMES
     }
 
-    /// Counts bytes that were read.
-    pub(super) fn count(&self, bytes: usize) {
-        let left = self.left.load(Relaxed).saturating_sub(bytes);
-        self.left.store(left, Relaxed);
+    pub(super) fn begin_next(&self) {
+        let mut state = self.0.lock();
+        state.bytes_left = TURN_BYTES;
+        state.frames_left = TURN_FRAMES;
+    }
+
+    /// The bytes that the next read may take. `None` at the end of a turn.
+    pub(super) fn room(&self) -> Option<usize> {
+        let state = self.0.lock();
+        (!state.is_over()).then_some(state.rest_of_frame + READ_BYTES)
+    }
+
+    pub(super) fn note_read(&self, bytes: &[u8]) {
+        let mut state = self.0.lock();
+        let frames = state.count_frames(bytes);
+        state.bytes_left = state.bytes_left.saturating_sub(bytes.len());
+        state.frames_left = state.frames_left.saturating_sub(frames);
+        state.read_ahead += frames;
+    }
+
+    /// Call it after each poll of `h2`, which writes until it is blocked or has no more output.
+    pub(super) fn end_poll(&self) {
+        let mut state = self.0.lock();
+        if !state.is_output_blocked {
+            state.read_ahead = 0;
+        }
+    }
+
+    pub(super) fn is_output_blocked(&self) -> bool {
+        self.0.lock().is_output_blocked
+    }
+
+    pub(super) fn set_output_blocked(&self, is_blocked: bool) {
+        self.0.lock().is_output_blocked = is_blocked;
     }
 
     /// Whether the latest read has found the socket empty.
     pub(super) fn is_drained(&self) -> bool {
-        self.is_drained.load(Relaxed)
+        self.0.lock().is_drained
     }
 
     pub(super) fn set_drained(&self, is_drained: bool) {
-        self.is_drained.store(is_drained, Relaxed);
+        self.0.lock().is_drained = is_drained;
+    }
+}
+
+impl State {
+    fn is_over(&self) -> bool {
+        self.bytes_left == 0 || self.frames_left == 0
+    }
+
+    /// Moves past these bytes.
+    fn count_frames(&mut self, mut bytes: &[u8]) -> usize {
+        let mut frames = 0;
+        while let Some([byte, rest @ ..]) = bytes.get(self.rest_of_frame..) {
+            bytes = rest;
+            self.rest_of_frame = 0;
+            self.length.push(*byte);
+
+            if let [high, middle, low] = *self.length.as_slice() {
+                let length = u32::from_be_bytes([0, high, middle, low]);
+                self.rest_of_frame = FIELD_BYTES + length as usize;
+                self.length.clear();
+                frames += 1;
+            }
+        }
+        self.rest_of_frame -= bytes.len();
+        frames
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frames_are_counted_however_the_reads_divide_them() {
+        let mut bytes = vec![7; PREFACE_BYTES];
+        for length in [0, 70_000, 1, 0, 256_u32] {
+            bytes.extend(&length.to_be_bytes()[1..]);
+            bytes.extend(vec![7; FIELD_BYTES + length as usize]);
+        }
+
+        for size in [1, 2, 10, bytes.len()] {
+            let turns = Turns::new();
+            bytes.chunks(size).for_each(|part| turns.note_read(part));
+            assert_eq!(turns.0.lock().read_ahead, 5);
+        }
     }
 }

@@ -4,8 +4,8 @@
 //! - The connection's window. It is as large as possible, so only each stream's own window holds its sender back.
 //! - The budget for small frames that are unread, beyond which `h2` ends the connection. So the connection is read in turns,
 //!   between which the frames are collected.
-//! - The numbers of failed and cancelled streams, beyond which `h2` ends the connection. They are off, because the turns and
-//!   [`Traffic`] bound the memory of such streams.
+//! - The numbers of failed and cancelled streams, beyond which `h2` ends the connection. They are off, because the
+//!   [turns](super::turns) bound the time and the memory that such streams take.
 
 use std::future::poll_fn;
 use std::io;
@@ -18,16 +18,18 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use h2::Reason;
 use h2::server::{Builder, SendResponse};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, BufWriter, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 use tokio::sync::Semaphore;
 use tokio::task::coop::has_budget_remaining;
+use tokio::task::yield_now;
+use tokio::time::Instant;
 
 use super::receive::request_of;
-use super::traffic::Traffic;
 use super::turns::Turns;
 use crate::limits::HttpLimits;
-use crate::socket::{Stream, WriteLimit};
+use crate::socket::{Socket, WriteLimit};
 
 /// The bytes of one request that may wait for its handler. Each request has a place, so `connections_max` bounds their sum.
 const STREAM_WINDOW: u32 = 1 << 20;
@@ -46,7 +48,6 @@ const STREAMS_MIN: usize = 100;
 pub(super) struct Wire<'a> {
     pub(super) frames: h2::server::Connection<&'a mut InTurns, Bytes>,
     pub(super) turns: Arc<Turns>,
-    pub(super) traffic: Arc<Traffic>,
     /// One for each request whose body is still arriving.
     collectors: FuturesUnordered<BoxFuture<'static, ()>>,
     rejections: Arc<Semaphore>,
@@ -57,9 +58,9 @@ pub(super) struct Wire<'a> {
 /// It offers no vectored writes, with which `h2` makes a system call for each body of 256 bytes or more. Without them, `h2`
 /// collects those below 1 KiB.
 pub(super) struct InTurns {
-    stream: WriteLimit,
+    stream: BufWriter<WriteLimit>,
     turns: Arc<Turns>,
-    traffic: Arc<Traffic>,
+    pub(super) heard_at: Instant,
 }
 
 type Accepted = Result<Option<(Request, SendResponse<Bytes>)>, h2::Error>;
@@ -71,7 +72,6 @@ impl<'a> Wire<'a> {
         rejections: Arc<Semaphore>,
     ) -> Result<Self, h2::Error> {
         let turns = Arc::clone(&stream.turns);
-        let traffic = Arc::clone(&stream.traffic);
 
         let streams_max = limits.connections_max.max(STREAMS_MIN);
         let frames = Builder::new()
@@ -90,7 +90,6 @@ impl<'a> Wire<'a> {
         Ok(Self {
             frames,
             turns,
-            traffic,
             collectors: FuturesUnordered::new(),
             rejections,
         })
@@ -98,19 +97,53 @@ impl<'a> Wire<'a> {
 
     /// Runs the connection until its next request. `None` at its end. A `waker` takes the place of the task's own.
     pub(super) async fn accept(&mut self, waker: Option<&Waker>) -> Accepted {
-        poll_fn(|own| self.poll_accept(&mut Context::from_waker(waker.unwrap_or(own.waker()))))
-            .await
+        loop {
+            let turn = poll_fn(|own| {
+                match self.poll_accept(&mut Context::from_waker(waker.unwrap_or(own.waker()))) {
+                    // Only now does each stream have its collector.
+                    Poll::Pending if self.turns.is_next_due() => Poll::Ready(None),
+                    polled => polled.map(Some),
+                }
+            });
+            if let Some(accepted) = turn.await {
+                return accepted;
+            }
+
+            // The runtime must look at the other sockets. `h2` wakes its own task for a reset, which cuts the first wait short.
+            yield_now().await;
+            yield_now().await;
+            self.turns.begin_next();
+        }
+    }
+
+    /// Writes the rest of the output, and then the last GOAWAY. An idle client may never acknowledge the first one.
+    pub(super) async fn finish(mut self) -> Result<(), h2::Error> {
+        let turns = Arc::clone(&self.turns);
+        let mut is_written = false;
+        loop {
+            // The socket wakes the task for `accept`.
+            let written = poll_fn(|_| match turns.is_output_blocked() {
+                true => Poll::Pending,
+                false => Poll::Ready(()),
+            });
+            tokio::select! {
+                biased;
+                accepted = self.accept(None) => match accepted? {
+                    Some((_, mut reply)) => reply.send_reset(Reason::REFUSED_STREAM),
+                    None => return Ok(()),
+                },
+                () = written, if !is_written => {
+                    is_written = true;
+                    self.frames.abrupt_shutdown(Reason::NO_ERROR);
+                }
+            }
+        }
     }
 
     fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<Accepted> {
         let accepted = self.frames.poll_accept(context);
-        self.traffic.end_poll(context);
+        self.turns.end_poll();
         while let Poll::Ready(Some(())) = self.collectors.poll_next_unpin(context) {}
-
-        // Until then, there are streams without a collector.
-        if accepted.is_pending() {
-            self.turns.begin_unless_paused();
-        }
 
         let Some((request, reply)) = ready!(accepted).transpose()? else {
             return Poll::Ready(Ok(None));
@@ -125,21 +158,17 @@ impl<'a> Wire<'a> {
 }
 
 impl InTurns {
-    pub(super) fn new(stream: Box<dyn Stream>, limits: &HttpLimits) -> Self {
-        let stream = BufWriter::with_capacity(WRITE_BUFFER_BYTES, stream);
+    pub(super) fn new(stream: Box<dyn Socket>, limits: &HttpLimits) -> Self {
+        let stream = WriteLimit::new(stream, limits.unread_timeout.0);
         Self {
-            stream: WriteLimit::new(Box::new(stream), limits.unread_timeout.0),
+            stream: BufWriter::with_capacity(WRITE_BUFFER_BYTES, stream),
             turns: Arc::new(Turns::new()),
-            traffic: Arc::new(Traffic::new()),
+            heard_at: Instant::now(),
         }
     }
 
-    /// Drops what the client sends until it closes the connection.
-    pub(super) async fn discard_rest(&mut self) {
-        let mut buffer = vec![0; 4096];
-        while let Ok(length @ 1..) = self.stream.read(&mut buffer).await {
-            self.traffic.note_read(buffer.split_at(length).0);
-        }
+    pub(super) fn into_socket(self) -> Box<dyn Socket> {
+        self.stream.into_inner().stream
     }
 }
 
@@ -149,19 +178,22 @@ impl AsyncRead for InTurns {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        ready!(self.traffic.poll_room());
-        ready!(self.turns.poll_room(context));
+        // `Wire::accept` or the backlog begins the next turn.
+        let Some(room) = self.turns.room() else {
+            return Poll::Pending;
+        };
 
-        let before = buffer.filled().len();
-        let polled = Pin::new(&mut self.stream).poll_read(context, buffer);
+        let mut part = ReadBuf::new(buffer.initialize_unfilled_to(room.min(buffer.remaining())));
+        let polled = Pin::new(&mut self.stream).poll_read(context, &mut part);
         // A task that has used up its budget gets `Pending` from a full socket too.
         self.turns
             .set_drained(polled.is_pending() && has_budget_remaining());
         ready!(polled)?;
 
-        let (_, read) = buffer.filled().split_at(before);
-        self.turns.count(read.len());
-        self.traffic.note_read(read);
+        self.turns.note_read(part.filled());
+        self.heard_at = Instant::now();
+        let length = part.filled().len();
+        buffer.advance(length);
         Poll::Ready(Ok(()))
     }
 }
@@ -173,15 +205,18 @@ impl AsyncWrite for InTurns {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.traffic.note_write(written)
+        self.turns.set_output_blocked(written.is_pending());
+        written
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let flushed = Pin::new(&mut self.stream).poll_flush(context);
-        self.traffic.note_write(flushed)
+        self.turns.set_output_blocked(flushed.is_pending());
+        flushed
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+    /// The socket is [closed](super::closing) after `h2` has ended.
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_flush(context)
     }
 }

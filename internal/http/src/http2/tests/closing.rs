@@ -44,7 +44,7 @@ async fn a_stop_or_a_full_server_cuts_no_response_to_a_slow_client() {
 
         let ping = client.next_of(PING).await;
         client.send(&frame(PING, 1, 0, &ping.payload)).await;
-        while client.next().await.is_some() {}
+        client.next_of(GOAWAY).await;
 
         // The end of the output may be far ahead of what a client has read.
         sleep(unread_timeout() / 2).await;
@@ -58,13 +58,65 @@ async fn a_stop_or_a_full_server_cuts_no_response_to_a_slow_client() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_closing_connection_waits_for_a_silent_client_until_the_unread_timeout() {
+async fn a_closing_connection_waits_for_a_silent_client_until_the_unread_timeout_while_output_is_unsent()
+ {
     let client = begin_download().await;
     let answered_at = Instant::now();
     client.server.stopping.send_replace(true);
 
     client.served.await.unwrap().unwrap();
     assert_eq!(answered_at.elapsed(), unread_timeout());
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn an_idle_client_that_does_not_read_its_socket_holds_up_no_stop() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    let server = super::Server::start(|_| ()).await;
+    let mut client = tokio::net::TcpStream::connect(server.address)
+        .await
+        .unwrap();
+    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    let settings = frame(super::frames::SETTINGS, 0, 0, &[]);
+    let head = request(1, b"\x02\x04HEAD\x86\x04\x06/large");
+    let frames = [preface, settings, head].concat();
+    client.write_all(&frames).await.unwrap();
+    client.read_u8().await.unwrap();
+
+    drop(server.stop);
+    let stopped = timeout(super::DEADLINE, server.served).await;
+    stopped.unwrap().unwrap();
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_socket_stays_open_for_a_silent_client_exactly_while_output_is_unsent() {
+    use tokio::io::AsyncReadExt as _;
+    use tokio::net::{TcpListener, TcpStream};
+
+    use crate::http2::closing::linger;
+    use crate::http2::exchange::NOTICE_WITHIN;
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let mut client = TcpStream::connect(address).await.unwrap();
+    let (mut socket, _) = listener.accept().await.unwrap();
+
+    socket.writable().await.unwrap();
+    let mut written = 0;
+    while let Ok(length) = socket.try_write(&[0; 4096]) {
+        written += length;
+    }
+
+    let closed = linger(&mut socket, Instant::now(), super::HOUR.0);
+    let mut closed = std::pin::pin!(closed);
+    assert!(timeout(2 * NOTICE_WITHIN, &mut closed).await.is_err());
+
+    let mut rest = Vec::new();
+    let both = async { tokio::try_join!(closed, client.read_to_end(&mut rest)) };
+    timeout(super::DEADLINE, both).await.unwrap().unwrap();
+    assert_eq!(rest.len(), written);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,15 +1,43 @@
 //! Streams that fail, on a connection that a proxy may share among many clients.
 
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use tokio::io::AsyncWriteExt as _;
+use tokio::task::coop::unconstrained;
+use tokio::task::yield_now;
 use tokio::time::timeout;
 
-use super::frames::{FrameClient, GET, HEADERS, RESET, frame, request};
+use super::frames::{FrameClient, GET, HEADERS, PING, RESET, frame, request};
 
 /// HTTP/2 forbids this header.
 fn malformed(stream: u32) -> Vec<u8> {
     request(stream, &[GET, b"\x00\x0aconnection\x05close"].concat())
+}
+
+fn cancelled(stream: u32) -> Vec<u8> {
+    let reset = frame(RESET, 0, stream, &8_u32.to_be_bytes());
+    [request(stream, GET), reset].concat()
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_connections_are_served_between_a_few_failed_requests() {
+    for failed in [malformed, cancelled] {
+        let mut client = FrameClient::start().await;
+        let requests = Vec::from_iter((1..4_000).step_by(2).flat_map(failed));
+        client.send(&requests).await;
+        client.send(&frame(PING, 0, 0, &[0; 8])).await;
+
+        // A task that yields goes on when the runtime has looked at the sockets.
+        let mut looks = 0;
+        let mut answer = pin!(unconstrained(client.next_of(PING)));
+        while answer.as_mut().now_or_never().is_none() {
+            yield_now().await;
+            looks += 1;
+        }
+        assert!(looks >= 10, "{looks}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -27,11 +55,7 @@ async fn malformed_requests_do_not_end_their_connection() {
 #[tokio::test(start_paused = true)]
 async fn cancelled_requests_do_not_end_their_connection() {
     let mut client = FrameClient::start().await;
-    let mut frames = Vec::new();
-    for stream in (1..4_000).step_by(2) {
-        frames.extend(request(stream, GET));
-        frames.extend(frame(RESET, 0, stream, &8_u32.to_be_bytes()));
-    }
+    let frames = Vec::from_iter((1..4_000).step_by(2).flat_map(cancelled));
     client.send(&frames).await;
 
     client.send(&request(4_001, GET)).await;
