@@ -283,9 +283,7 @@ fn reject_if_used<F: Format>(directory: &Path, paths: &Paths) -> Result<(), Stor
         return Ok(());
     };
     let detail = match exists(&paths.main)? {
-        true => format!(
-            "its folder is empty, as if its disk were new or not mounted, but {trace} exists"
-        ),
+        true => format!("its folder is empty, but {trace} exists"),
         false => format!("it is missing, but {trace} exists"),
     };
     Err(StoreError::damaged(

@@ -94,6 +94,12 @@ pub struct NewState {
     directory: Temporary,
 }
 
+/// Whether a state machine has opened `path` as its [`StateDirectory`].
+pub(crate) fn is_state_directory(path: &Path) -> bool {
+    let has = |name| path.join(name).exists();
+    has("lock") && (has(ACTIVE) || has(FIRST_STATE))
+}
+
 impl StateDirectory {
     /// Opens the directory, and creates it if it is missing. Removes what a crash has left unfinished.
     ///

@@ -68,7 +68,7 @@ struct Marker {
 /// The number of times that stores in one directory may be rebuilt.
 const TIMES_MAX: usize = 3;
 /// The name of the marker.
-const MARKER: &str = "beginning-anew";
+pub(super) const MARKER: &str = "beginning-anew";
 /// The directory of snapshots, in every store on files.
 const SNAPSHOTS: &str = "snapshots";
 /// The first bytes of the marker's file. The last character is the version.

@@ -18,7 +18,7 @@ use raft_core::store::{
 use raft_storage_common::{Paths, exists, mark_as_host};
 
 use super::frames::Restatement;
-use super::rewrite::{Rewrite, rename, replace};
+use super::rewrite::{Rewrite, finish_replacing, rename, set_aside};
 use super::snapshot_files::{ROOT, directory_of};
 use crate::config::WalConfig;
 use crate::directory::snapshots_of;
@@ -92,7 +92,8 @@ pub(super) fn adopt(
     mark_as_host(directory)?;
     move_snapshots(directory, paths, moves)?;
     remove_directory(&replaced(paths))?;
-    replace(&main, &replaced(paths))
+    set_aside(&main, &replaced(paths))?;
+    finish_replacing(paths, lock)
 }
 
 /// The key under which each group with data is in the old log. [`crate::open`] uses key zero for any group, so the identity

@@ -39,8 +39,8 @@ use crate::writer::Writer;
 ///
 /// # Errors
 /// [`StoreError::InUse`] if another process has the directory open, [`StoreError::Damaged`] if a file in it has changed or is
-/// missing, [`StoreError::Misuse`] if it holds a different kind of store, two lone nodes of the same group, or a link
-/// whose target is missing, [`StoreError::Moved`] or [`StoreError::Unfinished`] for a lone node's stores whose
+/// missing, [`StoreError::Misuse`] if it holds a different kind of store, two lone nodes of the same group, a link
+/// whose target is missing, or an empty log folder whose disk may not be mounted, [`StoreError::Moved`] or [`StoreError::Unfinished`] for a lone node's stores whose
 /// data was moved away or did not arrive completely, [`StoreError::Io`].
 pub fn open_host(
     directory: impl AsRef<Path>,
@@ -84,9 +84,7 @@ fn open(
     if may_rebuild && let Some(error) = damage.take() {
         rebuild(directory, &paths.main, found, &error.to_string(), config)
             .inspect_err(|_| abandon(&paths.main))?;
-        if read_watermark(&paths).is_err_and(|error| error.is_damage()) {
-            Watermark::create(&paths.watermark, &lock)?;
-        }
+        finish_replacing(&paths, &lock)?;
         (found, damage) = verify(&paths)?;
     }
 
@@ -131,7 +129,7 @@ fn prepare(directory: &Path, config: &WalConfig) -> Result<(Paths, DirectoryLock
         true => lock_host_directory(directory)?,
         false => Segments.prepare(directory)?.1,
     };
-    finish_replacing(&paths.main)?;
+    finish_replacing(&paths, &lock)?;
     let is_marked = is_of_host(directory)?;
     if newest_head(&paths.main)?.map_or(!is_marked, |head| !head.is_host) {
         settle_newest_segment(&paths.main)?;
@@ -190,7 +188,7 @@ pub(super) fn read(paths: &Paths) -> Result<(Replayed, Option<StoreError>), Stor
     Ok((found, damage))
 }
 
-fn read_watermark(paths: &Paths) -> Result<WatermarkRecord, StoreError> {
+pub(super) fn read_watermark(paths: &Paths) -> Result<WatermarkRecord, StoreError> {
     if exists(&paths.watermark)? {
         return WatermarkRecord::read(&paths.watermark);
     }

@@ -6,21 +6,19 @@ use std::sync::Arc;
 
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogId, LogIndex};
-use raft_core::internal::stores::{holds_data, with_salvage};
+use raft_core::internal::stores::with_salvage;
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::{
     DirectoryLock, LogReader, ReadOnlyHostStore, ReadOnlySnapshots, ReadOnlyStores, SnapshotRead,
     SnapshotSink, SnapshotStore, StoreError,
 };
-use raft_storage_common::{
-    Format, Paths, affected_group, by_key, exists, is_of_host, share_with_readers,
-};
+use raft_storage_common::{Format, Paths, affected_group, by_key, is_of_host, share_with_readers};
 
 use super::files::Files;
 use super::group::decode_stable;
 use super::open::{newest_head, read};
 use super::replay::{Losses, replay};
-use super::rewrite::complete;
+use super::rewrite::is_replacing;
 use super::salvage::is_intact;
 use super::snapshot_files::{directory_of, find};
 use super::snapshot_view::SnapshotView;
@@ -57,8 +55,7 @@ pub fn peek_at_host(directory: &Path) -> Result<ReadOnlyHostStore, StoreError> {
 fn open(directory: PathBuf, lock: Option<DirectoryLock>) -> Result<ReadOnlyHostStore, StoreError> {
     let paths = Paths::new::<Segments>(&directory);
 
-    let is_replacing = !holds_data(&paths.main)? && exists(&complete(&paths.main))?;
-    if is_replacing || newest_head(&paths.main)?.is_some_and(|head| !head.is_host) {
+    if is_replacing(&paths.main)? || newest_head(&paths.main)?.is_some_and(|head| !head.is_host) {
         return Err(StoreError::Misuse {
             place: paths.place(),
             detail: "an adoption or a rebuild was interrupted: start the host, which completes it"

@@ -18,7 +18,7 @@ use super::files::Files;
 use super::frames::{Restatement, decode_snapshot};
 use super::group::decode_stable;
 use super::replay::Replayed;
-use super::rewrite::{Rewrite, replace};
+use super::rewrite::{Rewrite, set_aside};
 use super::salvage::is_intact;
 use super::snapshot_files::{SnapshotFiles, directory_of};
 use crate::config::WalConfig;
@@ -32,7 +32,8 @@ struct Rebuild<'a> {
     reason: &'a str,
 }
 
-/// Rebuilds the log `main` in `directory`. `found.commits` is not below the watermark.
+/// Rebuilds the log `main` in `directory`, up to the point where the new one waits for its place.
+/// `found.commits` is not below the watermark.
 pub(super) fn rebuild(
     directory: &Path,
     main: &Path,
@@ -75,7 +76,7 @@ pub(super) fn rebuild(
     drop(old);
     found.losses.greatest.prepare_aside(&aside, reason)?;
     copy_watermark(directory, &aside)?;
-    replace(
+    set_aside(
         &new.finish()?,
         &aside.join(main.file_name().unwrap_or_default()),
     )?;

@@ -3,7 +3,7 @@
 //! | crash | files found | the next start |
 //! |---|---|---|
 //! | before the current log is moved away | `raft.wal`, and `raft.wal.new` in any state | begins again |
-//! | between the two renames | only `raft.wal.new`, which is complete | renames it |
+//! | between the two renames | only `raft.wal.new`, which is complete | replaces a corrupt watermark, and renames it |
 //!
 //! If `raft.wal` is on a disk of its own, these folders are in its `raft-disk`.
 
@@ -16,10 +16,11 @@ use std::path::{Path, PathBuf};
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogIndex};
 use raft_core::internal::stores::{beside, holds_data, move_folder, remove_directory};
-use raft_core::store::{StoreError, create_directory, publish};
-use raft_storage_common::exists;
+use raft_core::store::{DirectoryLock, StoreError, Watermark, create_directory, publish};
+use raft_storage_common::{Paths, exists};
 
 use super::frames::{CommitStart, Frames};
+use super::open::read_watermark;
 use crate::config::WalConfig;
 use crate::writer::{Writer, create_with};
 
@@ -110,7 +111,7 @@ fn unfinished(main: &Path) -> PathBuf {
 }
 
 /// The new log, once it is complete.
-pub(super) fn complete(main: &Path) -> PathBuf {
+fn complete(main: &Path) -> PathBuf {
     beside(main, "raft.wal.new")
 }
 
@@ -125,20 +126,30 @@ pub(super) fn abandon(main: &Path) {
     }
 }
 
-/// Moves the log `main` to `aside`, and the finished new log into its place.
-pub(super) fn replace(main: &Path, aside: &Path) -> Result<(), StoreError> {
-    if holds_data(main)? {
-        rename(main, aside)?;
-    }
-    finish_replacing(main)
-}
-
-/// Completes a [`replace`] that was interrupted, if there is one.
-pub(super) fn finish_replacing(main: &Path) -> Result<(), StoreError> {
-    match !holds_data(main)? && exists(&complete(main))? {
-        true => rename(&complete(main), main),
+/// Moves the log `main` to `aside`. [`finish_replacing`] comes next.
+pub(super) fn set_aside(main: &Path, aside: &Path) -> Result<(), StoreError> {
+    match holds_data(main)? {
+        true => rename(main, aside),
         false => Ok(()),
     }
+}
+
+/// Whether the current log is gone, and a complete one waits for its place.
+pub(super) fn is_replacing(main: &Path) -> Result<bool, StoreError> {
+    Ok(!holds_data(main)? && exists(&complete(main))?)
+}
+
+/// Puts the new log in its place, if it [waits for that](is_replacing).
+pub(super) fn finish_replacing(paths: &Paths, lock: &DirectoryLock) -> Result<(), StoreError> {
+    if !is_replacing(&paths.main)? {
+        return Ok(());
+    }
+
+    // Any earlier, a crash would make the old log look intact. Any later, it would make the new one look corrupt.
+    if read_watermark(paths).is_err_and(|error| error.is_damage()) {
+        Watermark::create(&paths.watermark, lock)?;
+    }
+    rename(&complete(&paths.main), &paths.main)
 }
 
 /// Renames durably, and creates the directory around `to`.

@@ -16,7 +16,7 @@ use raft_core::internal::stores::{
     LOST_RECORD, former_incarnations, name_for_damaged, unless_corrupt, without_remedy,
 };
 use raft_core::internal::stores::{
-    discard_staged, move_folder, remove_directory, stage_on_own_disk,
+    discard_staged, holds_data, is_pinned, move_folder, remove_directory, stage_on_own_disk,
 };
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
@@ -170,9 +170,9 @@ pub(crate) fn finish<F: Format>(directory: &Path) -> Result<(), StoreError> {
     sync_directory(directory)
 }
 
-/// Moves a file or a directory durably, if it exists.
+/// Moves a file or a directory durably, if it exists. A pinned folder still exists after its move, and is empty.
 fn rename_if_there(from: &Path, to: &Path) -> Result<(), StoreError> {
-    if !exists(from)? {
+    if !exists(from)? || (is_pinned(from) && !holds_data(from)?) {
         return Ok(());
     }
     move_folder(from, to)

@@ -22,7 +22,7 @@ use crate::host::work::Report;
 use crate::node::requests::request::ReplicaKey;
 use crate::node::workers::completion::Completion;
 use crate::store::StoreError;
-use crate::store::support::folders::space::room_in;
+use crate::store::support::folders::space::{fullest_disk, on_other_disks, room_in};
 use crate::store::support::reserve::{refill_and_measure, refill_and_measure_several};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -71,6 +71,7 @@ impl DiskSpace {
         reserve_bytes: u64,
         threads: &Threads,
     ) -> io::Result<Option<Self>> {
+        let watched = data.clone();
         let measure = move || {
             let room = measure_room().ok().flatten();
             let fullest = data.as_deref().and_then(refill_and_measure_several);
@@ -109,6 +110,12 @@ impl DiskSpace {
                     // In this order, no replica seems to have room between two reasons for a lack.
                     for key in lacking.difference(&were_lacking) {
                         tell(*key, true);
+                    }
+                    if is_full
+                        && !was_full
+                        && let Some(data) = &watched
+                    {
+                        name_fullest_disk(data);
                     }
                     if is_full != was_full {
                         // If the event loop has ended, this thread ends as well.
@@ -165,6 +172,19 @@ impl DiskSpace {
     /// The free space for snapshots at the last measurement, in bytes.
     pub(super) fn snapshot_room(&self) -> Option<u64> {
         known(&self.snapshot_room)
+    }
+}
+
+/// Tells the operator where to free space, if the data directory has several disks.
+fn name_fullest_disk(data: &Path) {
+    if !on_other_disks(data).is_empty()
+        && let Some((free, folder)) = fullest_disk(data)
+    {
+        let (free_mib, folder) = (free >> 20, folder.display());
+        tracing::warn!(
+            free_mib,
+            "the fullest of the node's disks is that of {folder}"
+        );
     }
 }
 

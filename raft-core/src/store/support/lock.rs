@@ -6,22 +6,24 @@ use std::path::Path;
 
 use super::directory_format;
 use super::folders::moves::finish_moves;
+use super::folders::owner::{claim_log, lock_folders};
 use crate::store::StoreError;
 
 /// Exclusive ownership of a directory, against other processes and other stores of this process. The system
 /// releases it when the value is dropped or the process dies.
 #[derive(Debug)]
 pub struct DirectoryLock {
-    file: Option<File>,
+    /// The lock file, and the folders that have their own disks.
+    files: Vec<File>,
 }
 
 impl DirectoryLock {
-    /// Takes the directory by locking the file `lock` in it.
+    /// Takes the directory by locking the file `lock` in it, and the folders of a store that are links or mount points.
     ///
     /// # Errors
     /// [`StoreError::InUse`] if it has an owner, [`StoreError::Io`] if the file cannot be locked.
     /// [`StoreError::Format`] if a later build has recorded a format that this one cannot read; nothing is
-    /// written then.
+    /// written then. [`StoreError::Misuse`] if its log is a link to that of a different data directory.
     pub fn acquire(directory: &Path) -> Result<Self, StoreError> {
         directory_format::check(directory, false)?;
         Self::take(directory)
@@ -29,7 +31,7 @@ impl DirectoryLock {
 
     /// A lock of nothing, for a directory within one that is locked.
     pub(crate) fn inherited() -> Self {
-        Self { file: None }
+        Self { files: Vec::new() }
     }
 
     fn take(directory: &Path) -> Result<Self, StoreError> {
@@ -44,7 +46,10 @@ impl DirectoryLock {
             .map_err(StoreError::io(&place, "open the lock"))?;
         match file.try_lock() {
             Ok(()) => {
-                let lock = Self { file: Some(file) };
+                let mut lock = Self { files: vec![file] };
+                lock_folders(directory, File::try_lock, &mut lock.files)?;
+                claim_log(directory)?;
+
                 // No owner may see half of a folder's content.
                 finish_moves(directory)?;
                 Ok(lock)
@@ -71,12 +76,16 @@ impl DirectoryLock {
         let place = path.display().to_string();
         let file = match File::open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(Self { file: None });
+                return Ok(Self { files: Vec::new() });
             }
             opened => opened.map_err(StoreError::io(&place, "open the lock"))?,
         };
         match file.try_lock_shared() {
-            Ok(()) => Ok(Self { file: Some(file) }),
+            Ok(()) => {
+                let mut lock = Self { files: vec![file] };
+                lock_folders(directory, File::try_lock_shared, &mut lock.files)?;
+                Ok(lock)
+            }
             Err(TryLockError::WouldBlock) => Err(StoreError::InUse {
                 place: directory.display().to_string(),
             }),
@@ -107,8 +116,11 @@ impl Drop for DirectoryLock {
     /// The lock is released explicitly, because closing the file is not enough: a child process that
     /// another thread is just starting shares the open file until it runs its own program.
     fn drop(&mut self) {
-        if let Some(Err(error)) = self.file.as_ref().map(File::unlock) {
-            tracing::debug!(%error, "the lock ends with its file");
+        // The lock file comes last, so that the next owner finds the folders free.
+        for file in self.files.iter().rev() {
+            if let Err(error) = file.unlock() {
+                tracing::debug!(%error, "the lock ends with its file");
+            }
         }
     }
 }

@@ -6,6 +6,7 @@
 use std::path::Path;
 
 use super::directory::reject_dangling_link;
+use super::folders::unmounted::reject_unmounted;
 use super::folders::{content_of, holds_data};
 use super::paths::{exists, names_in, place};
 use crate::store::StoreError;
@@ -60,8 +61,8 @@ pub fn reject_other_store(directory: &Path, own: &str) -> Result<(), StoreError>
     Ok(())
 }
 
-/// As [`reject_other_store`], and also rejects a store that is [not one of this project's](has_foreign_store). Only for a
-/// store that records its format as soon as it has locked the directory.
+/// As [`reject_other_store`], and also rejects a store that is [not one of this project's](has_foreign_store), and an empty
+/// folder `own` whose disk may not be mounted. Only for a store that records its format as soon as it has locked the directory.
 ///
 /// # Errors
 /// As [`reject_other_store`].
@@ -71,7 +72,7 @@ pub fn reject_any_other_store(directory: &Path, own: &str) -> Result<(), StoreEr
     if has_foreign_store(directory)? && !exists(&directory.join(own))? {
         return Err(holds(directory, "a different kind of store"));
     }
-    Ok(())
+    reject_unmounted(directory, own)
 }
 
 /// Whether a store without a format file has locked the directory, and has left files there. Without a lock, the files are

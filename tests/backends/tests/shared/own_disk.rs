@@ -8,6 +8,7 @@ use raft_conformance::{directory, entries_after, store_snapshot};
 use raft_core::FormerIncarnations;
 use raft_core::config::Config;
 use raft_core::id::{ChainLink, GroupId};
+use raft_core::internal::stores::{beside, move_folder, names_in};
 use raft_core::membership::Membership;
 use raft_core::memory::Network;
 use raft_core::node::{Node, ProposeError};
@@ -17,7 +18,7 @@ use tempfile::TempDir;
 use super::files::{contents, remove};
 use super::rebuild::remembered;
 use super::rejoin::{Book, soon};
-use super::used::{append, assert_corrupt, identity};
+use super::used::{append, assert_corrupt, assert_in_use, identity};
 use crate::store::{MAIN, open, open_host_or_rebuild, open_or_rebuild, open_read_only};
 
 /// A new data directory, as an operator has prepared it.
@@ -188,7 +189,7 @@ fn a_rebuild_sets_files_aside_on_their_own_disks() {
 }
 
 #[test]
-fn an_empty_log_in_a_used_data_directory_is_a_loss() {
+fn a_new_file_system_for_the_log_of_a_used_data_directory_is_a_loss() {
     for kind in KINDS
         .into_iter()
         .filter(|_| folders().any(|name| name == MAIN))
@@ -197,7 +198,7 @@ fn an_empty_log_in_a_used_data_directory_is_a_loss() {
         lone.write_lone();
         lone.replace_disk_of_log();
 
-        assert_corrupt(lone.path(), "not mounted");
+        assert_corrupt(lone.path(), "its folder is empty");
         assert!(remembered(&open_or_rebuild(lone.path()).expect("rebuild")).unknown);
         lone.assert_in_place();
 
@@ -210,6 +211,132 @@ fn an_empty_log_in_a_used_data_directory_is_a_loss() {
         assert!(hosted.path().join("damaged-1/lost-groups").exists());
         hosted.assert_in_place();
     }
+}
+
+#[test]
+fn an_unmounted_log_stops_the_start_and_changes_nothing() {
+    let kinds = KINDS.into_iter().filter(|_| MAIN != "raft.redb");
+    for (kind, is_host) in kinds.flat_map(|kind| [(kind, false), (kind, true)]) {
+        let prepared = Prepared::new(kind);
+        prepared.write_lone();
+        if is_host {
+            prepared.adopt();
+        }
+        let start = || match is_host {
+            true => open_host_or_rebuild(prepared.path()).map(drop),
+            false => open_or_rebuild(prepared.path()).map(drop),
+        };
+        let (log, disk) = (prepared.disk(MAIN), prepared.disk("unmounted"));
+        let unmount = || fs::rename(&log, &disk).and_then(|()| fs::create_dir(&log));
+
+        unmount().expect("unmount");
+        let names = names_in(prepared.path()).expect("list");
+        for started in [
+            start(),
+            crate::store::rebuild(prepared.path(), "rot").map(drop),
+        ] {
+            let error = started.expect_err("rejected");
+            assert!(matches!(error, StoreError::Misuse { .. }), "{error}");
+            assert!(error.to_string().contains("mount its disk"), "{error}");
+        }
+        assert_eq!(names_in(prepared.path()).expect("list"), names);
+
+        // This rename needs the folder to be empty.
+        fs::rename(&disk, &log).expect("mount");
+        start().expect("start");
+        assert!(!prepared.path().join("damaged-1").exists());
+
+        // The error's advice for a lost disk.
+        unmount().expect("unmount");
+        fs::create_dir(log.join("raft-disk")).expect("create");
+        start().expect("rebuild");
+        assert!(prepared.path().join("damaged-1").exists());
+    }
+}
+
+#[test]
+fn a_copy_with_the_links_of_the_original_does_not_write_to_its_log() {
+    if MAIN == "raft.redb" {
+        return;
+    }
+    let prepared = Prepared::new(Kind::Link);
+    prepared.write_lone();
+    let place = directory();
+    let copy_with = |options: &str| {
+        let copy = place.path().join(options);
+        let mut command = std::process::Command::new("cp");
+        let status = command.arg(options).args([prepared.path(), &copy]).status();
+        assert!(status.expect("run cp").success());
+        copy
+    };
+    let (shallow, whole) = (copy_with("-R"), copy_with("-RL"));
+
+    let error = open_or_rebuild(&shallow).expect_err("rejected");
+    assert!(error.to_string().contains("cp -RL"), "{error}");
+
+    let _running = open(prepared.path()).expect("open");
+    assert_in_use(open_or_rebuild(&shallow));
+    assert_whole(&open(&whole).expect("open the copy"));
+}
+
+#[test]
+fn a_host_completes_its_rebuild_after_a_kill_between_any_two_moves() {
+    for kind in KINDS {
+        for moves in 0.. {
+            let prepared = Prepared::new(kind);
+            prepared.write_lone();
+            prepared.adopt();
+            fs::write(prepared.path().join("floor"), "my notes").expect("write");
+
+            let all = match MAIN {
+                "raft.wal" => undo_moves_of_wal(&prepared),
+                _ => undo_moves_of_database(&prepared),
+            };
+            let Some(done) = all.get(..moves) else {
+                break;
+            };
+            for (from, to) in done {
+                move_folder(from, to).expect("move");
+            }
+
+            let mut host = open_host_or_rebuild(prepared.path()).expect("complete the rebuild");
+            host.open(GROUP).expect("open");
+            assert!(!contents(&prepared.path().join("damaged-1").join(MAIN)).is_empty());
+            assert!(!prepared.path().join("damaged-2").exists(), "{moves}");
+            prepared.assert_in_place();
+        }
+    }
+}
+
+/// Leaves a rebuild whose new log is complete, and whose old one is set aside. The watermark is still corrupt.
+fn undo_moves_of_wal(prepared: &Prepared) -> Vec<(PathBuf, PathBuf)> {
+    drop(open_host_or_rebuild(prepared.path()).expect("rebuild"));
+
+    let log = prepared.path().join(MAIN);
+    move_folder(&log, &beside(&log, "raft.wal.new")).expect("move");
+    fs::write(prepared.path().join("floor"), "my notes").expect("write");
+    Vec::new()
+}
+
+/// Leaves a rebuild whose new store is complete, and returns the moves that remain.
+fn undo_moves_of_database(prepared: &Prepared) -> Vec<(PathBuf, PathBuf)> {
+    let path = |name: &str| prepared.path().join(name);
+    let (old, new) = (path("rebuilding/old"), path("rebuilding/new"));
+
+    // A folder cannot be renamed over a link.
+    symlink("nowhere", path("damaged-1")).expect("link");
+    assert!(open_host_or_rebuild(prepared.path()).is_err());
+    fs::remove_file(path("damaged-1")).expect("remove");
+
+    let names = [MAIN, "snapshots", "floor"];
+    for name in names.into_iter().filter(|name| old.join(name).exists()) {
+        move_folder(&old.join(name), &path(name)).expect("move back");
+    }
+
+    let mut moves = names.map(|name| (path(name), old.join(name))).to_vec();
+    moves.push((old, path("damaged-1")));
+    moves.extend(names.map(|name| (new.join(name), path(name))));
+    moves
 }
 
 #[test]

@@ -68,7 +68,7 @@ fn what_is_no_log_is_damage() {
     fs::write(&log, "my notes").expect("write");
     assert_damaged(&used, "raft.wal: the whole log");
     fs::remove_file(&log).expect("remove");
-    fs::create_dir(&log).expect("create");
+    fs::create_dir_all(log.join("raft-disk")).expect("create");
     assert_damaged(&used, "its folder is empty");
     fs::write(log.join("notes"), "my notes").expect("write");
     assert_damaged(&used, "it has no segments");

@@ -9,12 +9,15 @@
 //!   lost+found/
 //!   raft-disk/
 //!     damaged-1/       content that was set aside; the data directory's `damaged-1` has a link to it
+//!     owner            the path of the data directory that uses this log
 //!     reserve/         disk space that is held back for the log
 //!     raft.wal.tmp/    content that is being prepared
 //! ```
 
 pub(crate) mod moves;
+pub(super) mod owner;
 pub(crate) mod space;
+pub(super) mod unmounted;
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};

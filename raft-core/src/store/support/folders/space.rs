@@ -4,23 +4,40 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::{content_of, is_on_different_disk};
+use crate::checkpoint::is_state_directory;
 use crate::store::StoreError;
 use crate::store::support::directory::{file_bytes, free_bytes};
+use crate::store::support::other_store::is_store_folder;
+
+/// The folders for the files of state machines, and for the copies of deleted replicas.
+const NODE_FOLDERS: [&str; 2] = ["states", "set-aside"];
 
 /// The free space on the fullest of the disks of a data directory, in bytes. `None` as for [`free_bytes`].
 pub fn least_free_bytes(data: &Path) -> Option<u64> {
-    let disks = on_other_disks(data).into_iter().chain([data.to_owned()]);
-    // A folder that cannot be measured must not hide the others.
-    disks.filter_map(|path| free_bytes(&path).ok()?).min()
+    fullest_disk(data).map(|(free, _)| free)
 }
 
-/// The folders and linked files of a data directory that are on a different disk, and to which this process may write.
+/// As [`least_free_bytes`], with a folder on that disk.
+pub(crate) fn fullest_disk(data: &Path) -> Option<(u64, PathBuf)> {
+    let disks = on_other_disks(data).into_iter().chain([data.to_owned()]);
+    // A folder that cannot be measured must not hide the others.
+    disks
+        .filter_map(|path| Some((free_bytes(&path).ok()??, path)))
+        .min()
+}
+
+/// The folders of a data directory that are on a different disk, and to which the node itself writes.
 pub(crate) fn on_other_disks(data: &Path) -> Vec<PathBuf> {
-    let names = content_of(data).unwrap_or_default();
-    let paths = names.into_iter().map(|name| data.join(name));
-    paths
-        .filter(|path| is_on_different_disk(path, data) && is_writable(path))
+    let names = content_of(data).unwrap_or_default().into_iter();
+    names
+        .filter(|name| is_written_by_node(data, name))
+        .map(|name| data.join(name))
+        .filter(|path| path.is_dir() && is_on_different_disk(path, data))
         .collect()
+}
+
+fn is_written_by_node(data: &Path, name: &str) -> bool {
+    is_store_folder(name) || NODE_FOLDERS.contains(&name) || is_state_directory(&data.join(name))
 }
 
 /// The free space for new snapshots in the folder `snapshots`, given that on the disk of the data directory.
@@ -79,16 +96,4 @@ fn roots_of(data: &Path) -> Result<Vec<PathBuf>, StoreError> {
     roots.sort();
     roots.dedup_by(|path, outer| path.starts_with(outer));
     Ok(roots)
-}
-
-/// A read-only file system, such as one with certificates, has no free space and needs none.
-fn is_writable(path: &Path) -> bool {
-    #[cfg(target_os = "linux")]
-    {
-        rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok()
-    }
-    #[cfg(not(target_os = "linux"))]
-    {
-        path.exists()
-    }
 }

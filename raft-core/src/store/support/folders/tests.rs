@@ -4,7 +4,9 @@ use tempfile::TempDir;
 
 use super::moves::{finish_moves, move_files, move_folder, set_file_aside};
 use super::space::{least_free_bytes, on_other_disks, stored_bytes};
+use super::unmounted::root_of_mount;
 use super::*;
+use crate::store::DirectoryLock;
 use crate::store::support::reserve::log_reserve_holder;
 
 /// A data directory whose `raft.wal` is a link to a new file system.
@@ -71,7 +73,7 @@ fn half_of_a_move_out_counts_as_all_and_is_completed() {
     linked.write(&["raft.wal/2", "raft.wal/raft-disk/damaged-1.leaving/1"]);
     assert!(!holds_data(&linked.path("raft.wal")).unwrap());
 
-    drop(crate::store::DirectoryLock::acquire(linked.data.path()).unwrap());
+    drop(DirectoryLock::acquire(linked.data.path()).unwrap());
 
     assert!(linked.content("raft.wal").is_empty());
     assert_eq!(linked.content("raft.wal/raft-disk/damaged-1"), ["1", "2"]);
@@ -162,6 +164,74 @@ fn every_disk_is_found_and_that_of_the_log_has_a_reserve() {
     assert_eq!(on_other_disks(data), Vec::from_iter(log.clone()));
     assert_eq!(log_reserve_holder(data), log.map(|log| log.join(OWN)));
     assert!(least_free_bytes(data).is_some());
+}
+
+#[test]
+fn only_the_disks_to_which_the_node_writes_are_watched() {
+    let linked = Linked::new();
+    let data = linked.data.path();
+    linked.write(&[
+        "raft.wal/token",
+        "raft.wal/machine/active",
+        "raft.wal/machine/lock",
+    ]);
+    fs::create_dir(linked.path("raft.wal/other")).unwrap();
+    let links = [
+        ("token", "token"),
+        ("raft.redb", "token"),
+        ("logs", "other"),
+        ("states", "other"),
+        ("db", "machine"),
+    ];
+    for (name, target) in links {
+        symlink(linked.disk.path().join(target), linked.path(name)).unwrap();
+    }
+
+    let mut watched = ["db", "raft.wal", "states"]
+        .map(|name| linked.path(name))
+        .to_vec();
+    watched.retain(|folder| is_on_different_disk(folder, data));
+    assert_eq!(on_other_disks(data), watched);
+}
+
+#[test]
+fn a_linked_folder_is_locked_with_its_data_directory() {
+    let linked = Linked::new();
+    let copy = tempfile::tempdir().unwrap();
+    symlink(linked.disk.path(), copy.path().join("raft.wal")).unwrap();
+    let _running = DirectoryLock::acquire(linked.data.path()).unwrap();
+
+    for lock in [DirectoryLock::acquire, DirectoryLock::share] {
+        let error = lock(copy.path()).unwrap_err();
+        assert!(matches!(error, StoreError::InUse { .. }), "{error}");
+    }
+}
+
+#[test]
+fn a_linked_log_belongs_to_its_data_directory_while_that_links_to_it() {
+    let linked = Linked::new();
+    let copy = tempfile::tempdir().unwrap();
+    symlink(linked.disk.path(), copy.path().join("raft.wal")).unwrap();
+    drop(DirectoryLock::acquire(linked.data.path()).unwrap());
+
+    let error = DirectoryLock::acquire(copy.path()).unwrap_err();
+    assert!(error.to_string().contains("cp -RL"), "{error}");
+    drop(DirectoryLock::acquire(linked.data.path()).unwrap());
+
+    fs::remove_file(linked.path("raft.wal")).unwrap();
+    DirectoryLock::acquire(copy.path()).unwrap();
+}
+
+#[test]
+fn a_whole_file_system_is_told_from_a_bind_mount_of_a_folder() {
+    let mounts = "30 1 8:1 / /new\\040disk rw - xfs /dev/sda1 rw\n\
+                  31 1 8:2 / /log rw - xfs /dev/sda2 rw\n\
+                  32 31 8:3 /mnt/fast /log rw - xfs /dev/sda3 rw\n";
+
+    let roots =
+        ["/new disk", "/log", "/log/within"].map(|point| root_of_mount(mounts, Path::new(point)));
+
+    assert_eq!(roots, [Some("/"), Some("/mnt/fast"), None]);
 }
 
 /// For root the directory is readable, and empty.
