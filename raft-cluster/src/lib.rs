@@ -46,6 +46,7 @@ pub mod api;
 pub mod autopilot;
 #[cfg(feature = "server")]
 mod cluster;
+mod directory_id;
 mod erased;
 mod group_name;
 #[cfg(feature = "server")]

@@ -172,6 +172,9 @@ impl HostShared {
         report.events = self.recent.all();
         if let Some(directory) = &self.directory {
             report.directory = directory.ready_id().map(GroupId::get);
+            if report.directory.is_none() {
+                report.unready_directory = directory.held_id().map(GroupId::get);
+            }
             report.second_cluster = directory.second_cluster();
         }
         Ok(report)

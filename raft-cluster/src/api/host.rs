@@ -45,6 +45,9 @@ pub struct HostReport {
     pub verdict: HostVerdict,
     /// The group id of its cluster directory. `None` unless that is ready.
     pub directory: Option<u64>,
+    /// The group id of its cluster directory, if that is not ready.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unready_directory: Option<u64>,
     /// Describes a second cluster with the same name, if the host is in contact with one.
     pub second_cluster: Option<String>,
     /// The hosts that share a group with this one.

@@ -2,12 +2,12 @@
 
 use raft_core::id::{FoundingId, GroupId};
 
-use super::directory_id::are_related;
 use super::local::Local;
 use super::messages::Hello;
 use super::state::{Phase, was_removed};
 use crate::api::Problem;
 use crate::api::directory::HostState;
+use crate::directory_id::are_related;
 use crate::group_name::may_be_named;
 
 /// The reason why clients must not be sent to this host, with the remedy.

@@ -599,14 +599,17 @@ impl Directory {
         Box::pin(self.restores().step(restore, step))
     }
 
+    /// The id of the directory's own group, if this host has a replica of it.
+    #[doc(hidden)]
+    pub fn held_id(&self) -> Option<GroupId> {
+        self.local.view().directory_id()
+    }
+
     /// The id of the directory's own group, if the directory is ready.
     #[doc(hidden)]
     pub fn ready_id(&self) -> Option<GroupId> {
         let (state, _) = report::condition(&self.local);
-        self.local
-            .view()
-            .directory_id()
-            .filter(|_| state == DirectoryState::Ready)
+        self.held_id().filter(|_| state == DirectoryState::Ready)
     }
 
     /// Whether the cluster is known to have a directory, or to have had one. Then only that can say that a group is absent.

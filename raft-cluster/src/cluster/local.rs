@@ -17,13 +17,13 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use super::contacts::{Contacts, Exclusion};
-use super::directory_id::are_related;
 use super::messages::{Answer, Environment, Hello, Question, Request, Ties};
 use super::options::DirectoryOptions;
 use super::permits::Permits;
 use super::state::{Backlog, Command, LocalCopy, Profile, was_removed};
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, HostRecord, HostState};
+use crate::directory_id::are_related;
 
 pub(super) struct Local {
     pub(super) id: u64,

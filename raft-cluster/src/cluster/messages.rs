@@ -7,10 +7,10 @@ use futures_util::future::BoxFuture;
 use raft_core::id::{FoundingId, GroupId, LogId};
 use serde::{Deserialize, Serialize};
 
-use super::directory_id::are_related;
 use super::state::{Lineage, Profile};
 use crate::api::directory::{GroupRecord, WaitReport};
 use crate::autopilot::dead_hosts::HostObservation;
+use crate::directory_id::are_related;
 
 /// All that the directory needs besides its host and the runtime's clock: the admin API, or the simulation.
 pub trait Environment: Send + Sync + 'static {

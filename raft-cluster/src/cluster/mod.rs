@@ -8,7 +8,6 @@ mod answer;
 mod contacts;
 mod creation;
 mod destruction;
-mod directory_id;
 mod eligibility;
 mod handle;
 mod host_changes;

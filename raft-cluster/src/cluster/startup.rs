@@ -7,9 +7,9 @@ use std::time::Duration;
 use raft_core::host::GroupState;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::directory_id::is_rebuilt;
 use super::local::Local;
 use super::messages::Hello;
+use crate::directory_id::is_rebuilt;
 use crate::erased::boxed;
 
 const WAIT_MAX: Duration = Duration::from_secs(10);

@@ -8,13 +8,13 @@ use raft_core::host::HostStatus;
 use raft_core::internal::cluster::Holding;
 use raft_core::store::{StoreError, publish};
 
-use super::directory_id;
 use super::local::{Local, SLICE};
 use super::readmission::is_superseded;
 use super::report::{condition, scan};
 use super::state::Phase;
 use crate::api::directory::HostState;
 use crate::api::{HostVerdict, Problem};
+use crate::directory_id;
 use crate::erased::spawn_blocking;
 
 /// Adds the facts that only the directory's layer knows.

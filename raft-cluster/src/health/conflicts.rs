@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::strangers::held_directory;
 use crate::api::HostView;
 use crate::api::directory::DirectoryReport;
 use crate::printable;
@@ -13,9 +14,19 @@ pub fn second_cluster(hosts: &[HostView]) -> Option<String> {
         return Some(printable::line(told));
     }
 
+    // A directory that is not ready may be about to merge. It counts only if the operator has named both a stranger and its finder.
+    let mut counted = Vec::from_iter(reports().filter(|report| report.directory.is_some()));
+    for finder in hosts {
+        let is_found = |id| finder.strangers.iter().any(|stranger| stranger.id == id);
+        for stranger in reports().filter(|report| is_found(report.id)) {
+            counted.push(stranger);
+            counted.extend(&finder.report);
+        }
+    }
+
     let mut by_directory = BTreeMap::<u64, BTreeSet<u64>>::new();
-    for report in reports() {
-        if let Some(directory) = report.directory {
+    for report in counted {
+        if let Some(directory) = held_directory(report) {
             by_directory.entry(directory).or_default().insert(report.id);
         }
     }

@@ -6,10 +6,13 @@
 
 use std::collections::BTreeSet;
 
+use raft_core::id::GroupId;
+
 use super::foreign::cluster_of;
 use super::placement::expected_hosts;
 use crate::api::directory::DirectoryReport;
 use crate::api::{HostReport, HostView, NodeReport, NodeView, Stranger};
+use crate::directory_id::are_related;
 use crate::printable;
 
 /// Moves the strangers among `others` into the view of the node that has asked them. `configured` has the URLs that it was given.
@@ -88,13 +91,14 @@ pub fn set_strange_hosts_apart(
     directory: Option<&DirectoryReport>,
     views: &mut Vec<HostView>,
 ) {
-    let Some((own_directory, records)) = own.directory.zip(directory) else {
+    // After a restart, a host does not know the members for a moment.
+    let Some(records) = directory.filter(|records| !records.hosts.is_empty()) else {
         return;
     };
 
     let has_peer = |host: &HostReport, id| host.peers.iter().any(|peer| peer.id == id);
     let is_stranger = |host: &HostReport| {
-        host.directory.is_some_and(|found| found != own_directory)
+        is_of_different_cluster(own, host)
             && expected_hosts(records).all(|record| record.id != host.id)
             && !has_peer(own, host.id)
             && !has_peer(host, own.id)
@@ -112,12 +116,32 @@ pub fn set_strange_hosts_apart(
     }
 }
 
+/// The id of a host's cluster directory, whether or not that is ready.
+pub(super) fn held_directory(host: &HostReport) -> Option<u64> {
+    host.directory.or(host.unready_directory)
+}
+
+fn is_of_different_cluster(own: &HostReport, other: &HostReport) -> bool {
+    let Some((own_id, other_id)) = held_directory(own).zip(held_directory(other)) else {
+        return false;
+    };
+    if own.directory.is_some() && other.directory.is_some() {
+        return own_id != other_id;
+    }
+
+    // A directory that is not ready may be giving way to a greater one, or may be the one that a rebuild has replaced.
+    let may_give_way = own.directory.is_none() && own_id < other_id;
+    !may_give_way && !are_related(GroupId::new(own_id), GroupId::new(other_id))
+}
+
 /// One warning for each stranger, however many nodes have found it. `noun` is "node" or "host".
+///
+/// A stranger takes the members for strangers too, so the warning must not choose a side.
 pub(super) fn warnings<'a>(noun: &str, found: impl Iterator<Item = &'a Stranger>) -> Vec<String> {
     let warning = |stranger: &Stranger| {
         format!(
-            "warning: {noun} {} ({}) is not a member, and runs a different cluster of the same name: keep clients away from it, \
-             and stop it or give its cluster a different name",
+            "warning: {noun} {} ({}) is not a member, and belongs to a different cluster of the same name: check which \
+             cluster has your data before you stop either. Then keep clients away from the wrong one, and stop or rename it",
             stranger.id,
             printable::line(&stranger.url)
         )
@@ -134,6 +158,8 @@ mod tests {
     use crate::api::PeerReport;
     use crate::api::directory::{HostRecord, HostState};
     use crate::api::samples::{follower, leader, leader_with};
+    use crate::directory_id::{first, successor};
+    use crate::health::conflicts::second_cluster;
     use crate::health::{ClusterReport, HealthState};
 
     fn view(report: NodeReport, bootstrap_id: Option<&str>) -> NodeView {
@@ -194,6 +220,7 @@ mod tests {
         assert_eq!(health.state, HealthState::Healthy, "{health}");
         assert_eq!(health.troubles.len(), 1, "{health}");
         assert!(health.troubles[0].starts_with("warning: node 4 (http://node-4) is not a member"));
+        assert!(health.troubles[0].contains("check which cluster has your data before you stop"));
 
         views.extend(survey(alone(4), &[]).nodes);
         let health = ClusterReport::new(views).health;
@@ -265,5 +292,66 @@ mod tests {
         let strangers = views[0].strangers.iter().map(|stranger| stranger.id);
         assert_eq!(Vec::from_iter(strangers), [3, 6]);
         assert_eq!(views.len(), 5);
+    }
+
+    fn ready(id: u64, directory: GroupId) -> HostReport {
+        HostReport {
+            id,
+            directory: Some(directory.get()),
+            ..HostReport::default()
+        }
+    }
+
+    fn unready(id: u64, directory: GroupId) -> HostReport {
+        HostReport {
+            id,
+            unready_directory: Some(directory.get()),
+            ..HostReport::default()
+        }
+    }
+
+    /// The answer of the host `own`, which is the only member of its cluster.
+    fn survey_hosts(own: &HostReport, other: &HostReport) -> Vec<HostView> {
+        let records = DirectoryReport {
+            hosts: vec![HostRecord::active(own.id, "", 100)],
+            ..DirectoryReport::default()
+        };
+        let mut views = Vec::from([own, other].map(|report| HostView {
+            id: report.id,
+            report: Some(report.clone()),
+            ..HostView::default()
+        }));
+
+        set_strange_hosts_apart(own, Some(&records), &mut views);
+        views
+    }
+
+    #[test]
+    fn a_host_stays_a_stranger_while_a_directory_is_not_ready() {
+        let (older, younger) = (first(1_800_000_000, 1), first(1_900_000_000, 4));
+        let stranger = unready(4, younger);
+
+        for member in [ready(1, older), unready(1, older)] {
+            let mut views = survey_hosts(&member, &stranger);
+            assert_eq!((views.len(), views[0].strangers.len()), (1, 1));
+            assert_eq!(second_cluster(&views), None);
+
+            views.extend(survey_hosts(&stranger, &member));
+            assert!(second_cluster(&views).is_some());
+        }
+    }
+
+    #[test]
+    fn a_directory_that_gives_way_or_was_rebuilt_makes_no_stranger() {
+        let (older, younger) = (first(1_800_000_000, 1), first(1_900_000_000, 4));
+        let rebuilt = successor(older, 1_900_000_000, 1);
+
+        for (own, other) in [
+            (unready(4, younger), ready(1, older)),
+            (ready(1, rebuilt), unready(4, older)),
+        ] {
+            let views = survey_hosts(&own, &other);
+            assert_eq!((views.len(), second_cluster(&views)), (2, None));
+        }
     }
 }

@@ -3,7 +3,7 @@
 use raft_core::Membership;
 use raft_core::id::GroupId;
 
-use crate::common::address;
+use crate::common::{address, until};
 use crate::site::Site;
 
 #[tokio::test]
@@ -151,6 +151,17 @@ async fn a_group_is_not_called_absent_without_the_cluster_directory() {
     site.host(1).erase(GroupId::new(directory)).await.unwrap();
     site.comes_to("status", 1, "hosts rebuild").await;
     assert_eq!(site.admin(1).absence(unknown).await.status(), 503);
+}
+
+#[tokio::test]
+async fn a_host_tells_its_cluster_although_its_directory_is_not_ready() {
+    let mut site = Site::in_zones(&["", "", ""]).await;
+    let directory = site.directory().report().await.group.unwrap();
+    site.stop(&[2, 3]).await;
+
+    let report = async || site.get(1, "/host").await.1;
+    let host = until(report, |host| host["directory"].is_null()).await;
+    assert_eq!(host["unready_directory"], directory);
 }
 
 #[tokio::test]

@@ -16,12 +16,12 @@ use super::task::{Round, Task};
 use crate::api::Problem;
 use crate::api::directory::{HostRecord, HostState};
 use crate::cluster::contacts::{DiskRecord, Exclusion};
-use crate::cluster::directory_id::{self, are_related};
 use crate::cluster::local::{
     ANSWER_WITHIN, AWAITS_OPERATOR, Current, Inbox, Inboxes, Local, invalid, rejected,
 };
 use crate::cluster::messages::{Answer, Hello, Question};
 use crate::cluster::state::{Command, HostChange};
+use crate::directory_id::{self, are_related};
 use crate::erased::join_all;
 
 /// The pause between greetings doubles between these bounds.

@@ -20,34 +20,34 @@ const AGE_MASK: u64 = 0xffff_ffff << HOST_BITS;
 
 /// The ids that mark a tombstone, which has no label, as that of a directory. A program may use any id for its own groups, so the
 /// range is narrow, and leaves out the round number at its start.
-pub(super) const OF_TOMBSTONES: Range<GroupId> =
+pub(crate) const OF_TOMBSTONES: Range<GroupId> =
     GroupId::new(FIRST_ID + (1 << 32))..GroupId::new(FIRST_ID + 32 * GENERATION);
 
 /// The id for a new cluster. `date` is in seconds since 1970.
-pub(super) fn first(date: u64, host: u64) -> GroupId {
+pub(crate) fn first(date: u64, host: u64) -> GroupId {
     let age = u64::from(u32::MAX).saturating_sub(date);
     GroupId::new(FIRST_ID | age << HOST_BITS | short_hash(host))
 }
 
 /// The id of the directory that replaces `former`.
-pub(super) fn successor(former: GroupId, date: u64, host: u64) -> GroupId {
+pub(crate) fn successor(former: GroupId, date: u64, host: u64) -> GroupId {
     let next = former.get().saturating_add(GENERATION) >> HOST_BITS << HOST_BITS;
     // A host that has lost its disk may rebuild the same directory twice.
     GroupId::new(next | short_hash(mix(host) ^ date))
 }
 
 /// Whether both directories go back to the same bootstrap.
-pub(super) fn are_related(one: GroupId, other: GroupId) -> bool {
+pub(crate) fn are_related(one: GroupId, other: GroupId) -> bool {
     one == other || (is_rebuilt(one.max(other)) && one.get() & AGE_MASK == other.get() & AGE_MASK)
 }
 
 /// The time of the cluster's bootstrap, in seconds since 1970.
-pub(super) fn date_of(id: GroupId) -> u64 {
+pub(crate) fn date_of(id: GroupId) -> u64 {
     let age = (id.get() & AGE_MASK) >> HOST_BITS;
     u64::from(u32::MAX) - age
 }
 
-pub(super) fn is_rebuilt(id: GroupId) -> bool {
+pub(crate) fn is_rebuilt(id: GroupId) -> bool {
     id.get() >= FIRST_ID + GENERATION
 }
 
