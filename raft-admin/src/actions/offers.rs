@@ -36,6 +36,7 @@ enum Action {
     Found,
     Add,
     Abort,
+    Restore,
     Lead,
     Drain,
     Resume,
@@ -73,6 +74,10 @@ pub(crate) fn offers(cluster: &ClusterReport, kind: GroupKind) -> Vec<Offer> {
         // Joint consensus cannot be aborted.
         Some(_) if leader.voter_sets.len() == 1 => offers.push(Offer::new(Action::Abort, None)),
         None | Some(_) => {}
+    }
+
+    if verdict.commits(&[]) {
+        offers.push(Offer::new(Action::Restore, None));
     }
 
     for member in &leader.members {
@@ -213,11 +218,19 @@ mod tests {
     }
 
     #[test]
+    fn a_restore_is_not_offered_without_a_quorum() {
+        let cut_off = leader([9_000, 9_000]);
+
+        assert!(!offered(&cut_off, GroupKind::Lone, None).contains(&Restore));
+        assert_eq!(offered(&follower(1), GroupKind::Pinned, None), []);
+    }
+
+    #[test]
     fn the_members_of_a_placed_group_are_not_offered_for_change() {
         let first = leader([0, 0]);
 
-        assert_eq!(offered(&first, GroupKind::Pinned, None), [Add]);
-        assert_eq!(offered(&first, GroupKind::Placed, None), []);
+        assert_eq!(offered(&first, GroupKind::Pinned, None), [Add, Restore]);
+        assert_eq!(offered(&first, GroupKind::Placed, None), [Restore]);
         assert_eq!(
             offered(&first, GroupKind::Placed, Some(2)),
             [Configure, Compact, Prioritize, Lead, Drain, Move]

@@ -5,6 +5,7 @@ use raft_core::membership::Priority;
 use crate::api::{
     ChangeRequest, Changed, Drained, NewMember, Rebalanced, SettingsChanged, Transferred,
 };
+use crate::group_ref::GroupRef;
 
 pub(crate) const BOOTSTRAPPED: &str = "the group is bootstrapped. When others have joined, add `join` to this node's configuration \
      too: it then cannot begin a second group on a new disk";
@@ -54,7 +55,12 @@ pub(crate) fn drain_of(id: u64) -> ChangeRequest {
     }
 }
 
-pub(crate) fn node_drained(id: u64, former: Priority) -> String {
+/// `group` is `None` for a lone node.
+pub(crate) fn node_drained(id: u64, former: Priority, group: Option<GroupRef>) -> String {
+    let flag = group
+        .map(|group| format!(" --group {group}"))
+        .unwrap_or_default();
+
     // After an earlier drain, the former priority is not known any more.
     let undo = match former {
         Priority::LEAST => format!(
@@ -63,7 +69,7 @@ pub(crate) fn node_drained(id: u64, former: Priority) -> String {
         ),
         former => format!("To undo this: priority {id} {former}"),
     };
-    format!("node {id} leads only if no other node can. {undo}")
+    format!("node {id} leads only if no other node can. {undo}{flag}")
 }
 
 pub(crate) fn transferred(done: &Transferred) -> String {

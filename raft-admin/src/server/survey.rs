@@ -13,6 +13,7 @@ use super::replica::Api;
 use super::state::BackupMeter;
 use super::urls::Location;
 use crate::api::{ConditionKind, NodeCondition, NodeView, now};
+use crate::cluster::Directory;
 use crate::erased::join_all;
 use crate::health::{ClusterReport, set_strangers_apart};
 
@@ -30,6 +31,9 @@ pub(super) async fn own_view(api: &Api) -> NodeView {
     };
     let group = api.node.identity().group;
     let meter = api.lone().map(|admin| admin.backups.borrow().clone());
+    // A directory that is not ready moves nothing.
+    let is_placing =
+        |directory: &Directory| directory.places(group) && directory.ready_id().is_some();
 
     let mut view = NodeView {
         id,
@@ -41,6 +45,7 @@ pub(super) async fn own_view(api: &Api) -> NodeView {
             .map(|admin| admin.recent.all())
             .unwrap_or_default(),
         group: api.lone().is_none().then_some(group.get()),
+        is_placed: api.directory.as_ref().is_some_and(is_placing),
         conditions: conditions(api, status.as_ref().ok()),
         cluster_name: api.cluster_name.clone(),
         version: Some(api.version.clone()),

@@ -2,7 +2,7 @@
 
 use raft_test_support::cluster_test;
 
-use crate::common::says;
+use crate::common::{says, until};
 use crate::site::Site;
 
 #[cluster_test(host = "only hosts place groups")]
@@ -25,6 +25,10 @@ async fn the_members_of_a_placed_group_change_only_after_it_is_pinned() {
     ] {
         says(&run(words).await, 1, "`raftctl pin --groups acme`");
     }
+    let rejection = run("remove 3").await;
+    says(&rejection, 1, "the members of group acme, and");
+    says(&rejection, 1, "`raftctl place` undoes");
+
     says(&run("priority 3 7").await, 0, "node 3 has priority 7");
 
     let members = format!("/groups/{}/members", acme.id);
@@ -33,4 +37,25 @@ async fn the_members_of_a_placed_group_change_only_after_it_is_pinned() {
 
     says(&site.raftctl(1, "pin --groups acme").await, 0, "pinned");
     says(&run("remove 3").await, 0, "is removed from this group");
+}
+
+#[cluster_test(host = "only hosts place groups")]
+async fn the_advice_for_a_placed_group_names_commands_that_work_for_it() {
+    let mut site = Site::in_zones(&["", "", ""]).await;
+    let directory = site.admin(1).directory().unwrap();
+    let acme = directory.get_or_create("acme").await.unwrap();
+
+    let undo = "priority 3 100 --group acme";
+    site.await_output(1, "drain 3 --group acme", 0, undo).await;
+    let members = format!("/groups/{}/members", acme.id);
+    let drain = async || {
+        site.post(1, &members, r#"{"set_priority": [[3, 0]]}"#)
+            .await
+            .1
+    };
+    until(drain, |response| response.to_string().contains(undo)).await;
+
+    site.stop(&[3]).await;
+    site.await_output(1, "status --group acme", 0, "raftctl hosts remove 3")
+        .await;
 }

@@ -187,6 +187,9 @@ pub struct NodeView {
     pub events: Vec<EventReport>,
     /// The group of a replica on a host. `None` for a lone node, and if nothing is known about the node.
     pub group: Option<u64>,
+    /// Whether the cluster chooses the group's members now, and so rejects a manual change.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_placed: bool,
     /// The node's lasting problems.
     pub conditions: Vec<NodeCondition>,
     /// As [`NodeReport::restore`].

@@ -107,6 +107,7 @@ fn trouble_of(
     view: Option<&NodeView>,
     verdict: &Verdict<'_>,
     group_flag: &str,
+    is_placed: bool,
 ) -> Option<String> {
     let (id, address) = (member.id, &member.address);
     if let Some(unmigrated) = verdict.unmigrated(id) {
@@ -126,6 +127,9 @@ fn trouble_of(
             "it is running, so check its connection to the leader"
         }
         Fault::Silent(_) if !may_change => "start it",
+        Fault::Silent(_) if is_placed => {
+            &format!("start it, or remove its host (raftctl hosts remove {id})")
+        }
         Fault::Silent(_) if member.voter => {
             &format!("start it, or replace it (raftctl replace {id} NEW ADDRESS{group_flag})")
         }
@@ -270,9 +274,13 @@ impl Health {
 
         let group = nodes.iter().find_map(|node| node.group);
         let group_flag = group_flag(group);
+        // The leader is the one that would reject a change.
+        let is_placed = nodes
+            .iter()
+            .any(|node| node.id == leader.id && node.is_placed);
         let of_members = leader.members.iter().filter_map(|member| {
             let view = nodes.iter().find(|node| node.id == member.id);
-            trouble_of(member, view, &verdict, &group_flag)
+            trouble_of(member, view, &verdict, &group_flag, is_placed)
         });
         let stall = leader.stall().map(printable::line).into_iter();
         let mut troubles: Vec<String> = stall
@@ -667,6 +675,21 @@ mod tests {
         assert_eq!(health.state, HealthState::Unavailable);
         assert_eq!(unready.err().as_ref(), health.troubles.first());
         assert!(health.troubles[1].ends_with("start it"), "{health}");
+    }
+
+    #[test]
+    fn a_silent_member_of_a_placed_group_is_removed_with_its_host() {
+        for is_voter in [true, false] {
+            let mut leads = leader([0, 9_000]);
+            leads.members[2].voter = is_voter;
+            leads.voter_sets[0].retain(|id| is_voter || *id != 3);
+            let mut nodes = views_without_third(&[leads, follower(2)]);
+            nodes[0].is_placed = true;
+
+            let health = Health::of(&nodes);
+            let remedy = "start it, or remove its host (raftctl hosts remove 3)";
+            assert!(health.troubles[0].ends_with(remedy), "{health}");
+        }
     }
 
     #[test]

@@ -110,7 +110,8 @@ pub(super) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure>
         text = results::transferred(&session.command("/transfer", &to).await?) + "\n";
     }
 
-    text += &results::node_drained(id, Priority::new(member.priority));
+    let group = session.group.map(|group| session.names.of(group));
+    text += &results::node_drained(id, Priority::new(member.priority), group);
     session.tell(&changed, &text)?;
 
     let verdict = stop_verdict(session, id, SETTLES_WITHIN).await?;

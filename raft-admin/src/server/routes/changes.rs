@@ -13,12 +13,13 @@ use raft_core::node::TransferLeadershipError;
 use super::forward::{Hops, route_of};
 use super::loss::check_removal;
 use super::parameters::{ACCEPT_LOSS, invalid, is_set};
-use super::placement::check_lasts;
+use super::placement::{HostedGroup, check_lasts};
 use crate::actions::{Told, results};
 use crate::api::{
     ChangeRequest, Changed, NodeReport, Problem, SettingValues, SettingsChanged, TransferRequest,
     Transferred, with_values,
 };
+use crate::group_ref::GroupRef;
 use crate::server::replica::Api;
 
 pub(super) async fn members(
@@ -29,6 +30,7 @@ pub(super) async fn members(
 ) -> Result<Response, Problem> {
     let accepts_loss = is_set(&uri, ACCEPT_LOSS)?;
     check_abort(&request)?;
+    let group = HostedGroup::of(&api).await.map(|group| group.reference);
 
     let node = &api.node;
     let own = node.id();
@@ -85,13 +87,17 @@ pub(super) async fn members(
     let at = changed?;
     let (index, term) = (at.index.get(), at.term.get());
     let result = Changed { index, term };
-    let message = drain_message(&asked, &report)
+    let message = drain_message(&asked, &report, group)
         .unwrap_or_else(|| results::changed(&asked, api.lone().is_none(), &result));
     Ok(Json(Told { result, message }).into_response())
 }
 
 /// `None` unless the change only drains a member. `before` has its former priority.
-fn drain_message(change: &ChangeRequest, before: &NodeReport) -> Option<String> {
+fn drain_message(
+    change: &ChangeRequest,
+    before: &NodeReport,
+    group: Option<GroupRef>,
+) -> Option<String> {
     let (id, _) = *change.set_priority.first()?;
     let member = before.members.iter().find(|member| member.id == id)?;
 
@@ -99,7 +105,7 @@ fn drain_message(change: &ChangeRequest, before: &NodeReport) -> Option<String> 
         unchanged_since: change.unchanged_since,
         ..results::drain_of(id)
     };
-    (*change == drain).then(|| results::node_drained(id, Priority::new(member.priority)))
+    (*change == drain).then(|| results::node_drained(id, Priority::new(member.priority), group))
 }
 
 /// An abort would ignore every other part of the change.

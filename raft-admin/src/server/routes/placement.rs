@@ -6,13 +6,15 @@ use serde::Serialize;
 use crate::actions::offers::GroupKind;
 use crate::api::{ChangeRequest, NodeReport, Problem};
 use crate::cluster::{GroupRecord, HostRecord, target};
-use crate::group_ref::Candidate;
+use crate::group_ref::{Candidate, GroupRef};
 use crate::server::replica::Api;
 
 /// The group of a host, in the response to `GET /cluster`.
 #[derive(Serialize)]
 pub(super) struct HostedGroup {
     pub(super) label: String,
+    #[serde(skip)]
+    pub(super) reference: GroupRef,
     is_placed: bool,
     /// Says who chooses the members, for people.
     message: String,
@@ -25,18 +27,20 @@ impl HostedGroup {
         let summary = api.replicas.host()?.group(id).await.ok().flatten();
         let label = summary.map(|summary| summary.info.label.to_string());
         let label = label.unwrap_or_default();
+        let reference = Candidate::new(id.get(), &label).reference();
 
         let directory = api.directory.as_ref();
         let is_placed = directory.is_some_and(|directory| directory.places(id));
         let message = match is_placed {
             true => format!(
                 "the group is placed: the cluster chooses its members. {}",
-                advice(Candidate::new(id.get(), &label))
+                advice(&reference)
             ),
             false => "the group is pinned: its members stay until you change them".to_owned(),
         };
         Some(Self {
             label,
+            reference,
             is_placed,
             message,
         })
@@ -77,11 +81,11 @@ pub(super) async fn check_lasts(
         return Ok(());
     };
 
-    let group = Candidate::new(record.id, &record.label);
+    let group = Candidate::new(record.id, &record.label).reference();
     let text = format!(
-        "nothing was done: the cluster chooses the members of {group}, and would undo this change. {}. To move all replicas off a host, use \
+        "nothing was done: the cluster chooses the members of group {group}, and would undo this change. {}. To move all replicas off a host, use \
          `raftctl hosts remove`",
-        advice(group)
+        advice(&group)
     );
     Err(Problem::new(StatusCode::CONFLICT, "refused", &text))
 }
@@ -113,9 +117,8 @@ fn is_undone(
         || joining.iter().any(|id| !target.contains(id))
 }
 
-fn advice(group: Candidate<'_>) -> String {
+fn advice(group: &GroupRef) -> String {
     format!(
-        "To choose them yourself, first run `raftctl pin --groups {}`",
-        group.reference()
+        "To choose them yourself, first run `raftctl pin --groups {group}`, which `raftctl place` undoes"
     )
 }

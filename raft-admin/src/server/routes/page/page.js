@@ -44,7 +44,7 @@ function show(cluster) {
   showMembers(nodes, leader);
   showEvents(nodes);
   follow(cluster);
-  for (const action of ["found", "add", "abort"]) $(action).hidden = !offerOf(action, null);
+  for (const action of ["found", "add", "abort", "restore"]) $(action).hidden = !offerOf(action, null);
   $("change").hidden = !report?.changing_to;
   fill($("goal"), report?.changing_to ? `The membership is changing to ${report.changing_to}.` : "");
   $("token").hidden = !token.get();
