@@ -9,6 +9,7 @@
 //!
 //! There is no clock and no I/O here, so the simulator runs the same code as the background task.
 
+use raft_core::address::AddressHost;
 use raft_core::membership::Priority;
 
 use crate::api::{ChangeRequest, MemberReport, NewMember, NodeReport, NodeView};
@@ -74,6 +75,11 @@ pub fn request(
             // An operator may have made this node a spare in the meantime.
             request.unchanged_since = Some(own.membership_at);
         }
+        None if AddressHost::of(address).is_ok_and(AddressHost::is_wildcard) => {
+            return Err(format!(
+                "others cannot reach this node at {address}: set `advertise` in [raft.network], or use `raftctl add {id} HOST:PORT`"
+            ));
+        }
         None => {
             request.add_learners.push(new);
             request.set_priority.push((id, JOINING));
@@ -112,4 +118,21 @@ fn is_marked(report: &NodeReport, id: u64) -> bool {
 
 fn member(report: &NodeReport, id: u64) -> Option<&MemberReport> {
     report.members.iter().find(|member| member.id == id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::samples::{leader, views};
+
+    #[test]
+    fn a_node_that_listens_at_a_wildcard_is_told_to_advertise_an_address() {
+        let own = NodeReport {
+            id: 4,
+            ..NodeReport::default()
+        };
+
+        let error = request(&own, "0.0.0.0:7004", &views(&[leader([0, 0])])).unwrap_err();
+        assert!(error.contains("`advertise`"), "{error}");
+    }
 }

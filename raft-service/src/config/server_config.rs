@@ -416,7 +416,7 @@ pub(crate) fn is_of_this_machine(address: &Address) -> bool {
 }
 
 /// Whether a server listens there on all addresses of its machine.
-fn is_wildcard(address: &Address) -> bool {
+pub(super) fn is_wildcard(address: &Address) -> bool {
     address.host().is_some_and(AddressHost::is_wildcard)
 }
 

@@ -7,14 +7,14 @@ use std::path::Path;
 use raft_admin::backup::BackupConfig;
 use raft_admin::cluster::PlacementConfig;
 use raft_admin::failure::{Failure, OrFail};
-use raft_backends::{Address, BackendConfig, TomlDocument, TomlError, TransportName};
+use raft_backends::{Address, BackendConfig, StoreConfig, TomlDocument, TomlError, TransportName};
 use raft_core::membership::Membership;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
 use super::paths;
-use super::server_config::ServerConfig;
+use super::server_config::{ServerConfig, is_wildcard};
 use super::source::{Source, TakeApp, read_text, take_app};
 
 /// The error for a file with the key `clients`. It names every edit, because a user who only moved the keys would start the node with
@@ -169,6 +169,7 @@ impl ServiceConfig {
 
     /// Checks the keys that a lone node cannot use. The library reads them, because tools read any node's file.
     pub(crate) fn check_lone(&self) -> Result<(), Failure> {
+        self.check_first_addresses().map_err(Failure::new)?;
         if self.placement != PlacementConfig::default() {
             return Err(Failure::new(
                 "[placement] is for a service with many groups, and this one has a single group: remove the section",
@@ -181,6 +182,36 @@ impl ServiceConfig {
                  section. The limits of one group are in [raft.tuning]",
             )),
         }
+    }
+
+    /// Checks the addresses that a file with `founders` or `others` would put into the membership. A node with data has its
+    /// address there already.
+    fn check_first_addresses(&self) -> Result<(), String> {
+        let raft = &self.raft;
+        let is_unadvertised = raft.network.advertise.is_empty();
+
+        let problem = match self.founders.as_deref() {
+            None => None,
+            // Without `others`, an operator adds the node, and names its address.
+            Some([]) => (!self.join.is_empty() && is_unadvertised && is_wildcard(&raft.listen)).then(|| {
+                format!(
+                    "others cannot reach this node at {}: write advertise = \"HOST:PORT\" in [raft.network], with the name \
+                     of this machine",
+                    raft.listen
+                )
+            }),
+            // The node replaces this address itself.
+            Some([_]) if !is_unadvertised => None,
+            Some(founders) => founders.iter().find(|address| is_wildcard(address)).map(|address| {
+                format!(
+                    "founders has {address}, at which a node can listen but not be reached: write the name or the IP \
+                     address of its machine"
+                )
+            }),
+        };
+        problem
+            .filter(|_| StoreConfig::detect(&raft.directory).is_none())
+            .map_or(Ok(()), Err)
     }
 
     /// The unchecked configuration, and its `others`.

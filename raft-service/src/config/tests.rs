@@ -371,3 +371,34 @@ fn founders_and_others_take_the_place_of_peers_and_join() {
     let both = with_variables(&format!("others = []\n{GOOD}"), &[]).unwrap_err();
     assert!(both.contains("only one of the two forms"), "{both}");
 }
+
+#[test]
+fn only_a_new_node_must_not_put_a_wildcard_into_the_membership() {
+    let folder = tempfile::tempdir().unwrap();
+    let (own, _) = GOOD.split_once("[peers.1]").unwrap();
+    let own = own.replace("127.0.0.1:7001", "0.0.0.0:7001");
+    let read = |keys: &str, advertise: &str| {
+        let (mut config, _) = with_variables(&format!("{keys}\n{own}"), &[]).unwrap();
+        config.server.raft.directory = folder.path().to_owned();
+        config.server.raft.network.advertise = advertise.to_owned();
+        config
+    };
+    let wrong = [
+        ("others = ['b:2']", "write advertise"),
+        ("founders = ['0.0.0.0:7001']", "founders has 0.0.0.0:7001"),
+    ];
+
+    for keys in ["others = []", "founders = ['a:1']\nothers = ['b:2']"] {
+        read(keys, "").check_lone().unwrap();
+    }
+    for (keys, expected) in wrong {
+        let error = read(keys, "").check_lone().unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+        read(keys, "a:1").check_lone().unwrap();
+    }
+
+    let _stores = read("others = []", "").raft.store_config().open().unwrap();
+    for (keys, _) in wrong {
+        read(keys, "").check_lone().unwrap();
+    }
+}
