@@ -33,12 +33,11 @@ use crate::store::StoreError;
 use crate::store::rng::entropy;
 use crate::store::support::directory::{create_directory, publish};
 use crate::store::support::lock::DirectoryLock;
+use crate::store::support::names::{ACTIVE, FIRST_STATE};
 
-const ACTIVE: &str = "active";
 /// The first word of `active`.
 const FORMAT: &str = "raftstate1";
 const STATE: &str = "state-";
-const FIRST_STATE: &str = "state-0";
 const CHECKPOINT: &str = "checkpoint-";
 const MANIFEST: &str = "manifest";
 const FILES: &str = "files";
@@ -92,12 +91,6 @@ pub struct Checkpoint {
 pub struct NewState {
     home: StateDirectory,
     directory: Temporary,
-}
-
-/// Whether a state machine has opened `path` as its [`StateDirectory`].
-pub(crate) fn is_state_directory(path: &Path) -> bool {
-    let has = |name| path.join(name).exists();
-    has("lock") && (has(ACTIVE) || has(FIRST_STATE))
 }
 
 impl StateDirectory {

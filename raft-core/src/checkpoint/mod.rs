@@ -40,7 +40,6 @@ pub(crate) mod spool;
 pub(crate) mod store;
 pub(crate) mod stub;
 
-pub(crate) use self::directory::is_state_directory;
 pub use self::directory::{Checkpoint, NewState, StateDirectory};
 pub use self::scratch::{ScratchDirectory, ScratchFile};
 

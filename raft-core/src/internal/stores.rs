@@ -29,9 +29,8 @@ pub use crate::store::support::folders::{
     beside, content_of, holds_data, is_of_disk, is_pinned, remove_content, remove_folder,
 };
 pub use crate::store::support::lock::{lock_host_directory, share_host_directory};
-pub use crate::store::support::other_store::{
-    ENGINE_PREFIX, MAIN_FILES, has_foreign_store, is_store_folder, reject_any_other_store, store_of,
-};
+pub use crate::store::support::names::{ENGINE_PREFIX, MAIN_FILES, is_store_folder, store_of};
+pub use crate::store::support::other_store::{has_foreign_store, reject_any_other_store};
 pub use crate::store::support::paths::{exists, names_in, place, remove_directory, rename};
 pub use crate::store::support::reserve::{LackOfSpace, WriteSize, is_reserve_in_use, with_reserve};
 

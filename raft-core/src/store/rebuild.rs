@@ -33,6 +33,7 @@ use super::support::directory::{create_directory, publish, sync_directory};
 use super::support::folders::holds_data;
 use super::support::folders::moves::{move_folder, set_file_aside};
 use super::support::lock::DirectoryLock;
+use super::support::names::REBUILD_MARKER as MARKER;
 use super::support::other_store::reject_other_store;
 use super::support::records::StableRecords;
 use super::support::reserve::{WriteSize, with_reserve};
@@ -67,8 +68,6 @@ struct Marker {
 
 /// The number of times that stores in one directory may be rebuilt.
 const TIMES_MAX: usize = 3;
-/// The name of the marker.
-pub(super) const MARKER: &str = "beginning-anew";
 /// The directory of snapshots, in every store on files.
 const SNAPSHOTS: &str = "snapshots";
 /// The first bytes of the marker's file. The last character is the version.

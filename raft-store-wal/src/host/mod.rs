@@ -20,3 +20,4 @@ mod snapshots;
 mod state;
 pub(crate) mod store;
 mod upkeep;
+mod watermark;

@@ -7,7 +7,7 @@ use raft_core::internal::stores::{
 };
 use raft_core::store::{DirectoryLock, StoreError, SyncCounter, Watermark, WatermarkRecord};
 use raft_storage_common::{
-    Format, Loss, Paths, exists, is_of_host, mark_as_host, reject_directory_per_group,
+    Format, Loss, Paths, is_of_host, mark_as_host, reject_directory_per_group,
 };
 
 use super::adopt::{adopt, replaced};
@@ -19,6 +19,7 @@ use super::replay::{Replayed, replay};
 use super::rewrite::{abandon, finish_replacing};
 use super::snapshot_files::SnapshotFiles;
 use super::store::WalHostStore;
+use super::watermark::read_watermark;
 use crate::config::WalConfig;
 use crate::directory::{Segments, settle_newest_segment};
 use crate::format::segment::{self, Head};
@@ -186,18 +187,6 @@ pub(super) fn read(paths: &Paths) -> Result<(Replayed, Option<StoreError>), Stor
     }
     let damage = found.take_damage(&place);
     Ok((found, damage))
-}
-
-pub(super) fn read_watermark(paths: &Paths) -> Result<WatermarkRecord, StoreError> {
-    if exists(&paths.watermark)? {
-        return WatermarkRecord::read(&paths.watermark);
-    }
-    let place = paths.watermark.display().to_string();
-    Err(StoreError::damaged(
-        place,
-        "the watermark",
-        &"the file is missing",
-    ))
 }
 
 /// The watermark of a host names no entry.

@@ -20,7 +20,7 @@ use raft_core::store::{DirectoryLock, StoreError, Watermark, create_directory, p
 use raft_storage_common::{Paths, exists};
 
 use super::frames::{CommitStart, Frames};
-use super::open::read_watermark;
+use super::watermark::read_watermark;
 use crate::config::WalConfig;
 use crate::writer::{Writer, create_with};
 

@@ -5,6 +5,7 @@ pub(crate) mod directory;
 pub(crate) mod directory_format;
 pub(crate) mod folders;
 pub(crate) mod lock;
+pub(crate) mod names;
 mod open_file;
 pub(crate) mod other_store;
 pub(crate) mod paced_file;

@@ -8,21 +8,9 @@ use std::path::Path;
 use super::directory::reject_dangling_link;
 use super::folders::unmounted::reject_unmounted;
 use super::folders::{content_of, holds_data};
+use super::names::{COMMON_FOLDERS, MAIN_FILES, REBUILD_MARKER, store_of};
 use super::paths::{exists, names_in, place};
 use crate::store::StoreError;
-
-/// The names of the built-in stores, each with the file or folder that holds its log.
-pub const MAIN_FILES: [(&str, &str); 3] = [
-    ("redb", "raft.redb"),
-    ("wal", "raft.wal"),
-    ("rocksdb", "raft.rocksdb"),
-];
-
-/// Followed by the name of a key-value engine, it names the folder of the store on that engine.
-pub const ENGINE_PREFIX: &str = "raft-engine-";
-
-/// The folders that stores of any kind have beside their log.
-const COMMON_FOLDERS: [&str; 4] = ["snapshots", "host-snapshots", "catalog", "groups"];
 
 /// The names that a data directory may have without any store.
 const NEUTRAL_NAMES: [&str; 5] = ["lock", "reserve", "floor", "floor.tmp", "snapshots"];
@@ -33,7 +21,7 @@ const NEUTRAL_PREFIXES: [&str; 6] = [
     "raft-replacing",
     "lost+found",
     "damaged-",
-    "beginning-anew",
+    REBUILD_MARKER,
     "host-snapshots",
 ];
 
@@ -94,22 +82,6 @@ pub fn has_foreign_store(directory: &Path) -> Result<bool, StoreError> {
     }
     let is_empty = |name: &str| matches!(holds_data(&directory.join(name)), Ok(false));
     Ok(!names.iter().all(|name| is_neutral(name) || is_empty(name)))
-}
-
-/// The store of this project that keeps its log under this name.
-pub fn store_of(name: &str) -> Option<&str> {
-    if let Some(engine) = name.strip_prefix(ENGINE_PREFIX) {
-        // A temporary folder has no data yet.
-        return (!engine.ends_with(".tmp")).then_some(engine);
-    }
-
-    let found = MAIN_FILES.iter().find(|(_, file)| *file == name);
-    found.map(|(store, _)| *store)
-}
-
-/// Whether one of this project's stores has a folder of this name in the data directory.
-pub fn is_store_folder(name: &str) -> bool {
-    COMMON_FOLDERS.contains(&name) || store_of(name).is_some()
 }
 
 fn is_neutral(name: &str) -> bool {

@@ -23,7 +23,7 @@ use rand_pcg::Pcg64;
 use super::directory::{file_bytes, free_bytes};
 use super::folders::space::{least_free_bytes, on_other_disks};
 use super::folders::{OWN, content_of, is_on_different_disk};
-use super::other_store::store_of;
+use super::names::store_of;
 use crate::store::error::{StoreError, is_lack_of_space};
 
 /// The part of the reserve that a write may use.

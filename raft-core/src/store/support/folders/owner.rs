@@ -7,7 +7,7 @@ use super::unmounted::may_be_unmounted;
 use super::{OWN, content_of, is_pinned};
 use crate::store::StoreError;
 use crate::store::support::directory::create_directory;
-use crate::store::support::other_store::{is_store_folder, store_of};
+use crate::store::support::names::{is_store_folder, store_of};
 use crate::store::support::paths::place;
 
 /// The file in a log's `raft-disk` with the path of the data directory that has last used it.

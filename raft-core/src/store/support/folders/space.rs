@@ -4,10 +4,9 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::{content_of, is_on_different_disk};
-use crate::checkpoint::is_state_directory;
 use crate::store::StoreError;
 use crate::store::support::directory::{file_bytes, free_bytes};
-use crate::store::support::other_store::is_store_folder;
+use crate::store::support::names::{ACTIVE, FIRST_STATE, is_store_folder};
 
 /// The folders for the files of state machines, and for the copies of deleted replicas.
 const NODE_FOLDERS: [&str; 2] = ["states", "set-aside"];
@@ -38,6 +37,12 @@ pub(crate) fn on_other_disks(data: &Path) -> Vec<PathBuf> {
 
 fn is_written_by_node(data: &Path, name: &str) -> bool {
     is_store_folder(name) || NODE_FOLDERS.contains(&name) || is_state_directory(&data.join(name))
+}
+
+/// Whether a state machine has opened `path` as its `StateDirectory`.
+fn is_state_directory(path: &Path) -> bool {
+    let has = |name| path.join(name).exists();
+    has("lock") && (has(ACTIVE) || has(FIRST_STATE))
 }
 
 /// The free space for new snapshots in the folder `snapshots`, given that on the disk of the data directory.

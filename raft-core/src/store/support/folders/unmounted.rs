@@ -6,8 +6,8 @@ use std::path::Path;
 
 use super::{LOST_AND_FOUND, OWN, holds_data};
 use crate::store::StoreError;
-use crate::store::rebuild::MARKER;
 use crate::store::support::directory_format::{UNFINISHED_FILE, host_format_files};
+use crate::store::support::names::REBUILD_MARKER;
 use crate::store::support::paths::place;
 
 /// Rejects a data directory whose folder `log` [may be unmounted](may_be_unmounted). Writes nothing.
@@ -36,7 +36,7 @@ pub(super) fn may_be_unmounted(data: &Path, log: &str) -> Result<bool, StoreErro
 
 fn has_had_log(data: &Path) -> bool {
     let [of_host, _] = host_format_files(data);
-    let traces = [data.join("floor"), data.join(MARKER), of_host];
+    let traces = [data.join("floor"), data.join(REBUILD_MARKER), of_host];
 
     // An interrupted migration may have put those in place before the log.
     traces.iter().any(|trace| trace.exists()) && !data.join(UNFINISHED_FILE).exists()
