@@ -2,10 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::strangers::held_directory;
-use crate::api::HostView;
 use crate::api::directory::DirectoryReport;
+use crate::api::{HostReport, HostView};
 use crate::printable;
+
+/// The id of a host's cluster directory, whether or not that is ready.
+pub(super) fn held_directory(host: &HostReport) -> Option<u64> {
+    host.directory.or(host.unready_directory)
+}
 
 /// The problem and its remedy, if these hosts have different cluster directories, or one of them knows of a second.
 pub fn second_cluster(hosts: &[HostView]) -> Option<String> {

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use raft_core::id::GroupId;
 
+use super::conflicts::held_directory;
 use super::foreign::cluster_of;
 use super::placement::expected_hosts;
 use crate::api::directory::DirectoryReport;
@@ -114,11 +115,6 @@ pub fn set_strange_hosts_apart(
     if let Some(view) = views.iter_mut().find(|view| view.id == own.id) {
         view.strangers = strangers;
     }
-}
-
-/// The id of a host's cluster directory, whether or not that is ready.
-pub(super) fn held_directory(host: &HostReport) -> Option<u64> {
-    host.directory.or(host.unready_directory)
 }
 
 fn is_of_different_cluster(own: &HostReport, other: &HostReport) -> bool {
