@@ -458,7 +458,7 @@ fn nodes_of_two_recovery_epochs_say_the_same_of_each_other() {
         refusal.text
     };
     for (older, end) in [
-        (0, "with epoch 4000000 (a host: use discard-group)"),
+        (0, "and start it again (a host: use discard-group)"),
         (3_000_000, "with the other epoch (hosts: use discard-group)"),
     ] {
         let (old, new) = (identity(1, older), identity(2, 4_000_000));

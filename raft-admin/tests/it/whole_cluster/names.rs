@@ -99,6 +99,8 @@ async fn advice_has_the_names_of_groups() {
         .await;
     site.run("verify --groups acme", 0, "1 of 1").await;
 
+    // The advice for a placed group names a host, and no group.
+    site.run("pin --groups acme", 0, "").await;
     site.stop(&[3]).await;
     site.comes_to("status --group acme", 0, "ADDRESS --group acme)")
         .await;
