@@ -94,7 +94,8 @@ fn check_blocked_stream(group: &mut Group) -> Outcome {
     followers.retain(|id| *id != leader);
 
     break_links_from(group, leader, LinkFault::LaneDown);
-    if group.chance().coin() {
+    let has_bare_quorum = group.chance().coin();
+    if has_bare_quorum {
         for unheard in followers.iter().take(followers.len() / 2) {
             group.cuts.extend([(leader, *unheard), (*unheard, leader)]);
         }
@@ -116,6 +117,8 @@ fn check_blocked_stream(group: &mut Group) -> Outcome {
 
         if group.leader().is_some_and(|(id, _)| id != leader) {
             return match (round, times_out) {
+                // With a bare quorum, a few lost heartbeats end a leadership too.
+                (0, false) if has_bare_quorum => Ok(()),
                 (0, false) => Err(format!("{CALM}: one reset has deposed node {leader}")),
                 (0, true) => {
                     group.events.push("first timeout");
