@@ -7,7 +7,7 @@ use crate::api::{MemberReport, NodeView};
 use crate::health::overview::Effect;
 use crate::health::{ClusterReport, Fault, Verdict};
 
-/// Who runs a group, and who chooses its members.
+/// The kind of process that runs a group, and whether placement or an operator chooses its members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GroupKind {
     Lone,

@@ -13,7 +13,7 @@ thread_local! {
     static OPENINGS: RefCell<Openings> = RefCell::default();
 }
 
-/// What is known about the openings of the store that this thread tests.
+/// The results of opening the store that this thread tests.
 #[derive(Default)]
 pub(super) struct Openings {
     probe: Option<Probe>,
@@ -62,7 +62,7 @@ pub(crate) fn expect<S>(opened: Result<S, StoreError>) -> S {
     panic!("{message}")
 }
 
-/// Called when a property has ended, so that the next one on this thread begins anew.
+/// Called when a property has ended, so that the next one on this thread inherits none of its results.
 pub(super) fn take() -> Openings {
     OPENINGS.take()
 }
