@@ -1,8 +1,13 @@
 //! The last commands that have changed something, for clients that watch the keys.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use tokio::sync::Notify;
+
+use super::watchers::{WatcherId, Watchers};
 
 /// Commands in the order of their entries. There are no older ones than the limits permit.
 #[derive(Debug, Default)]
@@ -11,6 +16,16 @@ pub(super) struct History {
     bytes: usize,
     /// Every change after the entry with this index is here.
     complete_after: u64,
+    pub(super) watchers: Watchers,
+}
+
+/// The result of one look of a watcher.
+#[derive(Debug)]
+pub(crate) struct News {
+    /// The next commands that may concern the watcher, with their indices and without their guards. Empty if there are none.
+    pub(crate) commands: Vec<(u64, Bytes)>,
+    /// Whether so many commands have passed that the watcher must send a line.
+    pub(crate) is_progress_due: bool,
 }
 
 /// The changes since an entry are no longer known.
@@ -30,6 +45,7 @@ pub(crate) const PART_BYTES: usize = 16 << 10;
 impl History {
     /// Adds a command. Its bytes are copied, because a slice would keep a whole received message in memory.
     pub(super) fn add(&mut self, index: u64, command: &[u8]) {
+        self.watchers.note_command(index, command);
         self.bytes += command.len();
         self.commands
             .push_back((index, Bytes::copy_from_slice(command)));
@@ -43,23 +59,71 @@ impl History {
 
     /// Begins again after the entry `index`, whose state came from a snapshot.
     pub(super) fn restart(&mut self, index: u64) {
+        self.watchers.note_gap(&(self.last() + 1..=index));
         *self = Self {
             complete_after: index,
+            watchers: std::mem::take(&mut self.watchers),
             ..Self::default()
         };
     }
 
-    /// The first commands after an entry, with their indices.
-    pub(super) fn after(&self, asked: u64) -> Result<Vec<(u64, Bytes)>, HistoryGone> {
-        if asked < self.complete_after {
-            return Err(HistoryGone { asked });
+    /// Adds a watcher of the changes after an entry, and returns it with the signal of its news.
+    pub(super) fn watch(
+        &mut self,
+        after: u64,
+        prefix: &str,
+    ) -> Result<(WatcherId, Arc<Notify>), HistoryGone> {
+        self.check_known(after)?;
+        let unread = (after < self.last()).then(|| after + 1..=self.last());
+        Ok(self.watchers.add(prefix, unread))
+    }
+
+    /// The news for a watcher that has all its changes through `place`. Moves `place` over the commands that do not concern the
+    /// watcher, up to the first one returned.
+    pub(super) fn look(&mut self, id: &WatcherId, place: &mut u64) -> Result<News, HistoryGone> {
+        let inbox = self.watchers.inbox(id);
+        let is_progress_due = std::mem::take(&mut inbox.is_progress_due);
+
+        let mut commands = Vec::new();
+        if let Some((first, last)) = inbox.unread.clone().map(RangeInclusive::into_inner) {
+            *place = (*place).max(first.saturating_sub(1));
+            commands = self.between(*place, last)?;
+
+            let read = commands.last().map_or(last, |(index, _)| *index);
+            self.watchers.inbox(id).unread = (read < last).then(|| read + 1..=last);
         }
+        if commands.is_empty() {
+            *place = (*place).max(self.last());
+        }
+
+        Ok(News {
+            commands,
+            is_progress_due,
+        })
+    }
+
+    /// The index through which the history has all changes.
+    fn last(&self) -> u64 {
+        let newest = self.commands.back();
+        newest.map_or(self.complete_after, |(index, _)| *index)
+    }
+
+    fn check_known(&self, asked: u64) -> Result<(), HistoryGone> {
+        match asked < self.complete_after {
+            true => Err(HistoryGone { asked }),
+            false => Ok(()),
+        }
+    }
+
+    /// The first commands after the entry `asked`, at most through the entry `through`, with their indices.
+    fn between(&self, asked: u64, through: u64) -> Result<Vec<(u64, Bytes)>, HistoryGone> {
+        self.check_known(asked)?;
         let first = self.commands.partition_point(|(index, _)| *index <= asked);
         let mut bytes = 0;
-        let commands = self.commands.range(first..).take_while(|(_, command)| {
+        let commands = self.commands.range(first..).take_while(|(index, command)| {
             let is_first = bytes == 0;
             bytes += command.len();
-            is_first || bytes <= PART_BYTES
+            *index <= through && (is_first || bytes <= PART_BYTES)
         });
         Ok(commands.cloned().collect())
     }
@@ -75,17 +139,21 @@ mod tests {
         for index in 1..=COMMANDS_MAX as u64 + 2 {
             history.add(index, b"command");
         }
-        let gone = history.after(1).unwrap_err();
+        let gone = history.between(1, u64::MAX).unwrap_err();
         assert!(gone.to_string().contains("list the keys again"), "{gone}");
-        assert_eq!(history.after(2).unwrap()[0].0, 3);
+        assert_eq!(history.between(2, u64::MAX).unwrap()[0].0, 3);
         let large = vec![0; BYTES_MAX / 2];
         for index in [20_000, 20_001, 20_002] {
             history.add(index, &large);
         }
-        assert!(history.after(19_999).is_err());
-        assert_eq!(history.after(20_000).unwrap().len(), 1, "one fills a part");
+        assert!(history.between(19_999, u64::MAX).is_err());
+        assert_eq!(
+            history.between(20_000, u64::MAX).unwrap().len(),
+            1,
+            "one fills a part"
+        );
         history.restart(30_000);
-        assert!(history.after(29_999).is_err());
-        assert_eq!(history.after(30_000), Ok(Vec::new()));
+        assert!(history.between(29_999, u64::MAX).is_err());
+        assert_eq!(history.between(30_000, u64::MAX), Ok(Vec::new()));
     }
 }

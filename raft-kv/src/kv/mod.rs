@@ -6,11 +6,16 @@ mod history;
 mod machine;
 mod state;
 mod transaction;
+mod watchers;
 
 pub use command::{Change, Command, CommandError, Condition, Done, Effect, KEY_BYTES_MAX};
 pub use freshness::Freshness;
 pub use history::HistoryGone;
-pub(crate) use history::PART_BYTES;
+pub(crate) use history::{News, PART_BYTES};
 pub use machine::KvMachine;
+pub(crate) use state::Watch;
 pub use state::{KvState, SharedState, Stored};
 pub(crate) use transaction::{Guard, Test, Transaction, describe};
+pub(crate) use watchers::Passed;
+#[cfg(test)]
+pub(crate) use watchers::{PASSED_BYTES_MAX, PASSED_COMMANDS_MAX};

@@ -6,15 +6,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use immutable_chunkmap::map::Map;
-use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use raft_core::id::LogId;
 use raft_core::state_machine::{StateHasher, StateMachineError};
-use tokio::sync::watch;
+use tokio::sync::Notify;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::command::{Command, Condition, Effect};
-use super::history::{History, HistoryGone};
+use super::history::{History, HistoryGone, News};
 use super::transaction::{Transaction, without_guards};
+use super::watchers::WatcherId;
 
 /// The state of a replica after some entry. A clone takes constant time, because it shares all that does not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,8 +41,14 @@ pub struct SharedState(Arc<Shared>);
 struct Shared {
     state: RwLock<KvState>,
     history: Mutex<History>,
-    /// The index of the last entry in the history.
-    news: watch::Sender<u64>,
+}
+
+/// The interest of one client in the keys with a prefix. It ends when it is dropped.
+#[derive(Debug)]
+pub(crate) struct Watch {
+    state: SharedState,
+    id: WatcherId,
+    wake: Arc<Notify>,
 }
 
 impl KvState {
@@ -212,17 +219,14 @@ impl SharedState {
         self.0.state.read()
     }
 
-    /// The first commands after an entry that have changed something, with their indices and without their guards.
-    ///
-    /// # Errors
-    /// [`HistoryGone`] if not all of them are known any more.
-    pub fn changes_after(&self, index: u64) -> Result<Vec<(u64, Bytes)>, HistoryGone> {
-        self.0.history.lock().after(index)
-    }
-
-    /// Changes with each new command in [`SharedState::changes_after`].
-    pub fn news(&self) -> watch::Receiver<u64> {
-        self.0.news.subscribe()
+    /// Watches the changes after an entry, of the keys with a prefix.
+    pub(crate) fn watch(&self, after: u64, prefix: &str) -> Result<Watch, HistoryGone> {
+        let (id, wake) = self.0.history.lock().watch(after, prefix)?;
+        Ok(Watch {
+            state: self.clone(),
+            id,
+            wake,
+        })
     }
 
     /// Applies commands, and remembers those that have changed something.
@@ -231,33 +235,58 @@ impl SharedState {
         commands: impl Iterator<Item = (LogId, &'a Bytes)>,
     ) -> Vec<Effect> {
         let (mut state, mut history) = (self.write(), self.0.history.lock());
-        let mut news = None;
         let apply = |(id, command): (LogId, &Bytes)| {
             let effect = state.apply(id, command);
             if matches!(effect, Effect::Changed { .. }) {
                 history.add(id.index.get(), without_guards(command));
-                news = Some(id.index.get());
             }
             effect
         };
         let effects = commands.map(apply).collect();
-        drop(history);
-        if let Some(last) = news {
-            self.0.news.send_replace(last);
-        }
+        drop(state);
+        wake_watchers(history);
         effects
     }
 
     /// Replaces the state by that of a snapshot.
-    pub(super) fn restore(&self, restored: KvState) {
+    pub(crate) fn restore(&self, restored: KvState) {
         let index = restored.applied.index.get();
         *self.write() = restored;
-        self.0.history.lock().restart(index);
-        self.0.news.send_replace(index);
+
+        let mut history = self.0.history.lock();
+        history.restart(index);
+        wake_watchers(history);
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, KvState> {
         self.0.state.write()
+    }
+}
+
+impl Watch {
+    /// The news for a client that has all its changes through `place`. Moves `place` over the commands for other keys.
+    pub(crate) fn look(&self, place: &mut u64) -> Result<News, HistoryGone> {
+        self.state.0.history.lock().look(&self.id, place)
+    }
+
+    /// Returns when there may be news since the last look that has found none.
+    pub(crate) async fn woken(&self) {
+        self.wake.notified().await;
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.state.0.history.lock().watchers.remove(&self.id);
+    }
+}
+
+/// Unlocks the history first, because each watcher locks it when it wakes.
+fn wake_watchers(mut history: MutexGuard<'_, History>) {
+    let woken = history.watchers.take_woken();
+    drop(history);
+    for watcher in woken {
+        watcher.notify_one();
     }
 }
 

@@ -17,16 +17,14 @@ use raft_admin::http::{Buffers, OpenStream, Retry, Streams};
 use raft_admin::server::Problem;
 use raft_core::node::ReadMode;
 use raft_service::Replica;
-use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::api::{Made, MadeChange, WatchLine};
-use crate::kv::{Change, Command, HistoryGone, PART_BYTES, SharedState};
+use crate::kv::{Change, Command, HistoryGone, News, PART_BYTES, Passed, SharedState, Watch};
 
 /// One client that watches.
 pub(super) struct Watcher {
-    state: SharedState,
-    news: watch::Receiver<u64>,
+    watch: Watch,
     stream: OpenStream,
     shared: Arc<SharedLines>,
     buffers: Buffers,
@@ -46,10 +44,6 @@ type Confirmations = BoxStream<'static, Result<u64, Problem>>;
 
 /// The interval of progress lines.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
-/// A progress line also follows this many commands for other keys, or this many bytes of them. Both are a small part
-/// of the history, so that the client can continue at a different node however busy the cluster is.
-const SKIPPED_COMMANDS_MAX: usize = 1000;
-const SKIPPED_BYTES_MAX: usize = 1 << 20;
 
 impl Watcher {
     /// A watcher of the changes after an entry, of the keys with a prefix.
@@ -59,12 +53,11 @@ impl Watcher {
         streams: &Streams,
         (shared, buffers): (Arc<SharedLines>, Buffers),
     ) -> Result<Self, Problem> {
-        state.changes_after(after).map_err(gone)?;
+        let watch = state.watch(after, &prefix).map_err(gone)?;
         let stream = streams.begin();
         Ok(Self {
             stream: stream.map_err(|error| Problem::unavailable(&error))?,
-            news: state.news(),
-            state: state.clone(),
+            watch,
             shared,
             buffers,
             after,
@@ -102,21 +95,27 @@ impl Watcher {
     }
 
     async fn next(&mut self, confirmations: &mut Confirmations) -> Result<Bytes, Problem> {
-        let (mut confirmed, mut skipped, mut skipped_bytes) = (None, 0, 0);
+        let (mut confirmed, mut passed) = (None, Passed::default());
         loop {
-            self.news.mark_unchanged();
-            let commands = self.state.changes_after(self.after).map_err(gone)?;
+            let News {
+                commands,
+                mut is_progress_due,
+            } = self.watch.look(&mut self.after).map_err(gone)?;
+
             if let Some((last, _)) = commands.last() {
                 let lines = self.render(&commands)?;
                 self.after = *last;
                 if !lines.is_empty() {
                     return Ok(lines);
                 }
-                skipped += commands.len();
-                skipped_bytes += commands.iter().map(|(_, it)| it.len()).sum::<usize>();
-                if skipped >= SKIPPED_COMMANDS_MAX || skipped_bytes >= SKIPPED_BYTES_MAX {
-                    return Ok(self.progress(None));
+                for (_, command) in &commands {
+                    is_progress_due |= passed.makes_progress_due(command);
                 }
+            }
+            if is_progress_due {
+                return Ok(self.progress(None));
+            }
+            if !commands.is_empty() {
                 continue;
             }
 
@@ -130,7 +129,7 @@ impl Watcher {
                 biased;
                 () = self.stream.server_stops() => return Err(stopped()),
                 Some(applied) = confirmations.next() => confirmed = Some(applied?),
-                changed = self.news.changed() => changed.map_err(|_| stopped())?,
+                () = self.watch.woken() => {}
             }
         }
     }
@@ -225,6 +224,9 @@ fn stopped() -> Problem {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::task::{Context, Wake, Waker};
+
     use futures_util::FutureExt as _;
     use futures_util::stream::{iter, pending};
     use raft_core::id::{LogId, LogIndex, Term};
@@ -233,7 +235,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::kv::KvMachine;
+    use crate::kv::{KvMachine, KvState, PASSED_BYTES_MAX, PASSED_COMMANDS_MAX};
 
     fn put(machine: &mut KvMachine, index: u64, key: &str, bytes: usize) {
         let command = Command(vec![Change::put(key, vec![b'v'; bytes])]);
@@ -281,7 +283,7 @@ mod tests {
 
     #[test]
     fn a_quiet_prefix_reports_progress_long_before_the_history_is_gone() {
-        for (count, bytes) in [(SKIPPED_COMMANDS_MAX as u64, 1), (1, SKIPPED_BYTES_MAX)] {
+        for (count, bytes) in [(PASSED_COMMANDS_MAX as u64, 1), (1, PASSED_BYTES_MAX)] {
             let (mut machine, state) = KvMachine::new();
             let mut next = watch(&state, &Arc::default(), Vec::new());
             for index in 1..=count {
@@ -299,6 +301,83 @@ mod tests {
         put(&mut machine, 1, "a", 16 << 20);
         let last = parsed(next());
         assert_eq!(last["index"], 0);
+        assert!(last["error"].to_string().contains("list the keys again"));
+    }
+
+    #[derive(Default)]
+    struct WakeCount(AtomicUsize);
+
+    impl Wake for WakeCount {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    #[test]
+    fn a_write_wakes_only_the_watchers_of_its_key() {
+        let (mut machine, state) = KvMachine::new();
+        let wakes = Arc::new(WakeCount::default());
+        let waker = Waker::from(Arc::clone(&wakes));
+        let streams = Streams::default();
+        let begin = |number| {
+            let (asked, output) = ((0, format!("idle/{number}/")), Default::default());
+            let watcher = Watcher::new(&state, asked, &streams, output).unwrap();
+            let mut lines = watcher.lines(pending().boxed()).boxed();
+            let polled = lines.poll_next_unpin(&mut Context::from_waker(&waker));
+            assert!(polled.is_pending());
+            lines
+        };
+        let mut all: Vec<_> = (0..60).map(begin).collect();
+
+        for index in 1..=200 {
+            put(&mut machine, index, "idle/busy", 256);
+        }
+        assert_eq!(wakes.0.load(Ordering::Relaxed), 0);
+
+        put(&mut machine, 201, "idle/7/key", 1);
+        assert_eq!(wakes.0.load(Ordering::Relaxed), 1);
+        let line = all[7].next().now_or_never().flatten();
+        assert_eq!(parsed(line)["index"], 201);
+    }
+
+    #[test]
+    fn a_watcher_gets_only_the_commands_from_its_first_unread_change_to_its_last() {
+        let (mut machine, state) = KvMachine::new();
+        let (watch, mut place) = (state.watch(0, "a").unwrap(), 0);
+        for (index, key) in (1..).zip(["b", "b", "a", "a", "b"]) {
+            put(&mut machine, index, key, 1);
+        }
+
+        let commands = watch.look(&mut place).unwrap().commands;
+        let indexes = Vec::from_iter(commands.iter().map(|(index, _)| *index));
+        assert_eq!((place, indexes), (2, vec![3, 4]));
+        assert!(watch.look(&mut place).unwrap().commands.is_empty());
+        assert_eq!(place, 5);
+    }
+
+    #[test]
+    fn a_quiet_prefix_keeps_its_place_when_other_keys_fill_the_history() {
+        let (mut machine, state) = KvMachine::new();
+        let mut next = watch(&state, &Arc::default(), Vec::new());
+        put(&mut machine, 1, "b", 16 << 20);
+        put(&mut machine, 2, "a", 1);
+        assert_eq!(parsed(next())["changes"][0]["key"], "a");
+    }
+
+    #[test]
+    fn a_snapshot_ends_the_watchers_that_it_overtakes() {
+        let (mut machine, state) = KvMachine::new();
+        let mut next = watch(&state, &Arc::default(), Vec::new());
+        put(&mut machine, 1, "b", 1);
+        assert_eq!(next(), None);
+
+        let mut empty = Vec::new();
+        KvState::default().write(&mut empty).unwrap();
+        let at = LogId::new(Term::new(1), LogIndex::new(5));
+        state.restore(KvState::read(at, &mut empty.as_slice()).unwrap());
+
+        let last = parsed(next());
+        assert_eq!(last["index"], 1);
         assert!(last["error"].to_string().contains("list the keys again"));
     }
 
