@@ -305,6 +305,15 @@ impl Entry {
             && self.previous == previous.checksum
     }
 
+    /// The same entry. If it has a command, that is copied, so that it keeps no larger buffer in memory.
+    pub(crate) fn with_own_memory(&self) -> Self {
+        let payload = match &self.payload {
+            Payload::Command(command) => Payload::Command(Bytes::copy_from_slice(command)),
+            other => other.clone(),
+        };
+        Self { payload, ..*self }
+    }
+
     /// Whether the entry was created in format 1.
     pub(crate) fn is_of_first_format(&self) -> bool {
         self.version != RECORD_VERSION

@@ -95,7 +95,7 @@
 //! |---|---|---|
 //! | `raft-1` | runs the event loop and the transport's tasks, joins the other threads | always. With [`HostBuilder::runtime`] it ends after it has opened the store |
 //! | `raft-1-log` | stages the writes of all groups, and commits them | the store [may block](crate::store::HostStore::may_block) |
-//! | `raft-1-reader` | reads entries for subscriptions, and for followers that lag | as `log`; up to 4 |
+//! | `raft-1-reader` | reads entries for subscriptions and followers that lag | as `log`; up to 4 |
 //! | `raft-1-apply` | calls the state machines that [may block](crate::state_machine::StateMachine::may_block) | usually up to 64 |
 //! | `raft-1-snapshots` | writes, opens and removes snapshots | usually up to 2 |
 //! | `raft-1-open` | starts and deletes replicas | usually up to 4 |

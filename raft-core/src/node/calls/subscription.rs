@@ -1,16 +1,16 @@
 //! Subscriptions: the applied commands of the log, in order, from any index.
 
-use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
 use crate::consensus::{Gathered, Gathering};
-use crate::entry::{Entry, Payload};
+use crate::entry::{Entries, Entry, Payload};
 use crate::id::{LogId, LogIndex};
 use crate::node::error::{StopReason, SubscriptionError};
 use crate::node::handle::Node;
+use crate::node::requests::feed::FeedReader;
 use crate::node::requests::request::Request;
 use crate::node::requests::retention::Hold;
 use crate::node::workers::log_reader::LogRead;
@@ -39,12 +39,13 @@ struct Cursor {
     /// The last entry that was taken.
     taken: LogIndex,
     /// The entries after it that were read.
-    entries: VecDeque<Entry>,
+    entries: Entries,
     gathering: Gathering,
     /// The end of a restore for whose begin the cursor has moved back.
     doubtful_end: Option<LogId>,
     sessions: Sessions,
-    reading: Question<Result<Vec<Entry>, LogIndex>>,
+    feed: FeedReader,
+    reading: Question<Result<Entries, LogIndex>>,
     starting: Question<Started>,
 }
 
@@ -80,12 +81,17 @@ impl Node {
     /// node share one copy of the session table in memory. One that begins before all others has its own until it has caught up. Loading a
     /// copy reads the table of that snapshot, or the whole snapshot if it has no table. Each subscription then reads the log up to `from`.
     ///
+    /// Subscriptions that keep up share the new entries in memory, and read nothing from the log store. For those that lag, the node keeps
+    /// up to 1 MiB of entries per subscription, and at most [`cached_bytes_max`](crate::config::Config::cached_bytes_max) in all.
+    ///
     /// A node that is removed or cut off gets no further commands, and its subscriptions wait. Watch [`Node::last_contact`] to notice that.
     pub fn subscribe(&self, from: LogIndex, held_bytes_max: u64) -> Subscription {
         let next = from.max(LogIndex::FIRST);
         let check = self.shared.loan.restore_check();
         let begin = check.and_then(|check| check.capabilities.replay);
         let hold = Hold::new(next.previous(), begin.is_some(), held_bytes_max);
+        let feed = self.shared.published.feed.get_or_init(Arc::default);
+        let feed = FeedReader::new(Arc::clone(feed), next);
         // If the node has stopped, the first call of `next` says so.
         self.send(Request::Hold(Arc::downgrade(&hold)));
         let cursor = Ok(Cursor {
@@ -93,10 +99,11 @@ impl Node {
             hold,
             start: next.previous(),
             taken: next.previous(),
-            entries: VecDeque::new(),
+            entries: Entries::default(),
             gathering: Gathering::default(),
             doubtful_end: None,
             sessions: begin.map_or(Sessions::Unused, |it| Sessions::Needed(it, LogIndex::ZERO)),
+            feed,
             reading: Question(None),
             starting: Question(None),
         });
@@ -139,11 +146,12 @@ impl Cursor {
                 self.load_sessions(begin, at_least, *next).await?;
             }
             self.hold.move_to(self.taken);
-            let Some(entry) = self.entries.pop_front() else {
+            if self.entries.is_empty() {
                 self.read(*next).await?;
                 continue;
-            };
-            let command = self.take(&entry, *next)?;
+            }
+
+            let command = self.take_first(*next)?;
             if self.taken == *next {
                 *next = next.next();
                 if let Some(command) = command {
@@ -151,6 +159,22 @@ impl Cursor {
                 }
             }
         }
+    }
+
+    /// Takes the first of the entries that were read. A clone of it would contend with all other subscriptions for its counter.
+    fn take_first(&mut self, next: LogIndex) -> Result<Option<Committed>, SubscriptionError> {
+        let mut entries = std::mem::take(&mut self.entries);
+        let Some((entry, rest)) = entries.split_first() else {
+            return Ok(None);
+        };
+
+        let command = self.take(entry, next)?;
+        let has_moved_back = self.taken != entry.index();
+        if !has_moved_back && !rest.is_empty() {
+            entries.advance(1);
+            self.entries = entries;
+        }
+        Ok(command)
     }
 
     /// Takes the next entry, and returns its command if that was applied. May move the cursor back instead.
@@ -202,11 +226,18 @@ impl Cursor {
     async fn read(&mut self, next: LogIndex) -> Result<(), SubscriptionError> {
         let from = self.taken.next();
         let request = |reply| Request::ReadLog(LogRead { from, reply });
-        let read = self.reading.ask(&self.node, request).await?;
+        let fed = match self.reading.is_open() {
+            true => None,
+            false => self.feed.read(from).await,
+        };
+        let read = match fed {
+            Some(entries) => Ok(entries),
+            None => self.reading.ask(&self.node, request).await?,
+        };
         self.check_hold(next)?;
         match (read, &self.sessions) {
             (Ok(entries), _) => {
-                self.entries = entries.into();
+                self.entries = entries;
                 self.join_replay_ahead();
             }
             (Err(purged), Sessions::Unused) => {
@@ -259,7 +290,7 @@ impl Cursor {
 
     fn move_to(&mut self, after: LogIndex) {
         (self.start, self.taken) = (after, after);
-        self.entries.clear();
+        self.entries = Entries::default();
         self.gathering = Gathering::default();
     }
 
@@ -284,6 +315,10 @@ impl Drop for Cursor {
 }
 
 impl<T> Question<T> {
+    fn is_open(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Sends the request unless it is open, and waits for its answer.
     async fn ask(
         &mut self,

@@ -52,6 +52,7 @@ impl Replica {
                 if !self.is_new() {
                     self.schedule.note_change(meta.id().index, self.now);
                 }
+                self.withdraw_feed();
                 // A replica that only lacks its state keeps its log.
                 if self.raft.status().purged >= meta.id().index {
                     self.installed = meta.id().index;
@@ -175,6 +176,9 @@ impl Replica {
         let committed = committed.max(self.history_end.unwrap_or_default());
         self.replay.begin(committed, self.now);
 
+        if let Some(feed) = self.published.feed.get() {
+            feed.note_applying(&entries);
+        }
         Job::apply(entries, |job| {
             if let Job::End(end) = &job {
                 self.restore_end = end.index();

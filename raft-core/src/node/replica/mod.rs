@@ -529,6 +529,7 @@ impl Drop for Replica {
     fn drop(&mut self) {
         self.publish_stop();
         self.leadership.close();
+        self.withdraw_feed();
     }
 }
 

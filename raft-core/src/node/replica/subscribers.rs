@@ -1,4 +1,4 @@
-//! Serves subscriptions: reads the log for them, and does the removals that have waited for them.
+//! Serves subscriptions: feeds them, reads the log for those that lag, and does the removals that have waited for them.
 
 use std::sync::Weak;
 
@@ -6,6 +6,7 @@ use super::Replica;
 use super::output::Output;
 use crate::consensus::Write;
 use crate::id::{LogId, LogIndex};
+use crate::node::requests::feed::Horizon;
 use crate::node::requests::retention::{Hold, Removal};
 use crate::node::workers::log_reader::LogRead;
 
@@ -17,7 +18,10 @@ impl Replica {
 
     /// Keeps a read until its first entry is applied.
     pub(crate) fn read_log(&mut self, read: LogRead) {
-        self.log_reads.retain(|read| !read.reply.is_closed());
+        // A pass for each read would take quadratic time when all subscribers ask at once.
+        if self.log_reads.len() == self.log_reads.capacity() {
+            self.log_reads.retain(|read| !read.reply.is_closed());
+        }
         self.log_reads.push(read);
     }
 
@@ -27,18 +31,32 @@ impl Replica {
         self.retention.note_jump(after, landing);
     }
 
+    /// The entries in the feed may no longer be those of the state machine.
+    pub(super) fn withdraw_feed(&self) {
+        if let Some(feed) = self.published.feed.get() {
+            feed.withdraw();
+        }
+    }
+
     /// Returns whether there was anything to do.
     pub(super) fn serve_subscribers(&mut self) -> bool {
         if let Some(removal) = self.retention.release() {
             self.remove(removal);
             return true;
         }
-        if self.log_reads.is_empty() {
+        let Some(feed) = self.published.feed.get() else {
             return false;
-        }
+        };
 
         // A snapshot from within the log may be restored before this disk has the entries that it contains.
         let readable = self.applied.min(self.raft.durable());
+        let horizon = Horizon {
+            readable,
+            installed: self.installed,
+            deferrals: self.retention.deferrals,
+        };
+        feed.publish(horizon, self.raft.config().cached_bytes_max);
+
         let answerable = readable.max(self.applied.min(self.installed));
         let mut has_served = false;
         for read in self
@@ -49,6 +67,8 @@ impl Replica {
             if read.from <= self.installed {
                 // The log may still have uncommitted entries there. Fails if the subscriber has gone.
                 let _ = read.reply.send(Err(self.installed));
+            } else if let Some(entries) = feed.entries_from(read.from) {
+                let _ = read.reply.send(Ok(entries));
             } else {
                 let queues = self.queues.get_or_insert_default();
                 queues.outputs.push_back(Output::ReadLog(read, readable));

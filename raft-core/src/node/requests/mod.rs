@@ -5,6 +5,7 @@
 pub(crate) mod call_batch;
 pub(crate) mod check_config;
 pub(crate) mod commit_window;
+pub(crate) mod feed;
 mod forwarding;
 pub(crate) mod held_proposals;
 pub(crate) mod loss_hook;

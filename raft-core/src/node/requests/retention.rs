@@ -46,6 +46,8 @@ pub(crate) struct Retention {
     snapshots: Vec<LogIndex>,
     /// The removals that wait, each with the value of `written` when it was due.
     deferred: Vec<(Removal, u64)>,
+    /// The number of removals that have had to wait. It wraps around.
+    pub(crate) deferrals: u32,
     /// The bytes that were stored while a removal waited.
     written: u64,
     /// A full disk keeps nothing for subscriptions.
@@ -91,6 +93,7 @@ impl Retention {
             holds: Vec::new(),
             snapshots: vec![snapshot],
             deferred: Vec::new(),
+            deferrals: 0,
             written: 0,
             disk_is_full: false,
         }
@@ -135,6 +138,7 @@ impl Retention {
         }
         if self.deferred.iter().all(|(other, _)| *other != removal) {
             self.deferred.push((removal, self.written));
+            self.deferrals = self.deferrals.wrapping_add(1);
         }
         false
     }

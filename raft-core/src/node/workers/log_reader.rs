@@ -6,9 +6,10 @@ use tokio::sync::oneshot;
 
 use super::completion::Completion;
 use crate::consensus::{IndexRange, Reader};
-use crate::entry::Entry;
+use crate::entry::Entries;
 use crate::id::LogIndex;
 use crate::node::error::StopReason;
+use crate::node::requests::feed::PART_BYTES_MAX;
 use crate::store::{LogReader, StoreError};
 
 /// One read.
@@ -24,11 +25,8 @@ pub(crate) enum ReadJob {
 pub struct LogRead {
     pub(crate) from: LogIndex,
     /// Gets at least one entry, or the index through which the log is purged.
-    pub(crate) reply: oneshot::Sender<Result<Vec<Entry>, LogIndex>>,
+    pub(crate) reply: oneshot::Sender<Result<Entries, LogIndex>>,
 }
-
-/// A subscription reads this much at a time, so that followers do not wait long behind it.
-const SUBSCRIBER_BYTES_MAX: usize = 256 << 10;
 
 /// A read for the core.
 #[derive(Debug)]
@@ -49,8 +47,8 @@ pub(crate) fn perform(log: &mut dyn LogReader, job: ReadJob) -> Option<Completio
         ReadJob::Core(wanted) => return Some(fetch(log, wanted)),
         ReadJob::Subscriber(read, through) => (read, through),
     };
-    let answer = match log.read(read.from..through.next(), SUBSCRIBER_BYTES_MAX) {
-        Ok(entries) => Ok(entries),
+    let answer = match log.read(read.from..through.next(), PART_BYTES_MAX) {
+        Ok(entries) => Ok(entries.into()),
         Err(StoreError::Purged { purged, .. }) => Err(purged),
         Err(error) => return Some(Completion::Failed(StopReason::Store(Arc::new(error)))),
     };

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 use crate::entry::{Entry, Payload};
 use crate::id::LogIndex;
@@ -19,7 +19,7 @@ pub(crate) struct Replays(Mutex<Vec<Weak<SharedReplay>>>);
 
 /// A session table, and its decisions about a range of the log.
 #[derive(Debug)]
-pub(crate) struct SharedReplay(Mutex<Decisions>);
+pub(crate) struct SharedReplay(RwLock<Decisions>);
 
 #[derive(Debug)]
 struct Decisions {
@@ -46,7 +46,7 @@ const SKIPPED_MAX: usize = 1 << 17;
 impl Replays {
     /// Adds a table that has taken the log through `after`.
     pub(crate) fn add(&self, after: LogIndex, table: Box<dyn Replay>) -> Arc<SharedReplay> {
-        let replay = Arc::new(SharedReplay(Mutex::new(Decisions {
+        let replay = Arc::new(SharedReplay(RwLock::new(Decisions {
             table,
             after,
             through: after,
@@ -73,31 +73,45 @@ impl Replays {
 impl SharedReplay {
     /// Decides about an entry. The caller has passed the entry before it, or has got this replay for that.
     pub(crate) fn take(&self, entry: &Entry) -> Result<Decision, String> {
-        let mut decisions = self.0.lock();
-        let index = entry.index();
+        // All but the first subscription only look the decision up, and need not wait for each other.
+        if let Some(decision) = self.0.read().look_up(entry) {
+            return Ok(decision);
+        }
 
-        let command = if index > decisions.through {
-            decisions.advance(entry)?
-        } else if index <= decisions.after {
-            return Ok(Decision::Forgotten);
-        } else if decisions.skipped.binary_search(&index).is_ok() {
-            None
-        } else {
-            decisions.table.command_in(entry)
-        };
-        Ok(command.map_or(Decision::Skipped, Decision::Applied))
+        let mut decisions = self.0.write();
+        match decisions.look_up(entry) {
+            Some(decision) => Ok(decision),
+            None => decisions.advance(entry),
+        }
     }
 
     /// The end of the range, if this replay can go on after `taken`.
     fn end_from(&self, taken: LogIndex) -> Option<LogIndex> {
-        let decisions = self.0.lock();
+        let decisions = self.0.read();
         let range = decisions.after..=decisions.through;
         range.contains(&taken).then_some(decisions.through)
     }
 }
 
 impl Decisions {
-    fn advance(&mut self, entry: &Entry) -> Result<Option<Bytes>, String> {
+    /// `None` if the table has not taken the entry yet.
+    fn look_up(&self, entry: &Entry) -> Option<Decision> {
+        let index = entry.index();
+        if index > self.through {
+            return None;
+        }
+
+        Some(if index <= self.after {
+            Decision::Forgotten
+        } else if self.skipped.binary_search(&index).is_ok() {
+            Decision::Skipped
+        } else {
+            let command = self.table.command_in(entry);
+            command.map_or(Decision::Skipped, Decision::Applied)
+        })
+    }
+
+    fn advance(&mut self, entry: &Entry) -> Result<Decision, String> {
         let command = self.table.take(entry)?;
         self.through = entry.index();
 
@@ -109,7 +123,7 @@ impl Decisions {
         {
             self.after = oldest;
         }
-        Ok(command)
+        Ok(command.map_or(Decision::Skipped, Decision::Applied))
     }
 }
 

@@ -13,8 +13,8 @@ use raft_core::internal::sim::{Call, Request, Sequence};
 use raft_core::node::{Node, Status, StopReason, Subscription, SubscriptionError};
 use raft_core::sessions::{SessionId, SessionLimits, Sessions, plain};
 use raft_test_support::{
-    Book, Cluster, cluster_test, count_down, found_if_new, in_memory, on_snapshot_open,
-    snapshot_of, soon,
+    Book, Cluster, cluster_test, count_down, found_if_new, in_memory, on_log_read,
+    on_snapshot_open, snapshot_of, soon,
 };
 use tokio::time::{sleep, timeout};
 
@@ -203,6 +203,42 @@ async fn subscribers_that_arrive_together_load_one_session_table_and_each_skips_
     for seen in join_all(all.iter_mut().map(|it| lines(it, 2))).await {
         assert_eq!(seen, ["a", "b"]);
     }
+}
+
+#[cluster_test(start_paused = true)]
+async fn subscribers_that_keep_up_read_nothing_from_the_log_store() {
+    let reads = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&reads);
+    let hook = move |stores| {
+        let counter = Arc::clone(&counter);
+        on_log_read(stores, move |reader, range, bytes_max| {
+            counter.fetch_add(1, Ordering::SeqCst);
+            reader.read(range, bytes_max)
+        })
+    };
+    let mut cluster = Cluster::unstarted(1);
+    cluster
+        .start_by(1, |it, book| {
+            it.builder(1, Sessions::new(book)).stores(hook)
+        })
+        .await;
+    let node = cluster.node(1).clone();
+    found_if_new(&node).await;
+    soon(node.while_leader(|_| async {})).await.unwrap();
+
+    let from = propose(&node, plain("past")).await;
+    let mut all = Vec::from_iter((0..50).map(|_| node.subscribe(from, MUCH)));
+    let mut late = node.subscribe(from, MUCH);
+    join_all(all.iter_mut().chain([&mut late]).map(|one| lines(one, 1))).await;
+    assert!(reads.swap(0, Ordering::SeqCst) > 0, "the past is read");
+
+    for _ in 0..20 {
+        let waiting = join_all(all.iter_mut().map(|one| lines(one, 1)));
+        let (seen, _) = tokio::join!(waiting, propose(&node, plain("live")));
+        assert_eq!(seen, [["live"]; 50]);
+    }
+    assert_eq!(lines(&mut late, 20).await, ["live"; 20]);
+    assert_eq!(reads.load(Ordering::SeqCst), 0);
 }
 
 #[cluster_test(start_paused = true)]

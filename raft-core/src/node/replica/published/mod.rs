@@ -10,12 +10,14 @@ mod group_clock;
 mod seqlock;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 pub(super) use self::group_clock::GroupClock;
 use self::group_clock::Sample;
 use self::seqlock::SeqLock;
 use crate::consensus::Raft;
 use crate::id::{LogIndex, RecoveryEpoch};
+use crate::node::requests::feed::Feed;
 use crate::node::results::{ReadMode, ReadPoint};
 use crate::node::watched::Watched;
 use crate::time::{ClusterTime, Timestamp};
@@ -32,7 +34,7 @@ pub struct ReadView {
     pub complete_as_of: Option<Timestamp>,
 }
 
-/// Only the replica writes this.
+/// Only the replica writes this, except for the feed.
 pub(crate) struct Published {
     view: CacheLines,
     /// A [`Sample`]: the group's time, and the local time in nanoseconds plus one. Zeros if there is none.
@@ -43,6 +45,8 @@ pub(crate) struct Published {
     pub(crate) restored: Watched<()>,
     /// The recovery epoch that this node has joined since its start.
     pub(crate) later_epoch: Watched<Option<RecoveryEpoch>>,
+    /// The first subscription creates it.
+    pub(crate) feed: OnceLock<Arc<Feed>>,
 }
 
 /// The value of [`Published::leader_heard`] while the link between the hosts tells that time.
@@ -101,6 +105,7 @@ impl Published {
             leader_heard: AtomicU64::new(0),
             restored: Watched::new(()),
             later_epoch: Watched::new(None),
+            feed: OnceLock::new(),
         }
     }
 
