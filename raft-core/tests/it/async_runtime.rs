@@ -61,3 +61,43 @@ fn a_future_never_sees_that_the_shutdown_has_dropped_a_task_which_it_awaits() {
         assert!(!has_continued);
     }
 }
+
+/// A task from outside goes to the runtime's global queue, and wakes one of its threads.
+#[test]
+fn a_future_that_waits_often_spawns_no_task_from_outside_the_runtime_for_each_wait() {
+    const QUESTIONS: usize = 100;
+
+    let runtime = Builder::new_current_thread().build().unwrap();
+    let handle = runtime.handle().clone();
+    let (ask, questions) = mpsc::channel();
+    let asking = async move {
+        for _ in 0..QUESTIONS {
+            let (reply, mut answer) = oneshot::channel();
+            let mut reply = Some(reply);
+            // The question leaves after the first poll, so that each one has to wait.
+            let answered = poll_fn(|context| {
+                let polled = Pin::new(&mut answer).poll(context);
+                if let Some(reply) = reply.take() {
+                    ask.send(reply).unwrap();
+                }
+                polled
+            });
+            answered.await.unwrap();
+        }
+    };
+
+    thread::scope(|scope| {
+        let machine = scope.spawn(move || block_on(&handle, asking).unwrap());
+        // This never yields, so all tasks stay in their queues.
+        runtime.block_on(async {
+            for reply in questions {
+                reply.send(()).unwrap();
+            }
+            machine.join().unwrap();
+
+            // The sentinel, and the probe after the result.
+            assert_eq!(runtime.metrics().global_queue_depth(), 2);
+            assert!(runtime.metrics().num_alive_tasks() <= QUESTIONS + 2);
+        });
+    });
+}

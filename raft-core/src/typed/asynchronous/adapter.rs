@@ -18,6 +18,9 @@ use crate::state_machine::StateMachineError;
 /// A leader whose machine completes nothing for 30 election timeouts transfers its leadership if a follower's machine is ahead. Never await a
 /// command or a read of the same group, because that waits for the machine.
 ///
+/// **Cost.** Each wait for a task wakes two threads, and the next command waits for that. A free lock costs neither, so a state behind
+/// a lock has more throughput than one in a task.
+///
 /// **Cancellation.** Each future runs to its end, also if the command's caller has gone, and a shutdown of the node waits for it.
 /// Only the end of the runtime drops it. The call, or the next one, then stops the replica with an error that says so, and the
 /// command is applied again at the next start.

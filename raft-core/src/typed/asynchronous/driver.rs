@@ -2,12 +2,16 @@
 //!
 //! Tokio does not announce a shutdown. It first stops accepting tasks, then drops those that it has, and then lets its timers
 //! panic and its sockets fail. So the drop of a task is the sign.
+//!
+//! The runtime may drop a task that the machine awaits before any other. So a probe precedes each poll that follows a wait. The
+//! waker sends it, because that usually runs within the runtime, where a new task wakes no thread.
 
 use std::future::{pending, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
 
 use tokio::runtime::Handle;
 use tokio::sync::SetOnce;
@@ -37,10 +41,24 @@ pub fn block_on<T>(
 #[derive(Debug)]
 pub(super) struct Driver {
     pub(super) runtime: Handle,
-    /// Set when the runtime has ended.
-    end: Arc<SetOnce<()>>,
+    watch: Arc<EndWatch>,
     /// A task that only the end of the runtime, or of this driver, ends.
     sentinel: AbortHandle,
+}
+
+/// Knows whether a runtime has ended.
+#[derive(Debug)]
+struct EndWatch {
+    runtime: Handle,
+    /// Set when the runtime has ended. Each probe that has not run yet has a reference.
+    end: Arc<SetOnce<()>>,
+}
+
+/// The waker of a machine's future. It probes the runtime, and then wakes the thread.
+struct ProbingWaker {
+    watch: Arc<EndWatch>,
+    is_woken: AtomicBool,
+    thread: Waker,
 }
 
 /// Sets the end when its task is dropped, unless it was dismissed.
@@ -60,7 +78,10 @@ impl Driver {
 
         Self {
             runtime: runtime.clone(),
-            end,
+            watch: Arc::new(EndWatch {
+                runtime: runtime.clone(),
+                end,
+            }),
             sentinel: sentinel.abort_handle(),
         }
     }
@@ -75,7 +96,7 @@ impl Driver {
 
         match catch_unwind(AssertUnwindSafe(|| self.runtime.block_on(work))) {
             Ok(Some(output)) => Ok(output),
-            Err(panic) if !self.is_ending() => resume_unwind(panic),
+            Err(panic) if !self.watch.probe() => resume_unwind(panic),
             Ok(None) | Err(_) => Err(StateMachineError::new(
                 "the runtime of the async state machine was shut down: stop the node before its runtime",
             )),
@@ -84,17 +105,28 @@ impl Driver {
 
     async fn until_end<T>(&self, future: impl Future<Output = T>) -> Option<T> {
         let mut future = pin!(future);
-        let mut end = pin!(self.end.wait());
+        let mut end = pin!(self.watch.end.wait());
+        let thread = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+        let signal = Arc::new(ProbingWaker {
+            watch: Arc::clone(&self.watch),
+            is_woken: AtomicBool::new(true),
+            thread,
+        });
+        let waker = Waker::from(Arc::clone(&signal));
         let mut has_waited = false;
 
         poll_fn(|context| {
-            // Asking the runtime wakes one of its threads, which a machine that never waits should not pay for.
-            let has_ended = || self.end.initialized() || (has_waited && self.is_ending());
-            if has_ended() {
+            // The thread may also wake for no reason, and then no probe was sent.
+            let is_woken = signal.is_woken.swap(false, Ordering::AcqRel);
+            if self.watch.has_ended() {
                 return Poll::Ready(None);
             }
-            if let Poll::Ready(output) = future.as_mut().poll(context) {
-                return Poll::Ready((!has_ended()).then_some(output));
+            if is_woken
+                && let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker))
+            {
+                // A probe from here wakes one of the runtime's threads, which a machine that never waits should not pay for.
+                let has_ended = self.watch.has_ended() || (has_waited && self.watch.probe());
+                return Poll::Ready((!has_ended).then_some(output));
             }
 
             has_waited = true;
@@ -102,14 +134,32 @@ impl Driver {
         })
         .await
     }
+}
 
-    /// The runtime may drop a task that the machine awaits before it drops the sentinel. By then it drops each new task at once.
-    fn is_ending(&self) -> bool {
+impl EndWatch {
+    fn has_ended(&self) -> bool {
+        self.end.initialized()
+    }
+
+    /// Returns whether the runtime has begun to end. From then on it drops each new task at once.
+    fn probe(&self) -> bool {
         if Arc::strong_count(&self.end) < PROBES_MAX {
             let witness = Witness(Some(Arc::clone(&self.end)));
             self.runtime.spawn(async move { witness.dismiss() });
         }
-        self.end.initialized()
+        self.has_ended()
+    }
+}
+
+impl Wake for ProbingWaker {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        self.watch.probe();
+        self.is_woken.store(true, Ordering::Release);
+        self.thread.wake_by_ref();
     }
 }
 
