@@ -1,9 +1,10 @@
 //! Applies migrations, and adds them to the history.
 
+use super::key_check::KeyCheck;
 use super::runner::Runner;
 use super::script::{self, KeyPragma};
-use super::violations::Violations;
 use crate::error::Error;
+use crate::functions::moment::Moment;
 use crate::migrations::{Script, history};
 use crate::old_rules::first_format;
 use crate::stamp::Migration;
@@ -16,20 +17,33 @@ pub(super) fn apply(runner: &mut Runner, migrations: &[Migration]) -> Result<(),
     let scripts: Vec<_> = migrations.iter().map(|it| it.script.sql.as_str()).collect();
 
     runner.needs_whole_rollback = true;
-    let before = runner
-        .options
-        .foreign_keys
-        .then(|| Violations::count(&runner.sql))
-        .transpose()?;
-    script::run(runner, &scripts, first.moment, KeyPragma::Followed)?;
-    if let Some(before) = before {
-        Violations::count(&runner.sql)?.check_against(&before)?;
-    }
+    run_checked(runner, &scripts, first.moment)?;
 
     for Migration { script, .. } in migrations {
         history::add(&runner.sql, script, true)?;
     }
     runner.refresh()
+}
+
+/// Runs the scripts, and rejects them if they add a violation of a foreign key.
+pub(super) fn run_checked(
+    runner: &mut Runner,
+    scripts: &[&str],
+    moment: Moment,
+) -> Result<(), Error> {
+    if !runner.options.foreign_keys {
+        return script::run(runner, scripts, moment, KeyPragma::Followed, None);
+    }
+
+    let mut check = KeyCheck::begin(runner)?;
+    script::run(
+        runner,
+        scripts,
+        moment,
+        KeyPragma::Followed,
+        Some(&mut check),
+    )?;
+    check.finish(&runner.sql)
 }
 
 /// Records scripts whose effect the database has already.
@@ -55,7 +69,7 @@ pub(super) fn apply_first_format(runner: &mut Runner, migration: &Migration) -> 
     runner.needs_whole_rollback = true;
     let has_effect_already = first_format::has_effect_already(&runner.sql, script)?;
     if !has_effect_already {
-        script::run(runner, &[&script.sql], *moment, KeyPragma::Ignored)?;
+        script::run(runner, &[&script.sql], *moment, KeyPragma::Ignored, None)?;
         if runner.options.foreign_keys {
             first_format::check_foreign_keys(&runner.sql)?;
         }

@@ -6,6 +6,7 @@ mod diesel;
 mod doubts;
 mod entry;
 mod fit;
+mod key_check;
 mod migration;
 mod misfit;
 pub(crate) mod plan;
@@ -14,7 +15,6 @@ mod scratch;
 mod script;
 pub(crate) mod spill;
 mod transaction;
-mod violations;
 
 use std::cell::Cell;
 use std::ops::Deref;

@@ -31,7 +31,7 @@ pub(crate) struct Runner {
     pub(super) dialect: Dialect,
     /// The extensions that the connection has lost, because the proposer of its entries lacks them.
     pub(super) hidden: Vec<Extension>,
-    guard: Guard,
+    pub(super) guard: Guard,
     /// The actions of the latest attempt.
     observed: Observed,
     /// Whether any attempt of the latest transaction has defined a table. A failure may have rolled that table back.

@@ -5,6 +5,7 @@ use rusqlite::fallible_iterator::FallibleIterator as _;
 use rusqlite::{Batch, Connection, OptionalExtension as _, Statement};
 
 use super::diesel::ManageUpdatedAt;
+use super::key_check::{KeyCheck, Reach};
 use super::runner::Runner;
 use crate::error::Error;
 use crate::functions::moment::Moment;
@@ -23,17 +24,22 @@ pub(super) enum KeyPragma {
 
 /// The role of a statement for foreign keys.
 enum Role {
-    SetsKeys { are_on: bool },
+    SetsKeys {
+        are_on: bool,
+    },
     ChangesRows,
+    /// It adds a column without a reference, or an index that is not unique. No foreign key can depend on either.
+    AddsNoKey,
     Other,
 }
 
-/// Leaves the check of the foreign keys to the caller.
+/// Tells the `key_check` of each statement, and leaves its verdict to the caller.
 pub(super) fn run(
     runner: &mut Runner,
     scripts: &[&str],
     moment: Moment,
     key_pragma: KeyPragma,
+    mut key_check: Option<&mut KeyCheck>,
 ) -> Result<(), Error> {
     let settings: Vec<i64> = MIGRATION_SETTINGS
         .iter()
@@ -52,7 +58,7 @@ pub(super) fn run(
     let result = runner.guarded(Origin::Migration, Some(moment), |sql| {
         for script in scripts {
             reset_settings(sql)?;
-            run_script(sql, script, &diesel, key_pragma)?;
+            run_script(sql, script, &diesel, key_pragma, key_check.as_deref_mut())?;
             drop_local_objects(sql)?;
         }
         Ok(())
@@ -72,6 +78,7 @@ fn run_script(
     script: &str,
     diesel: &ManageUpdatedAt,
     key_pragma: KeyPragma,
+    mut key_check: Option<&mut KeyCheck>,
 ) -> Result<(), Error> {
     let mut statements = Batch::new(sql, script);
     let mut has_keys = false;
@@ -82,7 +89,18 @@ fn run_script(
             return Ok(false);
         };
 
-        match role_of(&statement) {
+        let role = role_of(&statement);
+        if let Some(check) = &mut key_check {
+            let reach = match role {
+                Role::SetsKeys { .. } | Role::AddsNoKey => Reach::NoTable,
+                // The guard has not seen the actions of the foreign keys yet.
+                Role::ChangesRows if has_keys => Reach::AnyTable,
+                Role::ChangesRows | Role::Other => Reach::ObservedTables,
+            };
+            check.before_statement(sql, reach)?;
+        }
+
+        match role {
             Role::SetsKeys { are_on } => has_keys = are_on && key_pragma == KeyPragma::Followed,
             Role::ChangesRows if has_keys => {
                 // SQLite prepares the statement again after this.
@@ -90,7 +108,7 @@ fn run_script(
                 run_statement(&mut statement)?;
                 set_keys(sql, false)?;
             }
-            Role::ChangesRows | Role::Other => run_statement(&mut statement)?,
+            Role::ChangesRows | Role::AddsNoKey | Role::Other => run_statement(&mut statement)?,
         }
 
         diesel.create_triggers(sql)?;
@@ -130,10 +148,16 @@ fn role_of(statement: &Statement<'_>) -> Role {
         return Role::ChangesRows;
     }
 
-    let is_key_pragma = first.eq_ignore_ascii_case("pragma")
-        && words
-            .next()
-            .is_some_and(|name| name.eq_ignore_ascii_case("foreign_keys"));
+    let second = words.next().unwrap_or_default();
+    let begins_with =
+        |verb, subject| first.eq_ignore_ascii_case(verb) && second.eq_ignore_ascii_case(subject);
+    if begins_with("create", "index")
+        || (begins_with("alter", "table") && adds_without_reference(&text))
+    {
+        return Role::AddsNoKey;
+    }
+
+    let is_key_pragma = begins_with("pragma", "foreign_keys");
     match words.next() {
         Some(value) if is_key_pragma => Role::SetsKeys {
             are_on: is_among(value, &["on", "true", "yes"])
@@ -141,6 +165,12 @@ fn role_of(statement: &Statement<'_>) -> Role {
         },
         _ => Role::Other,
     }
+}
+
+/// `ADD` is reserved, so without quotes it is never a name.
+fn adds_without_reference(alter_table: &str) -> bool {
+    let text = alter_table.to_ascii_lowercase();
+    calls::tokens(&text).any(|(_, token)| token == "add") && !text.contains("references")
 }
 
 /// Unlike the pragma, this works within a transaction.

@@ -1,5 +1,6 @@
 //! Keeps the user's SQL from everything that would make the replicas differ.
 
+pub(crate) mod changes;
 mod drops;
 mod full_text;
 pub(crate) mod rules;
@@ -12,6 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use rusqlite::Connection;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 
+use self::changes::Changes;
 use self::drops::Drops;
 use self::full_text::{FullText, HIDDEN_COLUMN};
 use self::rules::{Origin, Rules, Verdict};
@@ -37,6 +39,8 @@ pub(crate) struct Observed {
     pub(crate) created_tables: BTreeSet<String>,
     /// The names that these tables had at the time.
     pub(crate) altered_tables: BTreeSet<String>,
+    /// Only of a migration, and since the latest pause.
+    changes: Changes,
     pub(crate) drops: Drops,
     pub(crate) full_text: FullText,
     /// The rows that it has written since it has first used `'now'`.
@@ -113,6 +117,19 @@ impl Guard {
         (result, observed)
     }
 
+    /// Runs the library's own SQL between two statements of a migration. `own` gets the changes that have been prepared since the
+    /// previous pause.
+    pub(crate) fn pause<T>(&self, own: impl FnOnce(&Changes) -> T) -> T {
+        let mut observed = self.lock().take();
+        let changes = observed
+            .as_mut()
+            .map(|observed| mem::take(&mut observed.changes));
+
+        let result = own(&changes.unwrap_or_default());
+        *self.lock() = observed;
+        result
+    }
+
     fn lock(&self) -> MutexGuard<'_, Option<Observed>> {
         self.0.lock()
     }
@@ -164,6 +181,9 @@ impl Observed {
 
     fn on_action(&mut self, action: &AuthAction<'_>) {
         self.drops.on_action(action);
+        if self.origin == Origin::Migration {
+            self.changes.on_action(action);
+        }
 
         match *action {
             // Every `CREATE` and `DROP` has one of these.

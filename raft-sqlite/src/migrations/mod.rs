@@ -116,6 +116,11 @@ use crate::schema::tables;
 /// | `SELECT diesel_manage_updated_at('orders')` | As in Diesel, a trigger sets the table's column `updated_at` at each update. |
 /// | temporary tables, indexes, views and triggers | They are dropped at the end of the script. A temporary table cannot have `AUTOINCREMENT`. |
 ///
+/// The check of the foreign keys reads a table that has any, before and after the change, if the script writes to, alters or drops that
+/// table or one of its parents. Adding a column without a reference, or an index that is not unique, needs no check. Every table
+/// with a foreign key is read if the script changes rows after `PRAGMA foreign_keys = ON`. So is, in any migration, a table whose key
+/// has a virtual column, or a parent that is missing or belongs to FTS5.
+///
 /// A migration keeps its undo data, sorts and temporary tables in files beside the database. While it runs, SQLite's
 /// `temp_store_directory` of the whole process names that folder.
 ///

@@ -15,7 +15,7 @@ pub(crate) struct Table {
 }
 
 /// The value of `hidden` in `PRAGMA table_xinfo` for a column that is computed when it is read.
-const VIRTUAL_COLUMN: u8 = 2;
+pub(crate) const VIRTUAL_COLUMN: u8 = 2;
 
 /// All stored tables except the library's, ordered by name.
 pub(crate) fn list(sql: &Connection) -> Result<Vec<Table>, Error> {

@@ -25,7 +25,11 @@ struct Reference {
 }
 
 impl Violations {
-    pub(super) fn count(sql: &Connection) -> Result<Self, Error> {
+    /// Counts in each table whose name `is_skipped` does not accept.
+    pub(super) fn count(
+        sql: &Connection,
+        is_skipped: &dyn Fn(&str) -> bool,
+    ) -> Result<Self, Error> {
         const TABLES: &str = "SELECT name, sql FROM sqlite_schema WHERE type = 'table'";
 
         let mut violations = Self::default();
@@ -33,7 +37,7 @@ impl Violations {
             let (name, definition): (String, String) = table?;
             let name = name.to_ascii_lowercase();
 
-            if definition.to_ascii_lowercase().contains("references") {
+            if definition.to_ascii_lowercase().contains("references") && !is_skipped(&name) {
                 violations.count_in(sql, &name)?;
             }
             violations.tables.insert(name);
@@ -75,8 +79,9 @@ impl Violations {
         Ok(())
     }
 
-    fn count_in(&mut self, sql: &Connection, child: &str) -> Result<(), Error> {
-        let checked = sql.pragma(None, "foreign_key_check", child, |violation| {
+    pub(super) fn count_in(&mut self, sql: &Connection, child: &str) -> Result<(), Error> {
+        // Within a script, a temporary table may have the same name.
+        let checked = sql.pragma(Some("main"), "foreign_key_check", child, |violation| {
             let reference = Reference {
                 child: child.to_owned(),
                 parent: violation.get::<_, String>("parent")?.to_ascii_lowercase(),
