@@ -19,8 +19,29 @@ pub(crate) const LARGEST_ROWID: &str =
 /// constraint, an expression of the schema that fails, and a full-text index that does not match its content. SQLite checks all
 /// pages before it evaluates those.
 pub(crate) fn integrity(sql: &Connection) -> Result<(), Error> {
+    without_check_constraints(sql, || run_integrity_check(sql, "PRAGMA integrity_check"))
+}
+
+/// For a file that gets the check of its [`integrity`] in a different step, or on a different member. Reads every page, but does
+/// not compare the indexes with their tables, which takes nearly all the time.
+///
+/// It also finds a function or a collation of the schema that this program lacks. It fails only if the whole check does.
+pub(crate) fn structure(sql: &Connection) -> Result<(), Error> {
+    let checked = without_check_constraints(sql, || {
+        sql.prepare("PRAGMA integrity_check")?;
+        run_integrity_check(sql, "PRAGMA quick_check")
+    });
+
+    // The whole check ends at an expression that fails, so it may have accepted what follows.
+    checked.or_else(|_| integrity(sql))
+}
+
+fn without_check_constraints(
+    sql: &Connection,
+    check: impl FnOnce() -> Result<(), Error>,
+) -> Result<(), Error> {
     sql.execute_batch("PRAGMA ignore_check_constraints = ON")?;
-    let checked = run_integrity_check(sql, "PRAGMA integrity_check");
+    let checked = check();
     sql.execute_batch("PRAGMA ignore_check_constraints = OFF")?;
     checked
 }

@@ -47,8 +47,9 @@ const NO_NODE: &str = "no node proposes the migrations of this database: set `Op
 /// `F_FULLFSYNC` on macOS.
 ///
 /// For a snapshot or a backup, a read transaction freezes the state. It must pass `PRAGMA integrity_check`, and is then streamed from the
-/// main file and the WAL, without a temporary file. A restore writes the new file once, checks it, adds the library's records, and
-/// renames it. Running reads finish on the old file.
+/// main file and the WAL, without a temporary file. A backup or an import must pass the same check on each member, while
+/// commands continue. A restore then writes the new file, runs only `PRAGMA quick_check`, adds the library's records, and renames it.
+/// Running reads finish on the old file. A state machine that wraps this one must forward `restore_check`.
 ///
 /// The digest runs the integrity check, and hashes the schema and each row with its rowid. The page layout does not count. SQLite has
 /// no checksums, so the integrity check finds corrupt pages and indexes, but only the digest finds a changed value.

@@ -1,4 +1,7 @@
 //! Loads a snapshot, a backup or an imported file beside the database.
+//!
+//! The whole integrity check runs once: in the trial of a backup or an import, and at the sender of a snapshot. A checksum protects
+//! the bytes from there on, so the other steps check only the structure.
 
 pub(crate) mod compact;
 mod import;
@@ -18,6 +21,8 @@ use crate::{check, connection, records};
 
 const MAGIC: &[u8] = b"SQLite format 3\0";
 
+type Check = fn(&Connection) -> Result<(), Error>;
+
 struct Loaded {
     sql: Connection,
     /// Whether a different program has made the file.
@@ -36,7 +41,7 @@ pub(crate) fn with_history(
 
     // Any other bytes may be a snapshot that begins with its sessions. The trial judges them.
     if read_magic(&mut File::open(staged.path())?)? {
-        let Loaded { sql, is_import } = open(&staged, options)?;
+        let Loaded { sql, is_import } = open(&staged, options, check::structure)?;
         if is_import {
             check::replicable(&sql, options)?;
             baseline::record_import(&sql, options)?;
@@ -52,7 +57,7 @@ pub(crate) fn try_out(
     from: &mut dyn Read,
 ) -> Result<(), Error> {
     let staged = copy(scratch, from)?;
-    let Loaded { sql, is_import } = load(&staged, options)?;
+    let Loaded { sql, is_import } = load(&staged, options, check::integrity)?;
     check::replicable(&sql, options)?;
 
     // A backup must always be restorable, also if a command could not write to one of its tables.
@@ -72,7 +77,7 @@ pub(crate) fn prepare(
     records: Records,
 ) -> Result<ScratchFile, Error> {
     let staged = copy(scratch, from)?;
-    let Loaded { sql, is_import } = load(&staged, options)?;
+    let Loaded { sql, is_import } = load(&staged, options, check::structure)?;
     sql.execute_batch("BEGIN")?;
     records::write(&sql, records)?;
     sql.execute_batch("COMMIT")?;
@@ -102,8 +107,8 @@ fn read_magic(from: &mut dyn Read) -> Result<bool, Error> {
 }
 
 /// Opens and checks the file, and gives it an empty table of records.
-fn load(staged: &ScratchFile, options: &Options) -> Result<Loaded, Error> {
-    let loaded = open(staged, options)?;
+fn load(staged: &ScratchFile, options: &Options, check: Check) -> Result<Loaded, Error> {
+    let loaded = open(staged, options, check)?;
 
     records::create(&loaded.sql)?;
     // A connection caches statistics, so after a change of them a node that has restarted would plan differently.
@@ -114,7 +119,7 @@ fn load(staged: &ScratchFile, options: &Options) -> Result<Loaded, Error> {
 }
 
 /// Opens the file, and checks that it is intact.
-fn open(staged: &ScratchFile, options: &Options) -> Result<Loaded, Error> {
+fn open(staged: &ScratchFile, options: &Options, check: Check) -> Result<Loaded, Error> {
     let sql = connection::for_writes(staged.path(), options, Dialect::Stamped)?;
     // A crash discards this file, and it is fsynced before it counts.
     sql.execute_batch("PRAGMA synchronous = OFF; PRAGMA journal_mode = MEMORY")?;
@@ -126,7 +131,7 @@ fn open(staged: &ScratchFile, options: &Options) -> Result<Loaded, Error> {
     {
         return Err(Error::rejected("it is truncated within a page"));
     }
-    check::integrity(&sql)?;
+    check(&sql)?;
 
     let is_import = !sql.table_exists(None, "_raft")?;
     Ok(Loaded { sql, is_import })

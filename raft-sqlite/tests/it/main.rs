@@ -16,6 +16,7 @@ mod log;
 mod migrations;
 mod misfits;
 mod oracle;
+mod passes;
 #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
 mod power;
 mod proposals;
