@@ -21,7 +21,7 @@ use std::ops::Range;
 use rmp::decode::{read_bin_len, read_int};
 use rmp::encode::{write_bin, write_uint};
 
-use crate::message_pack::{Marks, is_within_depth, take_value};
+use crate::message_pack::{Marks, is_within_depth, take_shallow_value, take_value};
 
 pub(super) struct Stored<'a> {
     pub(super) marks: Marks,
@@ -42,16 +42,20 @@ pub(super) const DEPTH_MAX: usize = 128;
 impl<'a> Stored<'a> {
     /// Checks the bytes as far as that needs no type.
     pub(super) fn parse(bytes: &'a [u8]) -> Result<Self, String> {
-        let (marks, mut rest) = match bytes {
+        let (marks, content) = match bytes {
             [1, rest @ ..] => (Marks::Absent, rest),
             [2, rest @ ..] => (Marks::Present, rest),
             _ => return Err("a `ByName` value does not have format 1 or 2".to_owned()),
         };
 
-        let body = take_value(&mut rest).ok_or("a `ByName` value is not MessagePack")?;
-        if !is_within_depth(body, DEPTH_MAX) {
-            return Err(format!("a `ByName` value has more than {DEPTH_MAX} levels"));
-        }
+        let mut rest = content;
+        let body = take_shallow_value(&mut rest, DEPTH_MAX).map_err(|_| {
+            match take_value(&mut &*content) {
+                Some(_) => format!("a `ByName` value has more than {DEPTH_MAX} levels"),
+                None => "a `ByName` value is not MessagePack".to_owned(),
+            }
+        })?;
+
         Ok(Self {
             marks,
             body,

@@ -7,6 +7,8 @@
 //! | `defaults` | leaves out the new fields that older members need not know |
 //! | `lost_fields` | the fields that a command may lose |
 
+#[cfg(test)]
+mod costs;
 mod defaults;
 mod format;
 mod lost_fields;
@@ -15,6 +17,8 @@ mod names;
 pub(crate) mod round_trips;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod verdicts;
 
 pub(crate) use defaults::Encoded;
 pub(crate) use lost_fields::LostFields;
@@ -25,14 +29,14 @@ use std::io::Read;
 use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
 
-use raft_core::internal::program::{BY_NAME, StackLimited, try_made_up};
+use raft_core::internal::program::{BY_NAME, try_made_up};
 use raft_core::internal::states::{Spellings, is_in_response};
 use serde::de::{self, DeserializeOwned, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 
 use self::format::{Splice, Stored, format_of, splice};
 use self::lost_fields::is_lost;
-use crate::message_pack::{Audience, MarkFinder, Marks, is_empty, is_null, spell};
+use crate::message_pack::{self, Audience, Marks, is_empty, is_null, spell, write_within_stack};
 use crate::replicated::{Decoder, Loss, Lost, Occurrence, dropped_fields};
 
 /// Stores a part of a command or a response with the names of its fields and variants.
@@ -181,17 +185,8 @@ impl<'de, T: Serialize + DeserializeOwned> Visitor<'de> for Reader<T> {
 }
 
 /// Serde reads tagged enums and flattened structs as if they were for people, so an `IpAddr` or a `Uuid` must be written that way.
-fn encode<T: Serialize>(value: &T, mut out: Vec<u8>) -> Result<Vec<u8>, String> {
-    let mut serializer = rmp_serde::Serializer::new(StackLimited::new(&mut out))
-        .with_struct_map()
-        .with_human_readable();
-
-    let written = value.serialize(&mut serializer);
-    if let Some(reason) = serializer.get_ref().excess() {
-        return Err(text_of(reason));
-    }
-    written.map_err(text_of)?;
-    Ok(out)
+fn encode<T: Serialize>(value: &T, out: Vec<u8>) -> Result<Vec<u8>, String> {
+    write_within_stack(value, Audience::People, out).map_err(text_of)
 }
 
 /// The value has been encoded with plain nils before, so it fits into the stack.
@@ -212,25 +207,31 @@ fn encode_spelled<T: Serialize>(value: &T, spellings: &Spellings) -> Result<Vec<
     Ok([plain, appendix].concat())
 }
 
-fn decode<T: DeserializeOwned>(marks: Marks, from: &mut dyn Read) -> Result<T, String> {
-    let finder = MarkFinder::new(marks);
-    let mut deserializer = rmp_serde::Deserializer::new(finder.watch(from)).with_human_readable();
-    T::deserialize(finder.with_marks(&mut deserializer)).map_err(text_of)
+fn decode<T: DeserializeOwned>(marks: Marks, body: &[u8]) -> Result<T, String> {
+    let mut reader = message_pack::Reader::new(body, marks, Audience::People);
+    T::deserialize(&mut reader).map_err(text_of)
+}
+
+/// Decodes the body of a trial, which comes in pieces.
+fn decode_changed<T: DeserializeOwned>(marks: Marks, from: &mut dyn Read) -> Option<T> {
+    let mut body = Vec::new();
+    from.read_to_end(&mut body).ok()?;
+    decode(marks, &body).ok()
 }
 
 /// Fails if a command would lose a value.
 fn decode_whole<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let stored = Stored::parse(bytes)?;
     let mut marks = stored.marks;
-    let value = decode(marks, &mut &*stored.body)?;
+    let value = decode(marks, stored.body)?;
 
     if is_in_response() {
         marks = Marks::Present;
     } else {
-        let rewritten = encode(&value, Vec::new())?;
+        let rewritten = encode(&value, Vec::with_capacity(stored.body.len()))?;
         let decoder = Decoder {
-            loads: &|from| decode::<T>(marks, from).is_ok(),
-            rewrites: &|from| encode(&decode::<T>(marks, from).ok()?, Vec::new()).ok(),
+            loads: &|from| decode_changed::<T>(marks, from).is_some(),
+            rewrites: &|from| encode(&decode_changed::<T>(marks, from)?, Vec::new()).ok(),
             is_state: false,
         };
         require_all_fields(stored.body, &rewritten, decoder, omits_defaults::<T>)?;
@@ -243,7 +244,7 @@ fn decode_whole<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, Stri
     let patched = stored
         .patched()
         .ok_or("a `ByName` value has an unknown appendix")?;
-    Ok(decode(marks, &mut patched.as_slice()).unwrap_or(value))
+    Ok(decode(marks, &patched).unwrap_or(value))
 }
 
 /// Whether `T` is a struct that writes no field with its default, as a protobuf message does.
@@ -251,12 +252,7 @@ fn omits_defaults<T: Serialize + DeserializeOwned>() -> bool {
     const ONE_UNKNOWN_FIELD: &[u8] = b"\x81\xa1\x00\xc0";
     const NO_FIELD: &[u8] = b"\x80";
 
-    let rewrite = || {
-        encode(
-            &decode::<T>(Marks::Absent, &mut &*ONE_UNKNOWN_FIELD)?,
-            Vec::new(),
-        )
-    };
+    let rewrite = || encode(&decode::<T>(Marks::Absent, ONE_UNKNOWN_FIELD)?, Vec::new());
     try_made_up(rewrite).is_some_and(|rewritten| rewritten.is_ok_and(|it| it == NO_FIELD))
 }
 

@@ -3,7 +3,7 @@
 use raft_core::internal::program::{NamedPart, TypeShape, VariantId};
 
 use super::format::{Stored, format_of};
-use crate::message_pack::{Marks, elements, entries, text};
+use crate::message_pack::{Marks, elements_except_numbers, entries, text};
 
 /// One occurrence of a field or a variant. A variant without content has only its `key`.
 pub(super) struct Name<'a> {
@@ -43,19 +43,24 @@ pub(super) fn walk<'a>(
 ) {
     let member = |key| part.member(text(key)?);
 
-    if let Some((id, _)) = member(bytes) {
-        enters(Name {
-            id,
-            map: &[],
-            key: bytes,
-            value: &[],
-        });
+    if let Some(name) = text(bytes) {
+        if let Some((id, _)) = part.member(name) {
+            enters(Name {
+                id,
+                map: &[],
+                key: bytes,
+                value: &[],
+            });
+        }
+        return;
     }
-    walk_elements(part, &mut elements(bytes), enters);
+
+    // A number has no name.
+    walk_elements(part, &mut elements_except_numbers(bytes), enters);
 
     for (key, value) in entries(bytes) {
         if let Some(pair) = part.element(0) {
-            walk_elements(pair, &mut [key, value].into_iter(), enters);
+            walk_elements(pair, &mut [key, value].into_iter().enumerate(), enters);
         } else if let Some((id, content)) = member(key)
             && enters(Name {
                 id,
@@ -71,11 +76,18 @@ pub(super) fn walk<'a>(
 
 fn walk_elements<'a>(
     part: NamedPart<'_>,
-    elements: &mut dyn Iterator<Item = &'a [u8]>,
+    elements: &mut dyn Iterator<Item = (usize, &'a [u8])>,
     enters: &mut dyn FnMut(Name<'a>) -> bool,
 ) {
-    let types = (0..).map_while(|position| part.element(position));
-    for (part, element) in types.zip(elements) {
+    // Otherwise each element of an opaque part would be passed over.
+    if part.element(0).is_none() {
+        return;
+    }
+
+    for (position, element) in elements {
+        let Some(part) = part.element(position) else {
+            return;
+        };
         walk(part, element, enters);
     }
 }

@@ -3,6 +3,9 @@
 use rmp::Marker;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::numbers::{LONG_LIST, skip_numbers};
+use super::steps::count_step;
+
 /// An encoded key, and its value.
 pub(crate) type Entry<'a> = (&'a [u8], &'a [u8]);
 
@@ -12,6 +15,13 @@ enum Token {
     Scalar,
     Array(u32),
     Map(u32),
+}
+
+/// The reason why a value was not passed.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Obstacle {
+    InvalidBytes,
+    Depth,
 }
 
 impl Token {
@@ -43,6 +53,22 @@ pub(crate) fn elements(mut sequence: &[u8]) -> impl Iterator<Item = &[u8]> {
     (0..length).map_while(move |_| take_value(&mut sequence))
 }
 
+/// As [`elements`], with their positions, and without those that are numbers.
+pub(crate) fn elements_except_numbers(mut sequence: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
+    let length = match take_token(&mut sequence) {
+        Some(Token::Array(length)) => length,
+        _ => 0,
+    };
+
+    let mut left = length;
+    std::iter::from_fn(move || {
+        left -= skip_numbers(&mut sequence, left);
+        let position = length - left;
+        left = left.checked_sub(1)?;
+        Some((position as usize, take_value(&mut sequence)?))
+    })
+}
+
 /// The position of a slice in the one from which it was taken.
 pub(crate) fn offset_in(whole: &[u8], part: &[u8]) -> usize {
     part.as_ptr().addr() - whole.as_ptr().addr()
@@ -50,14 +76,14 @@ pub(crate) fn offset_in(whole: &[u8], part: &[u8]) -> usize {
 
 /// Whether the value is a map, or contains one.
 pub(crate) fn has_map(mut value: &[u8]) -> bool {
-    std::iter::from_fn(|| take_token(&mut value)).any(|it| matches!(it, Token::Map(_)))
+    std::iter::from_fn(|| take_token_and_numbers(&mut value)).any(|it| matches!(it, Token::Map(_)))
 }
 
 /// The encoded texts in a value, keys included.
 pub(crate) fn texts(mut value: &[u8]) -> impl Iterator<Item = &[u8]> {
     let tokens = std::iter::from_fn(move || {
         let start = value;
-        take_token(&mut value)?;
+        take_token_and_numbers(&mut value)?;
         start.get(..start.len() - value.len())
     });
 
@@ -105,7 +131,7 @@ fn take_hash(rest: &mut &[u8], levels: usize) -> Option<u64> {
 pub(crate) fn add_maps<'a>(mut value: &'a [u8], maps: &mut Vec<&'a [u8]>) {
     loop {
         let start = value;
-        match take_token(&mut value) {
+        match take_token_and_numbers(&mut value) {
             Some(Token::Scalar | Token::Array(_)) => {}
             Some(Token::Map(_)) => {
                 value = start;
@@ -121,22 +147,43 @@ pub(crate) fn add_maps<'a>(mut value: &'a [u8], maps: &mut Vec<&'a [u8]>) {
 
 /// Whether at most `depth_max` collections enclose any part of `value`.
 pub(crate) fn is_within_depth(mut value: &[u8], depth_max: usize) -> bool {
-    let mut parts_left = Vec::<u64>::new();
-
-    while let Some(token) = take_token(&mut value) {
-        if let Some(left) = parts_left.last_mut() {
-            *left -= 1;
-        }
-        parts_left.push(token.parts());
-        while parts_left.last() == Some(&0) {
-            parts_left.pop();
-        }
-
-        if parts_left.len() > depth_max {
-            return false;
+    loop {
+        if let Err(obstacle) = take_shallow_value(&mut value, depth_max) {
+            return obstacle != Obstacle::Depth;
         }
     }
-    true
+}
+
+/// As [`take_value`], if at most `depth_max` collections enclose any part of the value.
+pub(crate) fn take_shallow_value<'a>(
+    rest: &mut &'a [u8],
+    depth_max: usize,
+) -> Result<&'a [u8], Obstacle> {
+    let start = *rest;
+    // The parts that are left in the current collection, and in each one around it.
+    let mut left: u64 = 1;
+    let mut left_outside = Vec::new();
+
+    loop {
+        while left > 0 {
+            left -= 1;
+            let token = take_token(rest).ok_or(Obstacle::InvalidBytes)?;
+            if token.parts() == 0 {
+                continue;
+            }
+            if left_outside.len() == depth_max {
+                return Err(Obstacle::Depth);
+            }
+
+            left_outside.push(left);
+            left = without_numbers(token, rest).parts();
+        }
+
+        match left_outside.pop() {
+            Some(outside) => left = outside,
+            None => return Ok(start.split_at(start.len() - rest.len()).0),
+        }
+    }
 }
 
 /// `None` if the value is not a string.
@@ -179,12 +226,29 @@ pub(crate) fn take_value<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let start = *rest;
     let mut left: u64 = 1;
     while left > 0 {
-        left = (left - 1).checked_add(take_token(rest)?.parts())?;
+        left = (left - 1).checked_add(take_token_and_numbers(rest)?.parts())?;
     }
     start.get(..start.len() - rest.len())
 }
 
+#[inline]
+fn take_token_and_numbers(rest: &mut &[u8]) -> Option<Token> {
+    Some(without_numbers(take_token(rest)?, rest))
+}
+
+/// Passes over the numbers with which a long list begins, and returns the head of the remaining list.
+#[inline]
+fn without_numbers(token: Token, rest: &mut &[u8]) -> Token {
+    match token {
+        Token::Array(length @ LONG_LIST..) => Token::Array(length - skip_numbers(rest, length)),
+        other => other,
+    }
+}
+
+#[inline]
 fn take_token(rest: &mut &[u8]) -> Option<Token> {
+    count_step();
+
     let data_bytes = match Marker::from_u8(*rest.split_off_first()?) {
         Marker::FixArray(length) => return Some(Token::Array(length.into())),
         Marker::Array16 => return take_length(rest, 2).map(Token::Array),

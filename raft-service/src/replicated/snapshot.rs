@@ -231,12 +231,15 @@ impl Write for Tee<'_> {
 mod tests {
     use std::collections::BTreeMap;
 
+    use raft_core::id::GroupId;
     use raft_core::internal::cluster::BuildId;
     use serde::de::DeserializeOwned;
     use serde::{Deserialize, Deserializer, Serialize};
 
     use super::super::state_type::BUFFER_BYTES;
     use super::*;
+    use crate::message_pack::generated::Dice;
+    use crate::message_pack::steps::steps_of;
 
     #[derive(Clone, Serialize, Deserialize)]
     struct Queue {
@@ -281,6 +284,34 @@ mod tests {
             let [encoded, streamed] =
                 write_both((long_text(), Queue { paused: vec![7] }), encoding);
             assert_eq!(encoded.unwrap(), streamed.unwrap());
+        }
+    }
+
+    #[test]
+    fn the_bytes_in_a_state_are_written_checked_and_loaded_in_blocks() {
+        const FILE_BYTES: usize = 100_000;
+
+        let mut dice = Dice(1);
+        let files = BTreeMap::from_iter((0..4_u8).map(|id| (id, dice.bytes(FILE_BYTES))));
+        let state_type = StateType::of::<BTreeMap<u8, Vec<u8>>>(Encoding::MessagePack, &[]);
+        let writer = loading();
+
+        let mut stored = Vec::new();
+        let steps = steps_of(|| {
+            let encoded = state_type.encoded(&files, &writer).unwrap();
+            let view = encoded_view(encoded, Box::new(|| None), state_type, Arc::clone(&writer));
+            view.write(&mut stored).unwrap();
+        });
+        assert!(steps < 200, "{steps}");
+        assert!(stored[2..].starts_with(&rmp_serde::to_vec_named(&files).unwrap()));
+
+        let other_build = Loading::new("State");
+        other_build.begin(BuildId::of(b"other"), None);
+        for reader in [&*writer, &other_build] {
+            let group = Some(GroupId::default());
+            let load = || state_type.load(reader, group, &mut stored.as_slice());
+            let steps = steps_of(|| assert!(load().is_ok()));
+            assert!(steps < 200, "{steps}");
         }
     }
 

@@ -1,14 +1,14 @@
 //! Hides the type of a state. Only this file and the digest are compiled again for each of the user's states.
 
 use std::any::{Any, type_name};
-use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufReader, BufWriter, Read, Write};
 
 use raft_core::StateMachineError;
 use raft_core::internal::states::{Detail, Outline, Spellings};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::message_pack::{Audience, MarkFinder, Marks, spell};
+use crate::message_pack::{Audience, Marks, Reader, spell, write_plainly};
 
 /// The encoding in which a state is written. Both are always read.
 #[derive(Clone, Copy, Debug)]
@@ -66,9 +66,6 @@ type ReadFormer = dyn Fn(&[u8]) -> Decoded + Send + Sync;
 pub(super) type Input<'a> = BufReader<&'a mut dyn Read>;
 pub(super) type Output<'a> = BufWriter<&'a mut dyn Write>;
 
-/// Reads a marker or a number without a call. `BufReader` calls `memcpy` even for one byte, which doubles the time to decode a `Vec<u8>`.
-struct Inlined<'a, 'b>(&'a mut Input<'b>);
-
 /// The usual capacity of a pipe.
 pub(super) const BUFFER_BYTES: usize = 64 << 10;
 
@@ -92,7 +89,9 @@ impl<S: Serialize + Send + 'static> State for S {
     fn encode(&self, encoding: Encoding, out: &mut Output<'_>) -> Result<(), StateMachineError> {
         match encoding {
             Encoding::Json => serde_json::to_writer(out, self).map_err(StateMachineError::new),
-            Encoding::MessagePack => rmp_serde::encode::write_named(out, self).map_err(with_cause),
+            Encoding::MessagePack => {
+                write_plainly(self, Audience::Programs, out).map_err(with_cause)
+            }
         }
     }
 
@@ -103,39 +102,6 @@ impl<S: Serialize + Send + 'static> State for S {
 
     fn outline(&self, detail: Detail) -> Outline {
         Outline::of_state(self, detail)
-    }
-}
-
-impl Inlined<'_, '_> {
-    /// Keeps `read_exact` small enough to be inlined.
-    #[cold]
-    #[inline(never)]
-    fn read_exact_slowly(&mut self, out: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact(out)
-    }
-}
-
-impl Read for Inlined<'_, '_> {
-    #[inline]
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let Some(bytes) = self.0.buffer().get(..out.len()) else {
-            return self.0.read(out);
-        };
-
-        out.copy_from_slice(bytes);
-        self.0.consume(out.len());
-        Ok(out.len())
-    }
-
-    #[inline]
-    fn read_exact(&mut self, out: &mut [u8]) -> io::Result<()> {
-        let Some(bytes) = self.0.buffer().get(..out.len()) else {
-            return self.read_exact_slowly(out);
-        };
-
-        out.copy_from_slice(bytes);
-        self.0.consume(out.len());
-        Ok(())
     }
 }
 
@@ -153,16 +119,15 @@ fn decode<S: Serialize + DeserializeOwned + Send + 'static>(
     from: &mut Input<'_>,
 ) -> Decoded {
     let state: S = match stored {
-        Stored::MessagePack(Marks::Absent) if paths == Paths::Untracked => {
-            let mut packed = rmp_serde::Deserializer::new(Inlined(from));
-            S::deserialize(&mut packed).map_err(StateMachineError::new)?
-        }
-        // Marks are rare, and each further deserializer would be compiled for each state.
         Stored::MessagePack(marks) => {
-            let finder = MarkFinder::new(marks);
-            let mut packed = rmp_serde::Deserializer::new(finder.watch(Inlined(from)));
-            serde_path_to_error::deserialize(finder.with_marks(&mut packed))
-                .map_err(StateMachineError::new)?
+            let mut reader = Reader::new(from, marks, Audience::Programs);
+
+            match paths {
+                Paths::Untracked => S::deserialize(&mut reader).map_err(StateMachineError::new)?,
+                Paths::Tracked => {
+                    serde_path_to_error::deserialize(&mut reader).map_err(StateMachineError::new)?
+                }
+            }
         }
         Stored::Json => {
             let mut json = serde_json::Deserializer::from_reader(from);
