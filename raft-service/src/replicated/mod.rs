@@ -64,6 +64,8 @@ use self::state_type::Encoding;
 /// `#[serde(default)]`, and one that you rename needs `#[serde(rename)]`. One that you remove belongs in
 /// [`RETIRED_FIELDS`](Replicated::RETIRED_FIELDS).
 ///
+/// Keep a large binary value in `bytes::Bytes`, in the state and in commands. Serde copies that whole, and handles each element of a `Vec<u8>`.
+///
 /// Each snapshot is loaded once before it is stored, which needs the memory for a second state. If it does not load as
 /// the same state, the node keeps its log, and the health verdict names the field. Commands wait while a snapshot is encoded, and while the state is
 /// hashed for a [verification](raft_core::Node::verify), unless the state offers a [frozen copy](Replicated::frozen_copy).
