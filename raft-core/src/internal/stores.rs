@@ -5,7 +5,9 @@ use crate::store::{LogBounds, StoreError};
 
 pub use crate::host::catalog::LOST_RECORD;
 pub use crate::host::recovered_record::recovered_record;
-pub use crate::migrate::replica::{copy_replica, copy_replica_with_progress};
+pub use crate::migrate::replica::{
+    SaveFn, copy_replica, copy_replica_with_progress, stage_replica, verify_replica,
+};
 pub use crate::recover::scan::{read_what_is_left, scan_files};
 pub use crate::remedy::without_remedy;
 pub use crate::store::directory_per_group::replace_corrupt_records;
@@ -28,6 +30,7 @@ pub use crate::store::support::folders::space::least_free_bytes;
 pub use crate::store::support::folders::{
     beside, content_of, holds_data, is_of_disk, is_pinned, remove_content, remove_folder,
 };
+pub use crate::store::support::fsync_count::{FsyncCount, note_fsync};
 pub use crate::store::support::lock::{lock_host_directory, share_host_directory};
 pub use crate::store::support::names::{ENGINE_PREFIX, MAIN_FILES, is_store_folder, store_of};
 pub use crate::store::support::other_store::{has_foreign_store, reject_any_other_store};

@@ -1,7 +1,8 @@
 //! Reads both stores back and compares them.
 
+use super::batches::{BATCH_BYTES, for_each_batch};
 use super::contents::{Contents, records};
-use super::copy::{BATCH_BYTES, read_through};
+use super::copy::read_through;
 use super::error::MigrateError;
 use super::progress::{Progress, ProgressFn, Stage};
 use crate::entry::Entry;
@@ -65,12 +66,11 @@ fn compare_log(
     }
 
     let (mut original, mut copy) = (from.log.reader()?, to.log.reader()?);
-    let (mut range, mut last) = (found.bounds.range(), found.bounds.purged);
+    let (mut start, mut last) = (found.bounds.range().start, found.bounds.purged);
     let mut progress = Progress::begin(Stage::CompareLog, 0, found.entries(), watch);
-    while !range.is_empty() {
-        let expected = original.read(range.clone(), BATCH_BYTES)?;
-        let end = range.start.plus(expected.len() as u64);
-        let copied = read_all(copy.as_mut(), range.start, end)?;
+    for_each_batch(original.as_mut(), found.bounds.range(), &mut |expected| {
+        let end = start.plus(expected.len() as u64);
+        let copied = read_all(copy.as_mut(), start, end)?;
 
         for (expected, copied) in expected.iter().zip(&copied) {
             if expected != copied || !copied.follows(last) {
@@ -78,14 +78,15 @@ fn compare_log(
             }
             last = copied.link();
         }
-        if expected.is_empty() || copied.len() != expected.len() {
-            return differs(&format!("entry {}", range.start));
+        if copied.len() != expected.len() {
+            return differs(&format!("entry {start}"));
         }
 
         progress.done += copied.len() as u64;
         watch(progress);
-        range.start = end;
-    }
+        start = end;
+        Ok(())
+    })?;
 
     match last == found.bounds.last {
         true => Ok(()),

@@ -2,23 +2,34 @@
 
 use std::io::{self, Read, Write};
 
+use super::batches::for_each_batch;
 use super::contents::Contents;
 use super::error::MigrateError;
 use super::progress::{Progress, ProgressFn, Stage};
-use crate::entry::Entry;
+use crate::entry::{Entries, Entry};
 use crate::id::{ChainLink, LogIndex};
 use crate::snapshot::SnapshotMeta;
-use crate::store::{LogReader, SnapshotStore, StoreError, Stores};
+use crate::store::{LogReader, LogStore, SnapshotStore, StoreError, Stores};
+
+/// Syncs or stages the target's log after a change, which has appended this many bytes. A store keeps entries in memory until
+/// they are durable.
+pub type SaveFn<'a> = &'a mut dyn FnMut(&mut dyn LogStore, usize) -> Result<(), StoreError>;
+
+/// The [`SaveFn`] for a target that shares its commits with no other.
+pub(super) fn sync_each(log: &mut dyn LogStore, _bytes: usize) -> Result<(), StoreError> {
+    log.sync()
+}
 
 /// Copies everything except the identity. The target may hold a part of it already.
 pub(super) fn copy(
     from: &Stores,
     to: &mut Stores,
     found: &Contents,
+    save: SaveFn<'_>,
     watch: ProgressFn<'_>,
 ) -> Result<(), MigrateError> {
     copy_snapshots(from, to, found, watch)?;
-    copy_log(from, to, found, watch)?;
+    copy_log(from, to, found, save, watch)?;
     for (key, value) in &found.records {
         to.stable.set(*key, value)?;
     }
@@ -113,32 +124,28 @@ fn copy_log(
     from: &Stores,
     to: &mut Stores,
     found: &Contents,
+    save: SaveFn<'_>,
     watch: ProgressFn<'_>,
 ) -> Result<(), MigrateError> {
     let mut reader = from.log.reader()?;
-    let mut last = go_on(reader.as_mut(), to, found)?;
-    let purged = found.bounds.purged.id.index;
-    let done = last.distance_from(purged);
+    let last = go_on(reader.as_mut(), to, found, save)?;
+    let done = last.distance_from(found.bounds.purged.id.index);
     let mut progress = Progress::begin(Stage::CopyLog, done, found.entries(), watch);
 
-    let end = found.bounds.last.id.index;
-    while last < end {
-        let entries = reader.read(last.next()..end.next(), BATCH_BYTES)?;
-        let Some(newest) = entries.last().map(Entry::index) else {
-            let detail = "it is missing";
-            let what = format!("entry {}", last.next());
-            return Err(StoreError::damaged("log", what, &detail).into());
-        };
+    let missing = last.next()..found.bounds.range().end;
+    for_each_batch(reader.as_mut(), missing, &mut |entries| {
+        // The store need not clone shared entries, which would take an allocation for each.
+        let entries = Entries::from(entries);
+        to.log.append_shared(&entries)?;
+        save(
+            to.log.as_mut(),
+            entries.iter().map(Entry::record_bytes).sum(),
+        )?;
 
-        to.log.append(&entries)?;
-        // Each batch is synced by itself, because a store keeps unsynced entries in memory.
-        to.log.sync()?;
-
-        last = newest;
-        progress.done = last.distance_from(purged);
+        progress.done += entries.len() as u64;
         watch(progress);
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 /// Makes the target's log a prefix of the source's log, and returns its last entry.
@@ -146,6 +153,7 @@ fn go_on(
     reader: &mut dyn LogReader,
     to: &mut Stores,
     found: &Contents,
+    save: SaveFn<'_>,
 ) -> Result<LogIndex, MigrateError> {
     let (wanted, held) = (found.bounds, to.log.bounds()?);
     let at = held.last.id.index;
@@ -171,7 +179,7 @@ fn go_on(
         }
         to.log.purge_prefix(wanted.purged)?;
     }
-    to.log.sync()?;
+    save(to.log.as_mut(), 0)?;
     Ok(wanted.purged.id.index)
 }
 
@@ -183,5 +191,3 @@ fn link_at(reader: &mut dyn LogReader, at: LogIndex) -> Result<ChainLink, StoreE
 
 /// The size of the pieces in which a snapshot is read.
 const PIECE_BYTES: usize = 256 << 10;
-/// The size of the batches in which the log is read and made durable.
-pub(super) const BATCH_BYTES: usize = 4 << 20;

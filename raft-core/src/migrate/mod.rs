@@ -33,6 +33,7 @@
 //! # Ok::<(), raft_core::migrate::MigrateError>(())
 //! ```
 
+mod batches;
 mod compare;
 mod contents;
 mod copy;
@@ -45,7 +46,7 @@ pub use progress::{Progress, ProgressFn, Stage};
 
 use self::compare::compare;
 use self::contents::Contents;
-use self::copy::copy;
+use self::copy::{copy, sync_each};
 use crate::hard_state::Identity;
 use crate::store::rng::entropy;
 use crate::store::{LogBounds, MigrationMarker, StableRecord, Stores};
@@ -103,7 +104,7 @@ pub fn migrate(
     };
 
     // A retired source is copied again too, in case the copy was damaged or lost.
-    copy(from, to, &found, watch)?;
+    copy(from, to, &found, &mut sync_each, watch)?;
     compare(from, to, &found, watch)?;
 
     let departed = MigrationMarker::Departed {

@@ -2,7 +2,8 @@
 
 use super::compare::compare;
 use super::contents::Contents;
-use super::copy::copy;
+pub use super::copy::SaveFn;
+use super::copy::{copy, sync_each};
 use super::error::MigrateError;
 use super::progress::ProgressFn;
 use crate::store::{MigrationMarker, StableRecord as _, Stores};
@@ -27,8 +28,28 @@ pub fn copy_replica_with_progress(
 ) -> Result<(), MigrateError> {
     MigrationMarker::check(from.stable.as_ref())?;
     let found = Contents::of(from)?;
-    copy(from, to, &found, watch)?;
+    copy(from, to, &found, &mut sync_each, watch)?;
     compare(from, to, &found, watch)?;
+    found.identity.save(to.stable.as_mut())?;
+    Ok(())
+}
+
+/// The first half of [`copy_replica`], for replicas that share the commits of a host. `to` gets no identity yet.
+///
+/// # Errors
+/// As [`copy_replica`], and those of `save`.
+pub fn stage_replica(from: &Stores, to: &mut Stores, save: SaveFn<'_>) -> Result<(), MigrateError> {
+    MigrationMarker::check(from.stable.as_ref())?;
+    copy(from, to, &Contents::of(from)?, save, &mut |_| {})
+}
+
+/// The second half, after the host's commit: reads the copy back, compares it, and gives it the identity.
+///
+/// # Errors
+/// As [`copy_replica`].
+pub fn verify_replica(from: &Stores, to: &mut Stores) -> Result<(), MigrateError> {
+    let found = Contents::of(from)?;
+    compare(from, to, &found, &mut |_| {})?;
     found.identity.save(to.stable.as_mut())?;
     Ok(())
 }

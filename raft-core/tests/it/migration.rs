@@ -253,6 +253,22 @@ fn a_copy_that_differs_does_not_count() {
 }
 
 #[test]
+fn an_entry_that_is_missing_in_a_later_batch_ends_the_move() {
+    let (from, to) = (used(), MemoryStores::new());
+    let mut source = on_log_read(from.open(), |reader, range, bytes_max| {
+        match range.start < LogIndex::new(20) {
+            true => reader.read(range.start..range.start.plus(7), bytes_max),
+            false => Ok(Vec::new()),
+        }
+    });
+
+    let error = migrate(&mut source, &mut to.open(), PLACES, &mut |_| {}).unwrap_err();
+    assert_says(error, "entry 20");
+    drop(source);
+    assert!(is_startable(&from) && !is_startable(&to));
+}
+
+#[test]
 fn progress_rises_to_its_end_in_every_stage() {
     let (from, to) = (used(), MemoryStores::new());
     let mut seen = Vec::new();

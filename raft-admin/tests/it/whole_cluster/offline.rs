@@ -196,6 +196,26 @@ async fn a_host_moves_to_rocksdb_and_back() {
 }
 
 #[tokio::test]
+async fn the_groups_of_a_host_share_the_commits_of_their_migration() {
+    const GROUPS: u64 = 30;
+    let place = Place::new(StoreKind::Wal);
+    let hosts = place.start(&[1]).await;
+    join_all((1..=GROUPS).map(|group| fill(&hosts, group, 1))).await;
+    stop(hosts).await;
+    let groups = |name| place.json(&format!("inspect {name} --verify --json"))["groups"].clone();
+    let before = groups("1");
+
+    for (from, to) in [("1", "redb"), ("redb", "wal")] {
+        let migrate = format!("migrate --from {from} --to {to} --to-store {to}");
+        place.run(&migrate, 0, "groups copied: 30 of 30");
+        let watermark = WatermarkRecord::read(&place.path(to).join("floor")).unwrap();
+        // Three are for the groups, and a new WAL has three of its own.
+        assert!(watermark.commits <= 6, "{to}: {watermark:?}");
+        assert_eq!(groups(to), before);
+    }
+}
+
+#[tokio::test]
 async fn a_host_runs_on_its_old_store_until_every_group_is_copied() {
     let place = Place::with_one_host(StoreKind::Wal).await;
     place.flip(".snap", "write of 7");

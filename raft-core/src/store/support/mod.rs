@@ -4,6 +4,7 @@
 pub(crate) mod directory;
 pub(crate) mod directory_format;
 pub(crate) mod folders;
+pub(crate) mod fsync_count;
 pub(crate) mod lock;
 pub(crate) mod names;
 mod open_file;

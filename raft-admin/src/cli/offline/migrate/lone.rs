@@ -32,18 +32,15 @@ pub(super) fn preview(migration: &Migration) -> Result<Summary, Failure> {
 }
 
 pub(super) fn run(migration: &Migration) -> Result<MigrationReport, Failure> {
-    let is_retired = is_retired(migration)?;
-    let has_work = !is_retired || migration.is_unfinished()?;
-    if !is_retired {
+    if !is_retired(migration)? {
         migration.check_target()?;
+        let mut source = migration.attempt(migration.source.open())?;
+        return copy_and_retire(migration, &mut source);
     }
 
+    let has_work = migration.is_unfinished()?;
     let mut source = migration.attempt(migration.source.open())?;
-    if is_retired {
-        migration.complete()?;
-    } else {
-        copy_and_retire(migration, &mut source)?;
-    }
+    migration.complete()?;
 
     // This compares the tickets of both stores. It also completes an interrupted migration that has left no other marks.
     let target = migration.new_store_in(&migration.to);
@@ -80,9 +77,9 @@ fn movable(
     identity?.ok_or(MigrateError::NoNode)
 }
 
-fn copy_and_retire(migration: &Migration, source: &mut Stores) -> Result<(), Failure> {
+fn copy_and_retire(migration: &Migration, source: &mut Stores) -> Result<MigrationReport, Failure> {
     let stable = source.stable.as_ref();
-    migration.attempt(movable(
+    let identity = migration.attempt(movable(
         Identity::load(stable),
         MigrationMarker::load(stable),
     ))?;
@@ -102,11 +99,18 @@ fn copy_and_retire(migration: &Migration, source: &mut Stores) -> Result<(), Fai
     let from = migration.source.directory.display().to_string();
     let arrived = MigrationMarker::Arrived { ticket, from };
     migration.attempt(arrived.save(target.stable.as_mut()))?;
+    let report = MigrationReport {
+        identity,
+        bounds: migration.attempt(target.log.bounds())?,
+        snapshots: migration.attempt(target.snapshots.list())?.len(),
+        was_complete: false,
+    };
     drop(target);
 
     let to = migration.to.display().to_string();
     let departed = MigrationMarker::Departed { ticket, to };
-    migration.finish(&staging, || departed.save(source.stable.as_mut()))
+    migration.finish(&staging, || departed.save(source.stable.as_mut()))?;
+    Ok(report)
 }
 
 fn copy(source: &Stores, mut target: Stores) -> Result<Stores, MigrateError> {

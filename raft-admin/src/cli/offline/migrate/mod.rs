@@ -1,6 +1,7 @@
 //! `migrate`: moves the data of a stopped node or host to a different store backend.
 
 mod files;
+mod groups;
 mod host;
 mod lone;
 mod procedure;
