@@ -54,7 +54,7 @@ pub struct Config {
     /// are stopped: a leader's lease relies on the other members waiting as long as it does itself.
     #[serde(with = "duration")]
     pub election_timeout: Duration,
-    /// A leader whose own disk has not finished a write for this long steps down.
+    /// A leader whose own disk has not finished an fsync for this long, although a write waits, steps down.
     /// One whose election has shown that no faster quorum exists waits up to 16 times as long while its disk stays slow.
     /// A leader also steps down if its entries keep getting lost for this long on their way to a quorum.
     /// At least the election timeout. The default, 2 s, stands for the election timeout if that is longer.

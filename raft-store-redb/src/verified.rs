@@ -5,7 +5,7 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
-use raft_core::internal::stores::unreadable_as_invalid;
+use raft_core::internal::stores::{note_fsync, unreadable_as_invalid};
 use redb::{BackendError, StorageBackend};
 
 use crate::gathered::GatheredWrites;
@@ -128,7 +128,7 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
 
     fn sync_data(&self) -> io::Result<()> {
         self.flush()?;
-        self.medium.sync_data()
+        self.medium.sync_data().map(|()| note_fsync())
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {

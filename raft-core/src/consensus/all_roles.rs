@@ -79,8 +79,8 @@ impl NodeState {
         since.map_or(Duration::ZERO, |since| self.now.since(since))
     }
 
-    /// The time for which the disk has finished no write, although one waits. The time in the queue behind a slow write that has
-    /// ended does not count, because that disk works.
+    /// The time for which the disk has finished no write and no fsync, although a write waits. The time in the queue behind a slow
+    /// write that has ended does not count, because that disk works.
     pub(super) fn disk_silence(&self) -> Duration {
         self.disk_waits().min(self.now.since(self.persisted_at.0))
     }

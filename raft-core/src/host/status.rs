@@ -32,7 +32,7 @@ pub struct HostStatus {
     pub disk_free: Option<u64>,
     /// Whether that is less than the [reserve](crate::config::Config::disk_reserve).
     pub disk_is_full: bool,
-    /// Whether a commit has lasted [too long](crate::config::Config::disk_stall_timeout). No replica leads meanwhile.
+    /// Whether a commit has waited for an fsync [too long](crate::config::Config::disk_stall_timeout). No replica leads meanwhile.
     pub disk_is_stalled: bool,
     /// The size of the entries in memory, in bytes.
     pub cached_bytes: usize,

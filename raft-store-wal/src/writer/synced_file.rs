@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use raft_core::internal::stores::note_fsync;
 use raft_core::store::file_bytes;
 
 use crate::format::blocks::{BLOCK_BYTES, Blocks};
@@ -58,7 +59,7 @@ impl SyncedFile {
     pub(crate) fn sync(&self) -> io::Result<()> {
         match self.simulated {
             Some(_) => Ok(()),
-            None => self.file.sync_data(),
+            None => self.file.sync_data().map(|()| note_fsync()),
         }
     }
 
@@ -71,7 +72,7 @@ impl SyncedFile {
         if let Some(device) = &self.simulated {
             return device.write(&self.file, blocks, at);
         }
-        match system::write(&self.file, blocks, at) {
+        let written = match system::write(&self.file, blocks, at) {
             // The disk has larger blocks, or the file system cannot do it after all.
             Err(error) if self.is_direct && error.kind() == io::ErrorKind::InvalidInput => {
                 self.is_direct = false;
@@ -79,7 +80,8 @@ impl SyncedFile {
                 system::write(&self.file, blocks, at)
             }
             written => written,
-        }
+        };
+        written.map(|()| note_fsync())
     }
 
     /// Begins to fill unused blocks of this file, which is at `path`, with zeros. A write that reaches them waits, and so
@@ -249,6 +251,19 @@ mod tests {
         let synced = SyncedFile::open(&directory.path().join("file"), true).unwrap();
         let flags = rustix::fs::fcntl_getfl(&synced.file).unwrap();
         assert_eq!(flags.bits().cast_signed() & libc::O_SYNC, libc::O_DSYNC);
+    }
+
+    #[test]
+    fn each_write_and_each_sync_shows_that_the_disk_works() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut file = SyncedFile::open(&directory.path().join("file"), true).unwrap();
+        let fsyncs = raft_core::internal::stores::FsyncCount::default();
+        fsyncs.attach();
+
+        file.write(&vec![1].into(), 0).unwrap();
+        assert_eq!(fsyncs.take(), 1);
+        file.sync().unwrap();
+        assert_eq!(fsyncs.take(), 1);
     }
 
     #[test]

@@ -3,6 +3,8 @@
 use std::io;
 use std::thread::{self, JoinHandle};
 
+use raft_core::internal::stores::note_fsync;
+
 /// A write of zeros that may be under way. Dropping it waits for its end, so the zeros never land on a later commit.
 #[derive(Debug)]
 pub(super) struct Zeroing {
@@ -25,9 +27,14 @@ impl Zeroing {
 
 impl Drop for Zeroing {
     fn drop(&mut self) {
-        // Only speed depends on the zeros. If the disk is faulty, the commit that reaches these blocks fails.
-        if let Some(Ok(Err(error))) = self.thread.take().map(JoinHandle::join) {
-            tracing::debug!(%error, "cannot write zeros ahead of the write-ahead log");
+        match self.thread.take().map(JoinHandle::join) {
+            // A commit may have waited for this.
+            Some(Ok(Ok(()))) => note_fsync(),
+            // Only speed depends on the zeros. If the disk is faulty, the commit that reaches these blocks fails.
+            Some(Ok(Err(error))) => {
+                tracing::debug!(%error, "cannot write zeros ahead of the write-ahead log");
+            }
+            Some(Err(_)) | None => {}
         }
     }
 }

@@ -201,6 +201,12 @@ impl Raft {
         self.settle_hosted();
     }
 
+    /// The disk has finished an fsync at the time `at`. That shows only that it works, and makes no write durable.
+    #[inline]
+    pub(crate) fn note_fsync(&mut self, at: Timestamp) {
+        self.state.persisted_at.0 = self.state.persisted_at.0.max(at);
+    }
+
     /// Lets a leader wait this much longer before it steps down without replies, and half of it before it repeats a heartbeat.
     pub(crate) fn allow_for_overload(&mut self, allowance: Duration) {
         self.hosting().allowance = allowance;

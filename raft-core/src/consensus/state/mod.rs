@@ -132,7 +132,7 @@ pub(crate) struct NodeState {
     pub(crate) dropped: u64,
     /// The time at which this node last stepped down because its entries were lost (`lag`).
     pub(crate) undelivered_at: Unhashed<Option<Timestamp>>,
-    /// The time at which the disk has last finished a write.
+    /// The time at which the disk has last finished a write, or an fsync within one.
     pub(crate) persisted_at: Unhashed<Timestamp>,
     /// The size of the committed proposals that the node has not measured yet, in bytes (`lag`).
     pub(crate) delivered_bytes: Unhashed<usize>,

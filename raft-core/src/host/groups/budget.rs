@@ -235,6 +235,11 @@ impl<D: Driver> Groups<D> {
         }
     }
 
+    /// The log has finished an fsync, which may be one of several in a commit.
+    pub(in crate::host) fn on_fsync(&mut self) {
+        (self.disk.progressed, self.disk.fsynced) = (self.now, self.now);
+    }
+
     pub(super) fn on_committed(&mut self, took: Duration) {
         self.counters.commits += 1;
         self.latencies.lock().log_sync.record(took, 1);

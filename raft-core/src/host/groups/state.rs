@@ -191,8 +191,10 @@ pub(super) struct Disk {
     pub(super) is_full: bool,
     pub(super) free: u64,
     pub(super) is_stalled: bool,
-    /// The time of the last commit, or since which a write waits.
+    /// The time of the last commit or fsync, or since which a write waits.
     pub(super) progressed: Timestamp,
+    /// The time of the last fsync that the store has told of.
+    pub(super) fsynced: Timestamp,
     /// The number of jobs that wait for the disk on behalf of replicas that start or are deleted.
     pub(super) awaited_jobs: usize,
     /// The time at which the last of those jobs was done, or since which one waits.

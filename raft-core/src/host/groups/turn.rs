@@ -207,6 +207,7 @@ impl<D: Driver> Groups<D> {
     ) -> Option<T> {
         let mut hosted = self.slots.take(key)?;
         hosted.replica.begin_input(self.now, &mut self.queues);
+        hosted.replica.raft_mut().note_fsync(self.disk.fsynced);
         // After a panic the replica makes no further step.
         let done = catch_unwind(AssertUnwindSafe(|| {
             let result = work(self, &mut hosted);

@@ -89,6 +89,9 @@ impl EventLoop {
         if batch.has_reads() {
             groups.driver.log.note_reads();
         }
+        if groups.driver.log.has_fsynced() {
+            groups.on_fsync();
+        }
 
         for inbound in batch.control.drain(..) {
             groups.receive(inbound);

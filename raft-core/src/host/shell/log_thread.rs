@@ -10,11 +10,12 @@ use super::threads::{Reports, Threads};
 use crate::host::log::HostLog;
 use crate::host::work::{LogJob, Report};
 use crate::node::clock::Clock;
+use crate::store::support::fsync_count::FsyncCount;
 
 pub(super) enum Log {
     InPlace(HostLog),
     /// With the jobs of the present turn. The thread ends when this is dropped, after its last job.
-    Thread(Jobs, mpsc::UnboundedSender<Jobs>),
+    Thread(Jobs, mpsc::UnboundedSender<Jobs>, FsyncCount),
 }
 
 /// The jobs of one turn of the event loop.
@@ -35,24 +36,33 @@ impl Log {
         threads: &Threads,
     ) -> io::Result<Self> {
         let (jobs, queue) = mpsc::unbounded_channel();
+        let fsyncs = FsyncCount::default();
+        let of_thread = fsyncs.clone();
         threads.start("log", move |reports| {
+            of_thread.attach();
             run(log, queue, &clock, written, loan, reports);
         })?;
-        Ok(Self::Thread(Jobs::default(), jobs))
+        Ok(Self::Thread(Jobs::default(), jobs, fsyncs))
     }
 
     pub(super) fn push(&mut self, job: LogJob) {
         match self {
             Self::InPlace(log) => log.push(job),
-            Self::Thread(jobs, _) => jobs.list.push(job),
+            Self::Thread(jobs, ..) => jobs.list.push(job),
         }
     }
 
     /// The event loop has served reads, which would have waited if it ran on the thread of the log.
     pub(super) fn note_reads(&mut self) {
-        if let Self::Thread(jobs, _) = self {
+        if let Self::Thread(jobs, ..) = self {
             jobs.follow_reads = true;
         }
+    }
+
+    /// Whether the thread has finished an fsync since the last call. It does not wake the event loop for that, because only a
+    /// turn can find the disk stalled, and each turn asks first.
+    pub(super) fn has_fsynced(&self) -> bool {
+        matches!(self, Self::Thread(.., fsyncs) if fsyncs.take() > 0)
     }
 
     /// Makes one commit if the event loop does that, and there is work.
@@ -70,7 +80,7 @@ impl Log {
 
     /// Gives the jobs of a turn to the thread, with one wake-up.
     pub(super) fn hand_off(&mut self) {
-        if let Self::Thread(jobs, thread) = self
+        if let Self::Thread(jobs, thread, _) = self
             && !jobs.list.is_empty()
         {
             // A thread that has failed reports it.

@@ -4,6 +4,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::path::Path;
 
+use super::fsync_count::note_fsync;
 use crate::store::StoreError;
 
 /// Makes the names in `directory` durable, for files that were created, renamed or removed there.
@@ -20,7 +21,9 @@ pub fn sync_directory(directory: &Path) -> Result<(), StoreError> {
     let place = directory.display().to_string();
     File::open(directory)
         .and_then(|directory| directory.sync_all())
-        .map_err(StoreError::io(place, "fsync the directory"))
+        .map_err(StoreError::io(place, "fsync the directory"))?;
+    note_fsync();
+    Ok(())
 }
 
 /// The number of bytes that this process can still write on the disk of `directory`. `None` if the system is not
@@ -80,7 +83,9 @@ pub(super) fn sync_whole(path: &Path) -> Result<(), StoreError> {
         .write(true)
         .open(path)
         .and_then(|file| file.sync_all())
-        .map_err(StoreError::io(place, "sync"))
+        .map_err(StoreError::io(place, "sync"))?;
+    note_fsync();
+    Ok(())
 }
 
 /// Creates directories that only their owner can enter: on Unix, with mode 0700.

@@ -6,6 +6,7 @@ use std::{io, mem};
 
 use tracing::warn;
 
+use super::fsync_count::note_fsync;
 use super::open_file::OpenFile;
 use super::reserve::{WriteSize, release};
 use crate::id::ChainLink;
@@ -96,6 +97,8 @@ impl SyncCounter {
         }
         // A missing file explains a failed write, too.
         self.watched.check().and(written)?;
+        // A database need not tell of its own fsyncs.
+        note_fsync();
 
         self.commits = commits;
         self.last = mark.last.unwrap_or(self.last);
@@ -164,6 +167,26 @@ mod commits_tests {
         let path = directory.path().join("floor");
         Watermark::create(&path, &lock).unwrap();
         (directory, path)
+    }
+
+    #[test]
+    fn a_commit_and_the_fsync_of_its_watermark_each_show_progress() {
+        let directory = TempDir::new().unwrap();
+        let lock = DirectoryLock::acquire(directory.path()).unwrap();
+        let floor = Watermark::create(&directory.path().join("floor"), &lock).unwrap();
+        let found = floor.mark();
+        let mut counter = SyncCounter::open("database", floor, found).unwrap();
+        let fsyncs = crate::store::support::fsync_count::FsyncCount::default();
+        fsyncs.attach();
+
+        for (sync_floor, expected) in [(false, 1), (true, 2)] {
+            let mark = SyncMark {
+                last: None,
+                sync_floor,
+            };
+            counter.commit("commit", mark, |_| Ok(())).unwrap();
+            assert_eq!(fsyncs.take(), expected);
+        }
     }
 
     fn open(floor: &Path, found: WatermarkRecord) -> Result<SyncCounter, StoreError> {

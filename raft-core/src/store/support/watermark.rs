@@ -29,6 +29,7 @@ use std::path::{Path, PathBuf};
 use bytes::Buf;
 
 use super::directory::publish;
+use super::fsync_count::note_fsync;
 use super::records::{put_link, take_link};
 use super::reserve::{WriteSize, with_reserve};
 use crate::id::ChainLink;
@@ -126,7 +127,9 @@ impl Watermark {
             }
             self.file.sync_data()
         });
-        synced.map_err(StoreError::io(self.path.display().to_string(), "sync"))
+        synced.map_err(StoreError::io(self.path.display().to_string(), "sync"))?;
+        note_fsync();
+        Ok(())
     }
 
     pub(crate) fn path(&self) -> &Path {

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft_core::config::Config;
 use raft_core::consensus::{LeadershipReason, RoleName, TransferTarget};
 use raft_core::node::{ProposeError, ProposeOptions, ReadMode, StopReason};
-use raft_core::store::StoreError;
+use raft_core::store::{StoreError, sync_directory};
 use raft_test_support::{
     Altered, Book, Cluster, Gate, LogWrite, Member, assert_matches, assert_says, before_log_write,
     cluster_test, count_down, soon, succeeds,
@@ -20,10 +21,18 @@ struct Device {
     gate: Gate,
     failures: AtomicUsize,
     syncs: AtomicUsize,
+    /// The next sync first makes an fsync after each of these.
+    further_fsyncs: Mutex<Vec<Gate>>,
 }
 
 impl Device {
     fn sync(&self) -> Result<(), StoreError> {
+        let further = std::mem::take(&mut *self.further_fsyncs.lock());
+        for gate in further {
+            gate.pass();
+            sync_directory(&std::env::temp_dir())?;
+        }
+
         self.gate.pass();
         self.syncs.fetch_add(1, Ordering::SeqCst);
         if count_down(&self.failures) {
@@ -140,6 +149,31 @@ async fn hang_the_disk_of_the_leader(blocking_sync_timeout: Option<Duration>) {
     for member in cluster.members.values() {
         succeeds(member.node().shutdown()).await;
     }
+}
+
+/// A commit that begins a file has further fsyncs, for the size of the file and for its name.
+#[cluster_test(start_paused = true)]
+async fn a_leader_stays_while_one_commit_takes_several_slow_fsyncs() {
+    let (cluster, disks) = start_three(OFF).await;
+    let leader = write(&cluster, NOBODY, "first").await;
+    let node = cluster.node(leader).clone();
+    let before = succeeds(node.status()).await.raft.leadership;
+
+    let fsyncs = [(); 4].map(|()| Gate::default());
+    fsyncs.iter().for_each(Gate::close);
+    *disks[&leader].further_fsyncs.lock() = fsyncs.to_vec();
+    let written = tokio::spawn(async move { node.propose("second").await });
+    for fsync in fsyncs {
+        tokio::time::sleep(cluster.config.disk_stall_timeout * 3 / 4).await;
+        fsync.open();
+    }
+
+    soon(written).await.unwrap().unwrap();
+    let after = succeeds(cluster.node(leader).status())
+        .await
+        .raft
+        .leadership;
+    assert_eq!((after.role, after.term), (RoleName::Leader, before.term));
 }
 
 /// A read needs the leader's confirmation, and no disk.
