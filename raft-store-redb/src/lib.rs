@@ -107,8 +107,8 @@
 //!
 //! For 100 bytes of entries, 180 bytes are written, if the entries have 1 KiB and each commit has 64 of
 //! them. A single entry of 128 bytes costs 170 times its size, because every commit writes some pages of 4
-//! KiB. `cargo test -p raft-test-backends --test redb written:: -- --nocapture` measures both again, and fails above
-//! 250, and above 250 times.
+//! KiB. An entry of more than 4 KiB has a page of its own, whose size is a power of two, and that page is written once.
+//! `cargo test -p raft-test-backends --test redb written:: -- --nocapture` measures all three cases again.
 
 mod config;
 mod database;

@@ -21,6 +21,9 @@ pub(crate) const RECORDS: TableDefinition<'_, &str, &[u8]> = TableDefinition::ne
 /// [`ENTRIES`], open in a transaction.
 type EntriesTable<'a> = Table<'a, (u64, u64), &'static [u8]>;
 
+/// The size of redb's smallest page. It gives a larger record a page of its own.
+const PAGE_BYTES: usize = 4096;
+
 /// The key of an entry.
 fn entry_key(key: GroupId, index: LogIndex) -> (u64, u64) {
     (key.get(), index.get())
@@ -199,13 +202,28 @@ fn write_entries(
         let to = entry_key(key, removed.end);
         entries.retain_in(from..to, |_, _| false)?;
     }
-    // All are after the log's last entry. The cursor fills pages one after the other, without a search for each entry.
-    let mut end = entries.upper_bound_mut(Bound::Included(*whole_log(key).end()))?;
+
+    let mut new = unsynced.entries().peekable();
     let mut record = Vec::new();
-    for entry in unsynced.entries() {
-        record.clear();
-        entry.encode_into(&mut record);
-        end.insert_before(entry_key(key, entry.index()), record.as_slice())?;
+    while new.peek().is_some() {
+        // All are after the log's last entry. The cursor fills pages one after the other, without a search for each entry.
+        let mut end = entries.upper_bound_mut(Bound::Included(*whole_log(key).end()))?;
+        let follows_large =
+            (end.peek_prev()?).is_some_and(|(_, last)| last.value().len() > PAGE_BYTES);
+        let fits = |entry: &&Entry| !follows_large && entry.record_bytes() <= PAGE_BYTES;
+        while let Some(entry) = new.next_if(fits) {
+            record.clear();
+            entry.encode_into(&mut record);
+            end.insert_before(entry_key(key, entry.index()), record.as_slice())?;
+        }
+        end.close()?;
+
+        // The cursor copies large records, and writes the page before it again. An insert leaves a large record where it is.
+        if let Some(entry) = new.next() {
+            record.clear();
+            entry.encode_into(&mut record);
+            entries.insert(entry_key(key, entry.index()), record.as_slice())?;
+        }
     }
-    Ok(end.close()?)
+    Ok(())
 }

@@ -42,6 +42,19 @@ fn a_small_entry_by_itself_costs_a_few_pages() {
     assert!(cost.memory < 4 * (4 << 20), "{cost}");
 }
 
+/// Such an entry has a page of 256 KiB. No later commit writes that page again.
+#[test]
+fn a_large_entry_is_written_once() {
+    let load = Load {
+        entry_bytes: 200_000,
+        commit_entries: 1,
+        kept_bytes: 4 << 20,
+        bytes: 16 << 20,
+    };
+    let cost = load.cost("written::child", 4 << 20);
+    assert!((101..160).contains(&cost.written_per_hundred), "{cost}");
+}
+
 #[test]
 #[ignore = "the child of the other tests, which start it"]
 fn child() {
