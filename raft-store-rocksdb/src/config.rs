@@ -2,7 +2,8 @@
 
 use raft_core::units::ByteSize;
 use rocksdb::{
-    BlockBasedOptions, Cache, ChecksumType, DBCompressionType, DBRecoveryMode, LogLevel, Options,
+    BlockBasedOptions, Cache, ChecksumType, DBCompressionType, DBRecoveryMode, InfoLogger,
+    LogLevel, Options,
 };
 use serde::{Deserialize, Serialize};
 
@@ -60,16 +61,17 @@ impl RocksdbConfig {
         options.set_db_write_buffer_size(self.write_buffer.in_memory());
         options.set_max_total_wal_size(self.write_ahead_log.0);
         options.set_max_open_files(i32::from(self.open_files));
+        // By default each opening starts 15 threads for each column family, to open a few files.
+        options.set_max_file_opening_threads(1);
         // One to write out the buffer and one to merge tables. The node has other threads too.
         options.set_max_background_jobs(2);
         // Writes table files back as they grow, and not all at once, which would delay the next sync.
         options.set_bytes_per_sync(1 << 20);
         options.set_manifest_preallocation_size(64 << 10);
         options.set_max_manifest_file_size(4 << 20);
-        // RocksDB's own log of events: warnings, at most four files of 1 MiB.
+        // In a file of its own, RocksDB would also list all options at each opening, whatever the level.
+        options.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Warn, log_event));
         options.set_log_level(LogLevel::Warn);
-        options.set_max_log_file_size(1 << 20);
-        options.set_keep_log_file_num(4);
         options.set_stats_dump_period_sec(0);
         options.set_stats_persist_period_sec(0);
         options.set_skip_stats_update_on_db_open(true);
@@ -104,6 +106,15 @@ impl RocksdbConfig {
     /// The cache that all column families share.
     pub(crate) fn cache(&self) -> Cache {
         Cache::new_lru_cache(self.block_cache.in_memory())
+    }
+}
+
+/// Passes RocksDB's errors and warnings to the program's log. The warnings include routine events, such as a short delay of writes.
+fn log_event(level: LogLevel, text: &str) {
+    match level {
+        LogLevel::Error | LogLevel::Fatal => tracing::error!("RocksDB: {}", text.trim_end()),
+        LogLevel::Warn => tracing::info!("RocksDB: {}", text.trim_end()),
+        LogLevel::Debug | LogLevel::Info | LogLevel::Header => {}
     }
 }
 

@@ -34,8 +34,8 @@ impl Failure {
             Self::Store(error) => error,
             Self::Rocks(error) => translate(&error, place, operation),
             Self::Background => StoreError::io(place, operation)(io::Error::other(
-                "RocksDB could not write its table files. The disk may be full; the file LOG in that \
-                 directory has the reason",
+                "RocksDB could not write its table files. The disk may be full; the program's log \
+                 has RocksDB's reason",
             )),
         }
     }

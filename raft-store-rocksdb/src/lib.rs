@@ -127,7 +127,8 @@
 //! | no compression | left to the program that knows the commands; no codec is compiled in |
 //! | both families leave the buffer together | the rare writes of one do not keep the write-ahead log of the other |
 //! | indexes in the block cache, 256 open tables | the memory is bounded, whatever the log's size |
-//! | two background threads, an info log of four times 1 MiB | leaves the machine to the rest of the node |
+//! | two background threads, and none to open files | leaves the machine to the rest of the node |
+//! | no file `LOG` | RocksDB's errors go to `tracing`, and its warnings too, at the level `info` |
 //! | iterators with bounds on both sides | a read skips removed entries |
 //!
 //! The bytes that are written for 100 bytes of entries, if the entries have 1 KiB and each commit has 64 of

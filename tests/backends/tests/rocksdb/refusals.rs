@@ -97,6 +97,17 @@ fn a_store_without_rocksdbs_notes_holds_everything() {
     filled.verify().expect("it is intact");
 }
 
+/// RocksDB's own file would get 55 KiB of options at each opening.
+#[test]
+fn an_opening_writes_no_log_of_events_and_starts_no_threads_to_open_files() {
+    let files = contents(&used_twice().main());
+    assert!(!files.keys().any(|name| name.contains("LOG")));
+
+    let mut options = files.iter().filter(|(name, _)| name.contains("OPTIONS"));
+    let (_, newest) = options.next_back().expect("RocksDB keeps its options");
+    assert!(String::from_utf8_lossy(newest).contains("max_file_opening_threads=1\n"));
+}
+
 #[test]
 fn a_directory_that_is_no_database_is_damage() {
     let filled = Filled::new(12);
