@@ -22,6 +22,7 @@ const RECORD: u8 = b'r';
 pub struct Rocks {
     /// A restore replaces the database, while readers may still use the former one.
     database: Arc<RwLock<Arc<DB>>>,
+    options: fn() -> Options,
     directory: StateDirectory,
     health: Health,
 }
@@ -39,13 +40,22 @@ impl Rocks {
     /// # Errors
     /// Those of the disk and of RocksDB.
     pub fn open(path: &Path) -> Result<Self, DurableError> {
+        Self::open_with(path, Options::default)
+    }
+
+    /// As [`Rocks::open`], with your own options for RocksDB.
+    ///
+    /// # Errors
+    /// As [`Rocks::open`].
+    pub fn open_with(path: &Path, options: fn() -> Options) -> Result<Self, DurableError> {
         let directory = StateDirectory::open(path, |name| name.strip_suffix(".sst").is_some())?;
         let health = Health {
             path: path.to_owned(),
         };
-        let database = Arc::new(health.check(DB::open_default(directory.current()))?);
+        let database = Arc::new(health.check(open_database(options, &directory.current()))?);
         Ok(Self {
             database: Arc::new(RwLock::new(database)),
+            options,
             directory,
             health,
         })
@@ -150,7 +160,7 @@ impl DurableStateMachine for Rocks {
         records: Records,
     ) -> Result<(), DurableError> {
         let new = self.directory.restore(from)?;
-        let database = DB::open_default(new.path())?;
+        let database = open_database(self.options, new.path())?;
         let mut writes = WriteBatch::default();
         for (key, _) in read_records(&database)? {
             set(&mut writes, RECORD, &key.to_be_bytes(), None);
@@ -219,4 +229,10 @@ fn read_records(database: &DB) -> Result<Vec<(u64, Vec<u8>)>, DurableError> {
         Ok((u64::from_be_bytes(key), value.into()))
     });
     records.collect()
+}
+
+fn open_database(options: fn() -> Options, path: &Path) -> Result<DB, rocksdb::Error> {
+    let mut options = options();
+    options.create_if_missing(true);
+    DB::open(&options, path)
 }

@@ -40,7 +40,7 @@ async fn start(id: u64, stores: &MemoryStores, path: &Path) -> Member {
     let mut config = Config::default();
     (config.snapshot_entries, config.trailing_entries) = (1, 0);
     (config.snapshots_retained, config.disk_stall_timeout) = (1, PATIENCE);
-    let rocks = Rocks::open(path).unwrap();
+    let rocks = Rocks::open_with(path, without_compactions).unwrap();
     let machine = Durable::open(rocks.clone()).unwrap();
     let stores = stores.open();
     let snapshots = Arc::clone(&stores.snapshots);
@@ -55,6 +55,13 @@ async fn start(id: u64, stores: &MemoryStores, path: &Path) -> Member {
         transport,
         address,
     }
+}
+
+/// Each comparison of the members flushes a file, so the speed of the machine would decide whether a compaction changes the counts.
+fn without_compactions() -> rocksdb::Options {
+    let mut options = rocksdb::Options::default();
+    options.set_disable_auto_compactions(true);
+    options
 }
 
 fn value(key: u64, round: u64) -> Vec<u8> {
@@ -102,7 +109,7 @@ fn files(path: &Path) -> BTreeMap<u64, u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_lags_receives_little_more_than_what_changed() {
-    // Less than a write buffer, so that no compaction decides the counts. `bench --large-state` measures more.
+    // `bench --large-state` measures more.
     let state = 48 << 20;
     let (keys, root) = (0..state / VALUE_BYTES, tempfile::tempdir().unwrap());
     let (stores, path) = ([(); 2].map(|()| MemoryStores::new()), root.path());
