@@ -3,6 +3,7 @@
 //! Only those crates of the same version may use this module. Anything in it may change in any release.
 
 pub mod batches;
+pub mod calls;
 pub mod cluster;
 pub mod program;
 pub mod sim;

@@ -40,8 +40,9 @@ pub(crate) struct Place {
 }
 
 /// The calls of one origin keep their order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Origin {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Origin {
+    /// A Tokio task.
     Task(task::Id),
     /// A thread that blocks on a Tokio runtime, with a number of its own.
     Thread(u64),
@@ -74,7 +75,7 @@ pub(crate) const NOTICED_WITHIN: Duration = Duration::from_millis(50);
 impl Origin {
     /// That of the code which calls this.
     #[inline]
-    pub(crate) fn current() -> Self {
+    pub fn current() -> Self {
         task::try_id().map_or_else(Self::outside_of_task, Self::Task)
     }
 

@@ -103,6 +103,7 @@ mod app;
 pub mod backends;
 mod boxed;
 mod by_name;
+mod call;
 mod checked_file;
 mod cli;
 pub mod config;
@@ -120,7 +121,6 @@ mod server;
 mod service;
 pub mod session;
 mod shape;
-mod submission;
 pub mod testing;
 mod untyped;
 

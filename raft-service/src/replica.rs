@@ -1,9 +1,6 @@
 //! Commands and reads that ride out an election.
 
-use std::cell::Cell;
-use std::iter::once;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -13,23 +10,16 @@ use raft_admin::http::Retry;
 use raft_admin::server::{Fence, Problem};
 use raft_core::TypedStateMachine;
 use raft_core::codec;
-use raft_core::consensus::RoleName;
 use raft_core::id::Term;
-use raft_core::internal::batches::{in_batch, read_point_in_batch};
-use raft_core::internal::program::{NamedCall, decode_response, hooks_of_node};
-use raft_core::node::{
-    Applied, Node, Outcome, ProposeError, ProposeOptions, ReadError, ReadMode, ReadPoint,
-    StopReason,
-};
-use raft_core::sessions::{
-    NamedLimits, Proposer, SessionError, SessionLimits, execute_named_from, execute_named_with,
-    plain,
-};
-use raft_core::time::ClusterTime;
+use raft_core::internal::batches::read_point_in_batch;
+use raft_core::internal::program::decode_response;
+use raft_core::node::{Node, ReadError, ReadMode, ReadPoint};
+use raft_core::sessions::{NamedLimits, SessionError, SessionLimits};
 use tokio::time::{Instant, timeout_at};
 
+use crate::call::{Call, Local, Queue, Response};
 use crate::request::{Name, note_effect, note_failure};
-use crate::session::{LIMITS, LazySession};
+use crate::session::LIMITS;
 
 /// The local node, with commands as bytes. [`Group`](crate::Group) is the typed handle. A clone is a handle to the same node
 /// and session.
@@ -39,11 +29,10 @@ use crate::session::{LIMITS, LazySession};
 /// client can shorten the retries with the header `Prefer: wait=SECONDS`.
 #[derive(Clone, Debug)]
 pub struct Replica {
-    session: Arc<LazySession<Local>>,
+    local: Arc<Local>,
+    queue: Arc<Queue>,
     timeout: Duration,
     fence: Fence,
-    /// The latest command version that was seen in the node's log.
-    log_version: Arc<AtomicU16>,
 }
 
 impl Replica {
@@ -53,7 +42,8 @@ impl Replica {
         Self::with_limits(node, SESSION_LIMITS)
     }
 
-    pub(crate) fn with_limits(node: Node, limits: SessionLimits) -> Self {
+    /// As [`Replica::new`], with different limits for the session of its commands.
+    pub fn with_limits(node: Node, limits: SessionLimits) -> Self {
         Self::with_directory(node, limits, None)
     }
 
@@ -62,16 +52,11 @@ impl Replica {
         limits: SessionLimits,
         directory: Option<Directory>,
     ) -> Self {
-        let proposer = Local {
-            node,
-            term: None,
-            directory,
-        };
         Self {
-            session: Arc::new(LazySession::with_limits(proposer, limits)),
+            local: Arc::new(Local::new(node, limits, directory)),
+            queue: Arc::default(),
             timeout: Retry::TIMEOUT,
             fence: Fence::default(),
-            log_version: Arc::default(),
         }
     }
 
@@ -79,25 +64,21 @@ impl Replica {
         Self { fence, ..self }
     }
 
-    /// The same node with a session of its own, whose commands enter the log only while the node leads `term`.
+    /// The same node, whose commands enter the log only while it leads `term`.
     pub(crate) fn leading(&self, term: Term) -> Self {
-        let proposer = Local {
-            term: Some(term),
-            ..self.session.proposer().clone()
-        };
         Self {
-            session: Arc::new(self.session.for_proposer(proposer)),
+            local: Arc::new(self.local.leading(term)),
             ..self.clone()
         }
     }
 
-    pub(crate) fn led_term(&self) -> Option<Term> {
-        self.session.proposer().term
+    pub(crate) fn local(&self) -> &Arc<Local> {
+        &self.local
     }
 
     /// The node, for calls without retries.
     pub fn node(&self) -> &Node {
-        &self.session.proposer().node
+        &self.local.node
     }
 
     /// The fence that the [guard](Replica::guard) checks. In an HTTP server of your own, pass it to
@@ -126,18 +107,18 @@ impl Replica {
 
     /// Applies a command exactly once, and returns the machine's response. The command is then durable on a quorum.
     ///
-    /// This covers the retries of this call. If a client repeats its request, that is a new command: see
-    /// [`Replica::named_requests`].
+    /// The calls of one task keep their order, as those of [`Group::execute`](crate::Group::execute) do. If a client repeats its
+    /// request, that is a new command: see [`Replica::named_requests`].
     ///
     /// # Errors
-    /// [`SessionError`]. Its [outcome](SessionError::outcome) says whether the command may have been applied. An occasional
-    /// command has no session, so the answer to a later one does not settle that.
+    /// [`SessionError`]. Its [outcome](SessionError::outcome) says whether the command may have been applied.
     pub async fn execute(&self, command: impl Into<Bytes>) -> Result<Bytes, SessionError> {
-        let command = hooks_of_node(self.node()).adapt(command.into());
+        let call = Call::new(self.local.clone(), command.into(), self.timeout);
+        noted(self.submit(call)).await
+    }
 
-        let time = || self.node().estimated_time();
-        let executed = self.session.execute_or_name(&command, self.timeout, time);
-        noted(executed.await)
+    pub(crate) fn submit(&self, call: Call) -> Response {
+        Arc::clone(&self.queue).submit(call)
     }
 
     /// As [`Replica::execute`], if the node's machine is an `M`.
@@ -152,18 +133,6 @@ impl Replica {
         decode(&response)
     }
 
-    /// Whether the node's log has had a command of this version or a later one. A leader appends such a command only if
-    /// every member knows the version, and no member may go back afterwards.
-    pub(crate) async fn log_has_version(&self, version: u16) -> Result<bool, StopReason> {
-        // A status takes a turn of the event loop, which not every command should pay for.
-        if self.log_version.load(Ordering::Relaxed) >= version {
-            return Ok(true);
-        }
-        let latest = self.node().status().await?.raft.command_version;
-        self.log_version.fetch_max(latest, Ordering::Relaxed);
-        Ok(latest >= version)
-    }
-
     /// Prepares the commands of one request that a client may repeat at any node. They share the [timeout](Replica::timeout),
     /// which begins now.
     ///
@@ -173,38 +142,18 @@ impl Replica {
         &self,
         limits: NamedLimits,
     ) -> Result<NamedRequests<'_>, ReadError> {
-        let read = |mode| self.read_point(mode);
-        let call = NamedCall::begin(self.node(), limits.lifetime, self.timeout, read).await?;
+        let deadline = Instant::now() + self.timeout;
+        if self.node().estimated_time().is_none() {
+            let within = limits.lifetime / 100;
+            // Boxed, so that this rare step does not enlarge the future of every command.
+            Box::pin(self.read_point(ReadMode::Timed { within })).await?;
+        }
+
         Ok(NamedRequests {
             replica: self,
             limits,
-            call,
+            deadline,
         })
-    }
-
-    /// Applies a command at least once, without a session.
-    pub(crate) async fn execute_idempotent(&self, command: Bytes) -> Result<Bytes, SessionError> {
-        let node = self.session.proposer();
-        let command = plain(command);
-        let retry = Retry::within(self.timeout);
-        let deadline = Instant::now() + self.timeout;
-        let mut outcome = Outcome::NeverApplied;
-        let mut earlier = None;
-        loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let cause = match node.propose(command.clone(), left).await {
-                Ok(applied) => return Ok(applied.response),
-                Err(cause) => cause,
-            };
-            if cause.outcome() == Outcome::Unknown {
-                outcome = Outcome::Unknown;
-            }
-            if !cause.is_retryable() || node.is_gone() || !retry.pause().await {
-                let cause = cause.after(earlier);
-                return Err(SessionError::Unanswered { outcome, cause });
-            }
-            earlier = Some(cause);
-        }
     }
 
     /// Waits until the local state is as recent as `mode` requires. Read the state afterwards. With a timeout of
@@ -249,127 +198,34 @@ impl Replica {
 pub struct NamedRequests<'a> {
     replica: &'a Replica,
     limits: NamedLimits,
-    call: NamedCall,
+    deadline: Instant,
 }
 
 impl NamedRequests<'_> {
     /// Applies a command, or returns its earlier response if the group remembers it under this name.
     ///
     /// # Errors
-    /// As [`execute_named_with`].
+    /// As [`execute_named_with`](raft_core::sessions::execute_named_with).
     pub async fn execute(&self, name: u128, command: Bytes) -> Result<Bytes, SessionError> {
-        self.execute_from(Name::new(name), command).await
-    }
-
-    /// As [`Self::execute`]. With the hash of the client's request, a retry may have a different command.
-    pub(crate) async fn execute_from(
-        &self,
-        name: Name,
-        command: Bytes,
-    ) -> Result<Bytes, SessionError> {
-        let command = hooks_of_node(self.replica.node()).adapt(command);
-
-        let read = |mode| self.replica.read_point(mode);
-        let attempt = |latest| self.execute_at(latest, name, &command);
-        noted(self.call.execute(read, attempt).await)
-    }
-
-    async fn execute_at(
-        &self,
-        latest: ClusterTime,
-        name: Name,
-        command: &Bytes,
-    ) -> Result<Bytes, SessionError> {
-        let proposer = self.replica.session.proposer();
-        let limits = self.limits;
-        let left = || self.call.left();
-
-        let Some(hash) = name.request_hash else {
-            let command = command.clone();
-            return execute_named_with(proposer, name.key, command, limits, latest, left()).await;
-        };
-
-        // A node that was asked at its own address has stored the anonymous hash.
-        for hash in once(hash).chain(name.anonymous_hash) {
-            let command = command.clone();
-            let call =
-                execute_named_from(proposer, name.key, hash, command, limits, latest, left());
-            match call.await {
-                Err(SessionError::NameReused) => {}
-                executed => return executed,
-            }
-        }
-        Err(SessionError::NameReused)
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        let mut call = Call::new(self.replica.local.clone(), command, left);
+        (call.name, call.limits) = (Some(Name::new(name)), self.limits);
+        noted(self.replica.submit(call)).await
     }
 }
 
 /// Adds the result of a command to the record of the current HTTP request.
-fn noted(executed: Result<Bytes, SessionError>) -> Result<Bytes, SessionError> {
-    match &executed {
-        Ok(_) => note_effect(),
-        Err(error) => note_failure(&error.clone().into()),
-    }
-    executed
-}
-
-/// Proposes through the local node.
-#[derive(Clone, Debug)]
-struct Local {
-    node: Node,
-    /// The term of a leader task. Without one, a follower forwards the commands.
-    term: Option<Term>,
-    /// `None` on a lone node.
-    directory: Option<Directory>,
-}
-
-impl Local {
-    fn is_being_restored(&self) -> bool {
-        let group = self.node.identity().group;
-        self.directory
-            .as_ref()
-            .is_some_and(|it| it.restores().check(group).is_err())
-    }
-}
-
-tokio::task_local! {
-    /// Whether a member may not know the command of the current call. All calls share one session and its proposer, so
-    /// this cannot be an argument.
-    static IS_TOO_NEW: Cell<bool>;
-}
-
-/// Runs a call whose command is not retried after [`ProposeError::TooNew`].
-pub(crate) async fn unless_too_new<T>(call: impl Future<Output = T>) -> T {
-    IS_TOO_NEW.scope(Cell::new(false), call).await
-}
-
-impl Proposer for Local {
-    async fn propose(&self, command: Bytes, within: Duration) -> Result<Applied, ProposeError> {
-        let options = ProposeOptions::new().deadline(within);
-        let options = match self.term {
-            Some(term) => options.expected_term(term),
-            None => options.forward(),
-        };
-
-        let proposed = self.node.propose_with(command, in_batch(options)).await;
-        if proposed.as_ref().is_err_and(ProposeError::is_held_back) {
-            // Fails outside of `unless_too_new`.
-            let _ = IS_TOO_NEW.try_with(|is| is.set(true));
+async fn noted(response: Response) -> Result<Bytes, SessionError> {
+    match response.await {
+        Ok(applied) => {
+            note_effect();
+            Ok(applied.response)
         }
-        proposed
-    }
-
-    fn is_gone(&self) -> bool {
-        // A session retries until its proposer is gone, so this is how it learns what the client prefers.
-        let is_unwanted = Retry::within(Retry::TIMEOUT).left().is_zero();
-        let now = self.node.leadership();
-        let is_deposed = self
-            .term
-            .is_some_and(|term| now.term != term || now.role != RoleName::Leader);
-        self.node.is_gone()
-            || is_deposed
-            || is_unwanted
-            || self.is_being_restored()
-            || IS_TOO_NEW.try_with(Cell::get).unwrap_or(false)
+        Err(failed) => {
+            let error = SessionError::from(failed.error);
+            note_failure(&error.clone().into());
+            Err(error)
+        }
     }
 }
 

@@ -13,7 +13,9 @@ use raft_core::host::{GroupError, Host, HostEvent};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::membership::Membership;
 use raft_core::sessions::{Proposer as _, SessionLimits};
+use tokio::runtime::Handle;
 
+use crate::call::remote::Remote;
 use crate::replica::Replica;
 use crate::request::{Lookup, note_lookup, take_lookups};
 
@@ -137,6 +139,17 @@ impl Replicas {
             fence.check()?;
         }
         Ok(self.find(group).await?.with_fence(fence))
+    }
+
+    /// The members of a group on the other hosts.
+    pub(crate) fn remote(&self, group: GroupId, runtime: Option<Handle>) -> Remote {
+        Remote {
+            host: self.host().clone(),
+            admin: self.admin().clone(),
+            group,
+            sessions: self.0.sessions,
+            runtime,
+        }
     }
 
     pub(crate) fn admin(&self) -> &HostAdmin {

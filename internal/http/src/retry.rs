@@ -31,11 +31,15 @@ impl Retry {
 
     /// Retries for `timeout` from now on, or for less if the current request [prefers](Retry::as_preferred) that.
     pub fn within(timeout: Duration) -> Self {
-        let own = Instant::now() + timeout.min(Self::TIMEOUT_MAX);
+        let until = Self::end_by(Instant::now() + timeout.min(Self::TIMEOUT_MAX));
+        Self { until }
+    }
+
+    /// The end of the retries of a call with this deadline. It is earlier if the current request prefers that.
+    #[doc(hidden)]
+    pub fn end_by(deadline: Instant) -> Instant {
         let preferred = PREFERRED.try_with(|preferred| preferred.until);
-        Self {
-            until: own.min(preferred.unwrap_or(own)),
-        }
+        deadline.min(preferred.unwrap_or(deadline))
     }
 
     /// The time that is left for retries.

@@ -58,7 +58,7 @@ pub struct HostReport {
     pub disk_free: Option<u64>,
     /// Whether the free space is below `disk_reserve`.
     pub disk_is_full: bool,
-    /// Whether a commit has lasted longer than `disk_stall_timeout`.
+    /// Whether a commit has waited for an fsync for longer than `disk_stall_timeout`.
     pub disk_is_stalled: bool,
     /// The size of the entries in memory, in bytes.
     pub cached_bytes: usize,

@@ -148,6 +148,8 @@ pub struct Conditions {
     pub expected_term: Option<Term>,
     /// If this node does not lead, forward them to its leader.
     pub forward: bool,
+    /// Reject all that follow a rejected one, and forward only one message, so that the log gets a prefix of them.
+    pub in_order: bool,
 }
 
 /// The number of a [`super::Write`]. A report about one write covers all earlier ones.

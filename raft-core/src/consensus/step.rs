@@ -457,9 +457,11 @@ impl Raft {
                 refuse(Refusal::TermChanged { expected, current }, out);
             }
             Some(_) | None => match (&mut self.role, leader) {
-                (Role::Leader(role), _) => role.on_proposed(&mut self.state, batch, out),
+                (Role::Leader(role), _) => {
+                    role.on_proposed(&mut self.state, batch, conditions.in_order, out);
+                }
                 (_, Some(leader)) if conditions.forward => {
-                    self.state.forward(leader, batch, out);
+                    self.state.forward(leader, batch, conditions.in_order, out);
                 }
                 (_, leader) => refuse(Refusal::NotLeader(leader), out),
             },

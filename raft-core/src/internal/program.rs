@@ -12,7 +12,6 @@ pub use crate::codec::stack::StackLimited;
 pub use crate::codec::variant_sum::BY_NAME;
 pub use crate::machine_error::not_understood;
 pub use crate::node::program::{Admission, HookSlot, LastVersions, ProgramHooks};
-pub use crate::sessions::named_call::NamedCall;
 pub use crate::shape::{
     Comparison, Gaps, Mismatch, NamedPart, RealSamples, TypeReader, TypeShape, VariantId, Variants,
     filter_panic_hook, try_made_up,

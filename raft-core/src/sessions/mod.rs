@@ -75,8 +75,10 @@
 
 mod answers;
 mod batch;
-mod client;
+pub(crate) mod client;
 mod durable;
+mod error;
+pub(crate) mod exchange;
 mod limits;
 mod machine;
 mod named;
@@ -93,10 +95,11 @@ mod stamps;
 mod table;
 #[cfg(test)]
 mod tests;
-mod window;
+pub(crate) mod window;
 
-pub use client::{SessionClient, SessionError};
+pub use client::SessionClient;
 pub use durable::{DurableSessions, RecordsOf, SessionRecord};
+pub use error::SessionError;
 pub use limits::{InvalidLimits, NamedLimits, SessionLimits};
 pub use machine::Sessions;
 pub use once::{execute_named, execute_named_from, execute_named_with, execute_once};

@@ -3,16 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::Instant;
 
-use super::client::{SessionError, ask};
+use super::client::ask;
+use super::error::SessionError;
+use super::exchange::Exchange;
 use super::limits::{NamedLimits, SessionLimits};
-use super::origin::Origin;
 use super::proposer::Proposer;
-use super::reply::Reply;
-use super::request::{Once, Request};
-use super::room::Room;
-use crate::node::Outcome;
 use crate::store::rng::entropy;
 use crate::time::ClusterTime;
 
@@ -84,10 +80,8 @@ pub async fn execute_named_with<P: Proposer>(
     now: ClusterTime,
     within: Duration,
 ) -> Result<Bytes, SessionError> {
-    limits.validate()?;
-
-    let until = now.plus(limits.lifetime);
-    execute_until(proposer, name, &command.into(), limits, until, within).await
+    let exchange = Exchange::named(name, [None; 2], command.into(), limits, now)?;
+    Ok(ask(proposer, exchange, within).await?.response)
 }
 
 /// As [`execute_named_with`], for a command whose bytes may differ in a retry, because it has a `HashMap`, a timestamp or a random
@@ -108,63 +102,7 @@ pub async fn execute_named_from<P: Proposer>(
     now: ClusterTime,
     within: Duration,
 ) -> Result<Bytes, SessionError> {
-    limits.validate()?;
-    let began = Instant::now();
-    let command = command.into();
-    let origin = Origin::of_hash(request_hash);
-
-    let until = origin.deadline(now.plus(limits.lifetime));
-    let executed = execute_until(proposer, name, &command, limits, until, within).await;
-    if !matches!(executed, Err(SessionError::NameReused)) {
-        return executed;
-    }
-
-    // The lookup carries the command, because a leader rejects an entry that its machine cannot decode.
-    let lookup = |_| Request::Once {
-        once: origin.lookup(name),
-        command: command.clone(),
-    };
-    let left = within.saturating_sub(began.elapsed());
-    match ask(proposer, lookup, None, left).await {
-        Ok((_, reply)) => response_of(reply),
-        Err(SessionError::Expired { .. }) => Err(SessionError::NameReused),
-        // The command that was applied under this name may be from the same request.
-        Err(SessionError::Unanswered { cause, .. }) => Err(SessionError::Unanswered {
-            outcome: Outcome::Unknown,
-            cause,
-        }),
-        Err(other) => Err(other),
-    }
-}
-
-/// All attempts have the same deadline, so none is applied after the group has forgotten an earlier one.
-async fn execute_until<P: Proposer>(
-    proposer: &P,
-    name: u128,
-    command: &Bytes,
-    limits: NamedLimits,
-    until: ClusterTime,
-    within: Duration,
-) -> Result<Bytes, SessionError> {
-    let request = |sessions_max| Request::Once {
-        once: Once {
-            token: name,
-            until,
-            sessions_max,
-            response_bytes_max: limits.response_bytes_max,
-        },
-        command: command.clone(),
-    };
-    let (_, reply) = ask(proposer, request, Some(Room::Named(limits)), within).await?;
-    response_of(reply)
-}
-
-fn response_of(reply: Reply) -> Result<Bytes, SessionError> {
-    match reply {
-        Reply::Applied(response) => Ok(response),
-        Reply::NotKept => Err(SessionError::ResponseNotKept),
-        Reply::TooManySessions => Err(SessionError::TooManySessions),
-        Reply::NameReused => Err(SessionError::NameReused),
-        _ => Err(SessionError::NoSessions),
-    }
+    let hashes = [Some(request_hash), None];
+    let exchange = Exchange::named(name, hashes, command.into(), limits, now)?;
+    Ok(ask(proposer, exchange, within).await?.response)
 }

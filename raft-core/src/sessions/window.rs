@@ -1,18 +1,21 @@
 //! The concurrent commands of a client. Callers beyond the window wait in a [line](crate::waiting_line).
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::Sequence;
+use super::request::Call;
+use super::{Sequence, SessionId};
 use crate::time::Timestamp;
 use crate::waiting_line::{Origin, Place, WaitingLine};
 
-/// The client's side of the window.
+/// The client's side of the window of one session.
 #[derive(Debug)]
-pub(super) struct Window {
+pub struct Window {
+    session: SessionId,
     taken: Mutex<Taken>,
     /// The start of the line's clock.
     start: Instant,
@@ -31,9 +34,10 @@ struct Taken {
 
 /// A command in the window. When this is dropped, the command is settled: the client will not repeat it.
 #[derive(Debug)]
-pub(super) struct Ticket<'a> {
-    window: &'a Window,
+pub struct Ticket {
+    window: Arc<Window>,
     sequence: u64,
+    is_settled: bool,
     /// Set for a caller that has waited in the line, until it has its answer. One that gives up frees its place at once, so all
     /// callers could pass the line just before their deadline, and none would give up within it.
     waited: Option<Place>,
@@ -48,8 +52,9 @@ struct Waiter<'a> {
 
 impl Window {
     /// An empty window with this many places.
-    pub(super) fn new(places: u32) -> Self {
-        Self {
+    pub fn new(session: SessionId, places: u32) -> Arc<Self> {
+        Arc::new(Self {
+            session,
             taken: Mutex::new(Taken {
                 floor: 1,
                 is_settled: VecDeque::new(),
@@ -57,17 +62,22 @@ impl Window {
                 waiting: WaitingLine::default(),
             }),
             start: Instant::now(),
-        }
+        })
+    }
+
+    /// The session of its commands.
+    pub fn session(&self) -> SessionId {
+        self.session
     }
 
     /// Takes a place, unless the caller would have to wait.
-    pub(super) fn try_enter(&self) -> Option<Ticket<'_>> {
+    pub fn try_enter(self: &Arc<Self>) -> Option<Ticket> {
         let sequence = self.taken.lock().take()?;
         Some(self.ticket(sequence))
     }
 
     /// Waits for a place.
-    pub(super) async fn enter(&self) -> Ticket<'_> {
+    pub async fn enter(self: &Arc<Self>) -> Ticket {
         let origin = Origin::current();
         let mut waiter = {
             let mut taken = self.taken.lock();
@@ -85,11 +95,10 @@ impl Window {
         };
 
         let sequence = (&mut waiter.turn).await;
-        Ticket {
-            window: self,
-            sequence: sequence.expect("a caller leaves the line only with a sequence"),
-            waited: Some(waiter.place),
-        }
+        let mut ticket =
+            self.ticket(sequence.expect("a caller leaves the line only with a sequence"));
+        ticket.waited = Some(waiter.place);
+        ticket
     }
 
     /// Passes the places that become free straight to waiting callers.
@@ -110,10 +119,11 @@ impl Window {
         }
     }
 
-    fn ticket(&self, sequence: u64) -> Ticket<'_> {
+    fn ticket(self: &Arc<Self>, sequence: u64) -> Ticket {
         Ticket {
-            window: self,
+            window: Arc::clone(self),
             sequence,
+            is_settled: false,
             waited: None,
         }
     }
@@ -148,30 +158,43 @@ impl Taken {
     }
 }
 
-impl Ticket<'_> {
-    pub(super) fn sequence(&self) -> Sequence {
-        Sequence(self.sequence)
+impl Ticket {
+    /// The session of its window.
+    pub fn session(&self) -> SessionId {
+        self.window.session
     }
 
-    /// Settles a command whose caller has got its answer.
-    pub(super) fn answered(mut self) {
+    /// The header for the next attempt of the command.
+    pub(super) fn call(&self) -> Call {
+        let floor = self.window.taken.lock().floor;
+        Call {
+            session: self.window.session,
+            sequence: Sequence(self.sequence),
+            acknowledged_below: Sequence(floor.min(self.sequence)),
+        }
+    }
+
+    /// Records that the caller has got its answer.
+    pub(super) fn note_answer(&mut self) {
         self.waited = None;
     }
 
-    /// Every command below this number is settled.
-    pub(super) fn acknowledged_below(&self) -> Sequence {
-        Sequence(self.window.taken.lock().floor)
-    }
-}
-
-impl Drop for Ticket<'_> {
-    fn drop(&mut self) {
-        if let Some(place) = self.waited {
+    /// Frees the place, as dropping does. A further attempt is still applied at most once, but its reply may not tell whether it was.
+    pub fn settle(&mut self) {
+        if let Some(place) = self.waited.take() {
             let now = self.window.now();
             let mut taken = self.window.taken.lock();
             taken.waiting.note_late_turn(place, now);
         }
-        self.window.settle(self.sequence);
+        if !std::mem::replace(&mut self.is_settled, true) {
+            self.window.settle(self.sequence);
+        }
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.settle();
     }
 }
 
@@ -192,10 +215,14 @@ impl Drop for Waiter<'_> {
 #[cfg(test)]
 mod tests {
     use std::pin::Pin;
-    use std::sync::Arc;
     use std::task::{Context, Waker};
 
     use super::*;
+    use crate::id::LogIndex;
+
+    fn window_of(places: u32) -> Arc<Window> {
+        Window::new(SessionId::new(LogIndex::new(1)), places)
+    }
 
     fn waits(caller: &mut Pin<Box<impl Future>>) -> bool {
         let mut context = Context::from_waker(Waker::noop());
@@ -204,22 +231,22 @@ mod tests {
 
     #[tokio::test]
     async fn the_window_moves_when_its_oldest_command_is_settled() {
-        let window = Window::new(2);
+        let window = window_of(2);
         let first = window.enter().await;
         let second = window.enter().await;
-        assert_eq!(second.sequence(), Sequence(2));
+        assert_eq!(second.call().sequence, Sequence(2));
         drop(second);
-        assert_eq!(first.acknowledged_below(), Sequence(1));
+        assert_eq!(first.call().acknowledged_below, Sequence(1));
         assert!(window.try_enter().is_none(), "the oldest is under way");
         let (third, ()) = tokio::join!(window.enter(), async { drop(first) });
-        assert_eq!(third.sequence(), Sequence(3));
-        assert_eq!(third.acknowledged_below(), Sequence(3));
+        assert_eq!(third.call().sequence, Sequence(3));
+        assert_eq!(third.call().acknowledged_below, Sequence(3));
         assert!(window.try_enter().is_some(), "both places were freed");
     }
 
     #[tokio::test]
     async fn a_free_place_goes_to_the_caller_that_has_waited_longest() {
-        let window = Window::new(1);
+        let window = window_of(1);
         let first = window.enter().await;
         let mut second = Box::pin(window.enter());
         let mut third = Box::pin(window.enter());
@@ -227,26 +254,27 @@ mod tests {
         drop(first);
         assert!(window.try_enter().is_none(), "a new caller has overtaken");
         assert!(waits(&mut third));
-        let second = second.await;
-        assert_eq!(second.sequence(), Sequence(2));
-        second.answered();
-        assert_eq!(third.await.sequence(), Sequence(3));
+        let mut second = second.await;
+        assert_eq!(second.call().sequence, Sequence(2));
+        second.note_answer();
+        drop(second);
+        assert_eq!(third.await.call().sequence, Sequence(3));
     }
 
     #[tokio::test]
     async fn a_caller_that_gives_up_passes_its_place_on() {
-        let window = Window::new(1);
+        let window = window_of(1);
         let first = window.enter().await;
         let mut second = Box::pin(window.enter());
         assert!(waits(&mut second));
         drop(first);
         drop(second);
-        assert_eq!(window.try_enter().unwrap().sequence(), Sequence(3));
+        assert_eq!(window.try_enter().unwrap().call().sequence, Sequence(3));
     }
 
     #[tokio::test(start_paused = true)]
     async fn after_a_caller_has_given_up_a_free_place_goes_to_one_with_time_left() {
-        let window = Arc::new(Window::new(1));
+        let window = window_of(1);
         let first = window.enter().await;
         let mut quitter = Box::pin(window.enter());
         let mut old = Box::pin(window.enter());
@@ -256,12 +284,12 @@ mod tests {
         drop(quitter);
         // The calls of this task would keep their order.
         let other_task = Arc::clone(&window);
-        let fresh = tokio::spawn(async move { other_task.enter().await.sequence() });
+        let fresh = tokio::spawn(async move { other_task.enter().await.call().sequence });
         tokio::task::yield_now().await;
 
         drop(first);
         assert!(waits(&mut old));
         assert_eq!(fresh.await.unwrap(), Sequence(2));
-        assert_eq!(old.await.sequence(), Sequence(3));
+        assert_eq!(old.await.call().sequence, Sequence(3));
     }
 }

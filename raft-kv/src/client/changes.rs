@@ -15,19 +15,20 @@ use bytes::Bytes;
 use raft_core::node::Outcome;
 use raft_core::sessions::{SessionError, SessionLimits, execute_once};
 use raft_core::time::ClusterTime;
-use raft_service::session::{LIMITS, LazySession};
+use raft_service::session::LIMITS;
 use tokio::time::{Instant, timeout_at};
 
 use super::error::ClientError;
 use super::sender::Sender;
 use super::servers::Servers;
+use super::session::LazySession;
 use crate::api::Changed;
 use crate::kv::{Change, Command, Done, Effect, KEY_BYTES_MAX};
 
 /// The changes of one client.
 #[derive(Debug)]
 pub(super) struct Changes {
-    session: LazySession<Sender>,
+    session: LazySession,
     has_begun: AtomicBool,
 }
 

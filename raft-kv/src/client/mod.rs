@@ -7,6 +7,7 @@ mod error;
 mod sender;
 mod server;
 mod servers;
+mod session;
 mod watch;
 
 pub use cluster::Client;

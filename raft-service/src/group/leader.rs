@@ -144,11 +144,7 @@ impl LeaderTask {
             replica: local.replica.leading(term),
             view: Arc::clone(&local.view),
         };
-        let target = Target {
-            group,
-            pinned: Some(fenced),
-            ..self.origin.clone()
-        };
+        let target = self.origin.pinned_to(fenced);
         target.until_restored().await;
 
         let start = Arc::clone(&self.start);

@@ -21,6 +21,7 @@ use super::engine::Engine;
 use super::machines::{Machines, Opener, View};
 use super::outlived::Marker;
 use crate::by_name::LostFields;
+use crate::call::Queues;
 use crate::replica::Replica;
 use crate::replicas::Replicas;
 use crate::replicated::{Loading, StateType};
@@ -33,6 +34,7 @@ pub(crate) struct Link {
     /// The name of the handles' type, such as `Group<Orders>`.
     pub(crate) handle_type: &'static str,
     pub(crate) engine: OnceLock<Engine>,
+    pub(super) queues: Queues,
     stage: watch::Sender<Stage>,
     /// The runtime of the service that has last set the stage.
     runtime: Mutex<Option<Handle>>,
@@ -76,6 +78,7 @@ impl Link {
             is_for_host: false,
             handle_type,
             engine: OnceLock::new(),
+            queues: Queues::default(),
             stage: watch::Sender::new(Stage::Unused),
             runtime: Mutex::default(),
         }
@@ -162,6 +165,11 @@ impl Link {
 
     pub(super) fn stage(&self) -> Stage {
         self.stage.borrow().clone()
+    }
+
+    /// As [`Link::stage`], without a copy. `look` must not block.
+    pub(super) fn with_stage<T>(&self, look: impl FnOnce(&Stage) -> T) -> T {
+        look(&self.stage.borrow())
     }
 
     pub(super) fn stages(&self) -> watch::Receiver<Stage> {
@@ -263,5 +271,6 @@ impl Attachment {
 impl Drop for Attachment {
     fn drop(&mut self) {
         self.link.set(Stage::Ended);
+        self.link.queues.clear();
     }
 }

@@ -36,9 +36,8 @@ use crate::replicated::{Replicated, StateCodec};
 /// own copy of the directory, so for a moment it may return a group that a different host has destroyed. If the name has a new
 /// group by then, a request to the service's routes ends with the status 503 instead of 404.
 ///
-/// A host without a replica sends each command to a member through `POST /raft/commands`, which needs the operate permission. Such a
-/// command counts as one with an idempotency key, also for the size of its response after a retry. Reads and subscriptions need a
-/// local replica. They wait for it on a voter of the group, and fail with the status 503 elsewhere.
+/// A host without a replica sends its commands to a member through `POST /raft/commands`, which needs the operate permission.
+/// Reads and subscriptions need a local replica. They wait for it on a voter of the group, and fail with the status 503 elsewhere.
 pub struct Groups<S> {
     names: Names,
     state: PhantomData<fn() -> S>,

@@ -5,6 +5,7 @@
 
 mod contact;
 mod engine;
+mod finder;
 mod key;
 mod leader;
 mod link;

@@ -6,6 +6,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::id::{GroupId, LogIndex, Term};
@@ -25,10 +26,10 @@ use super::machines::{Opener, Opening};
 use super::state::{Machine, OnDisk, TypedState};
 use super::subscription::Subscription;
 use super::target::Target;
+use crate::call::{Failed, Place};
 use crate::replica::{Replica, decode, encode};
 use crate::replicated::{InMemory, Replicated, StateCodec};
-use crate::request::{Name, note_failure};
-use crate::submission::{Submission, of_both};
+use crate::request::{Name, note_effect, note_failure};
 
 /// The longest chain of fallbacks for one command.
 const FALLBACKS_MAX: usize = 256;
@@ -218,7 +219,11 @@ impl<S: TypedState> Group<S> {
     /// Applies a command exactly once, and returns its response. The command is then durable on a quorum. A host without a
     /// replica passes it to one that has one.
     ///
-    /// This covers the retries of this call. If a client repeats its request, that is a new command: see
+    /// **The calls of one task are applied in the order in which they began,** which is when their futures were first polled. So a
+    /// task may keep many dependent commands in flight, as with `join_all` or `buffered`. A call that fails or is dropped leaves a
+    /// gap, and the later ones go on. "Order" in the manual's guarantees has the details.
+    ///
+    /// "Once" covers the retries of this call. If a client repeats its request, that is a new command: see
     /// [`Group::execute_keyed`]. [Idempotent](Replicated::IDEMPOTENT) commands are applied at least once, as are all while
     /// [a member may lack sessions](Replicated::SESSIONS_SINCE).
     ///
@@ -246,39 +251,37 @@ impl<S: TypedState> Group<S> {
         command: S::Command,
     ) -> Result<S::Response, Problem> {
         let name = key.name_in(self.id())?;
-        self.execute_named(name, command)
+        self.execute_named(name, command, None)
             .await
             .inspect_err(note_failure)
     }
 
+    /// Tries the command and then its fallbacks, in the `place` of an earlier form if there was one.
     async fn execute_named(
         &self,
         name: Option<Name>,
         mut command: S::Command,
+        mut place: Option<Place>,
     ) -> Result<S::Response, Problem> {
-        let mut earlier = None;
         let mut replaced = Vec::new();
         loop {
-            let mut submission = self.submission(name, &command)?;
+            let encoded = encode(&command)?;
 
             // Fallbacks of one version may form a cycle. The last command then waits like one that has none.
-            let is_last = replaced.contains(&submission.command) || replaced.len() == FALLBACKS_MAX;
+            let is_last = replaced.contains(&encoded) || replaced.len() == FALLBACKS_MAX;
             let older = S::older_command(command).filter(|_| !is_last);
-            submission.has_fallback = older.is_some();
-            if submission.has_fallback {
-                replaced.push(submission.command.clone());
+            if older.is_some() {
+                replaced.push(encoded.clone());
             }
 
-            let failed = match self.target.submit(submission).await {
+            let failed = match self.submit(name, encoded, older.is_some(), place).await {
                 Ok(response) => return decode(&response),
                 Err(failed) => failed,
             };
-            let problem = of_both(earlier, failed.problem);
-            match older.filter(|_| failed.needs_fallback) {
-                Some(older) => command = older,
-                None => return Err(problem),
+            match older.zip(failed.place) {
+                Some((older, kept)) => (command, place) = (older, Some(kept)),
+                None => return Err(self.target.explain(failed.error).await),
             }
-            earlier = Some(problem);
         }
     }
 
@@ -297,21 +300,17 @@ impl<S: TypedState> Group<S> {
         fallback: impl FnOnce() -> Option<S::Command>,
     ) -> Result<S::Response, Problem> {
         let name = key.name_in(self.id())?;
-        let mut submission = self.submission(name, &command).inspect_err(note_failure)?;
-        submission.has_fallback = true;
+        let encoded = encode(&command).inspect_err(note_failure)?;
 
-        let earlier = match self.target.submit(submission).await {
-            Ok(response) => return decode(&response),
-            Err(failed) if failed.needs_fallback => failed.problem,
-            Err(failed) => return Err(failed.problem).inspect_err(note_failure),
+        let executed = match self.submit(name, encoded, true, None).await {
+            Ok(response) => decode(&response),
+            Err(Failed { error, place: None }) => Err(self.target.explain(error).await),
+            Err(Failed { place, .. }) => {
+                let older = fallback().unwrap_or(command);
+                self.execute_named(name, older, place).await
+            }
         };
-
-        let executed = self
-            .execute_named(name, fallback().unwrap_or(command))
-            .await;
-        executed
-            .map_err(|later| of_both(Some(earlier), later))
-            .inspect_err(note_failure)
+        executed.inspect_err(note_failure)
     }
 
     /// Reads the local state. The read is linearizable: it sees every command that any node acknowledged before the call.
@@ -446,14 +445,26 @@ impl<S: TypedState> Group<S> {
         task.run()
     }
 
-    fn submission(&self, name: Option<Name>, command: &S::Command) -> Result<Submission, Problem> {
-        Ok(Submission {
-            command: encode(command)?,
-            name,
-            limits: self.target.limits,
-            sessions_since: S::USES_SESSIONS_FROM,
-            has_fallback: false,
-        })
+    async fn submit(
+        &self,
+        name: Option<Name>,
+        command: Bytes,
+        has_fallback: bool,
+        place: Option<Place>,
+    ) -> Result<Bytes, Failed> {
+        let response = {
+            let mut call = self.target.call(command);
+            (call.name, call.has_fallback) = (name, has_fallback);
+            call.sessions_since = S::USES_SESSIONS_FROM;
+            match place {
+                Some(place) => place.submit(call)?,
+                None => self.target.submit(call),
+            }
+        };
+
+        let applied = response.await?;
+        note_effect();
+        Ok(applied.response)
     }
 }
 
@@ -466,7 +477,7 @@ impl<S> Group<S> {
     /// The term of the [leader task](Group::while_leader) that has got this handle, as a fencing token for other systems.
     /// `None` for any other handle.
     pub fn term(&self) -> Option<Term> {
-        self.target.pinned.as_ref()?.replica.led_term()
+        self.target.pinned.as_ref()?.replica.local().term
     }
 
     /// The local replica, for its status, events and members. Do not keep it: it stops when the replica is repaired or moved.
@@ -485,7 +496,7 @@ impl<S> Group<S> {
         group
     }
 
-    /// The same handle with different limits for [`Group::execute_keyed`], and for commands from a host without a replica.
+    /// The same handle with different limits for [`Group::execute_keyed`].
     #[must_use]
     pub fn with_named_limits(&self, limits: NamedLimits) -> Self {
         let mut group = self.clone();

@@ -3,24 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::StatusCode;
 use bytes::Bytes;
 use raft_admin::cluster::RecordState;
 use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::host::GroupState;
 use raft_core::id::GroupId;
-use raft_core::internal::program::{hooks_of_host, hooks_of_node};
 use raft_core::node::{Node, ReadError, ReadMode, ReadPoint};
 use raft_core::sessions::{NamedLimits, Proposer as _};
 use tokio::time::{Instant, sleep};
 
+use super::finder::GroupFinder;
 use super::link::{Link, Local, Stage};
-use super::remote;
 use crate::boxed::Boxed;
+use crate::call::{Call, CallError, Finder, Response, Route};
 use crate::replicas::Replicas;
-use crate::request::note_effect;
-use crate::submission::{Failed, Submission, is_unknown, of_both};
 
 /// A handle without its types.
 #[derive(Clone)]
@@ -30,6 +27,7 @@ pub(super) struct Target {
     pub(super) link: Option<Arc<Link>>,
     /// The only replica that the handle uses: that of a leader task, or a node that no service runs.
     pub(super) pinned: Option<Local>,
+    finder: Arc<dyn Finder>,
     pub(super) timeout: Duration,
     pub(super) limits: NamedLimits,
 }
@@ -42,8 +40,15 @@ enum Place {
 
 impl Target {
     pub(super) fn in_service(link: Arc<Link>, group: GroupId) -> Self {
+        let finder = GroupFinder {
+            link: Arc::clone(&link),
+            group,
+            pinned: None,
+        };
+
         Self {
             group,
+            finder: Arc::new(finder),
             link: Some(link),
             pinned: None,
             timeout: Retry::TIMEOUT,
@@ -55,98 +60,62 @@ impl Target {
         Self {
             group: local.replica.node().identity().group,
             link: None,
+            finder: local.replica.local().clone(),
             timeout: local.replica.timeout(),
             pinned: Some(local),
             limits: NamedLimits::default(),
         }
     }
 
-    /// Applies a command. A replica retries through elections by itself; this goes on when the replica is gone.
-    pub(super) fn submit(&self, submission: Submission) -> Boxed<'_, Result<Bytes, Failed>> {
-        Box::pin(self.submit_with_retries(submission))
-    }
+    /// The handle of a leader task, which uses only this replica.
+    pub(super) fn pinned_to(&self, local: Local) -> Self {
+        let group = local.replica.node().identity().group;
+        let replica = Arc::clone(local.replica.local());
+        let finder: Arc<dyn Finder> = match self.link.clone() {
+            Some(link) => Arc::new(GroupFinder {
+                link,
+                group,
+                pinned: Some(replica),
+            }),
+            None => replica,
+        };
 
-    async fn submit_with_retries(&self, mut submission: Submission) -> Result<Bytes, Failed> {
-        let began = Instant::now();
-        let mut left = self.timeout;
-        let mut earlier = None;
-
-        loop {
-            let failed = match self.attempt(&mut submission, left).await {
-                Ok(response) => {
-                    note_effect();
-                    return Ok(response);
-                }
-                Err(failed) => failed,
-            };
-
-            let is_passing =
-                self.is_passing(&failed.problem) && !failed.needs_fallback && !failed.is_lasting;
-            // A fallback is a different command, so nothing would recognise it as a repetition.
-            let is_in_doubt = earlier.as_ref().is_some_and(is_unknown);
-            let problem = of_both(earlier, failed.problem);
-
-            let time_for_retries = match is_unknown(&problem) {
-                // A name protects a repetition only while the group remembers it.
-                true if submission.is_repeatable() => self.timeout.min(self.limits.lifetime / 2),
-                true => Duration::ZERO,
-                false => self.timeout,
-            };
-            let retry = Retry::within(time_for_retries.saturating_sub(began.elapsed()));
-            if !is_passing || !retry.pause().await {
-                return Err(Failed {
-                    problem,
-                    needs_fallback: failed.needs_fallback && !is_in_doubt,
-                    is_lasting: failed.is_lasting,
-                    declined: None,
-                });
-            }
-
-            left = retry.left();
-            earlier = Some(problem);
+        Self {
+            group,
+            pinned: Some(local),
+            finder,
+            ..self.clone()
         }
     }
 
-    async fn attempt(&self, submission: &mut Submission, left: Duration) -> Result<Bytes, Failed> {
-        match self.place_for_commands()? {
-            Place::Here(Local { replica, view }) => {
-                // A reader may keep a database from opening again.
-                drop(view);
-                self.check_fence()?;
-                submission.adapt(hooks_of_node(replica.node()));
-                submission.apply(replica, left).await
-            }
-            Place::Elsewhere(replicas) => {
-                let hooks = hooks_of_host(replicas.host());
-                submission.adapt(hooks);
-                if let Some(objection) = hooks.objection(&submission.command) {
-                    return Err(Failed {
-                        needs_fallback: submission.has_fallback,
-                        ..Failed::from(objection)
-                    });
-                }
-                Box::pin(remote::submit(&replicas, self.group, submission, left)).await
-            }
+    /// A call that begins now.
+    pub(super) fn call(&self, command: Bytes) -> Call {
+        let mut call = Call::new(Arc::clone(&self.finder), command, self.timeout);
+        call.limits = self.limits;
+        call
+    }
+
+    /// Puts a call into the queue of the group.
+    pub(super) fn submit(&self, call: Call) -> Response {
+        match (&self.link, &self.pinned) {
+            (Some(link), _) => link.queues.submit(self.group, call),
+            (None, Some(local)) => local.replica.submit(call),
+            (None, None) => unreachable!("a handle has a service or a replica"),
         }
     }
 
-    /// Whether the call may succeed with the next replica.
-    fn is_passing(&self, problem: &Problem) -> bool {
-        let is_unavailable = problem.status() >= StatusCode::BAD_GATEWAY;
-        is_unavailable && self.may_get_replica() && self.check_fence().is_ok()
+    /// The problem of a call that has failed.
+    pub(super) fn explain(&self, error: CallError) -> Boxed<'_, Problem> {
+        Box::pin(async move {
+            match Arc::clone(&self.finder).find() {
+                Ok(Route::Local(local)) => local.explain(error).await.into(),
+                Ok(Route::Remote(_)) | Err(_) => error.into(),
+            }
+        })
     }
 
     fn may_get_replica(&self) -> bool {
         self.pinned.is_none() && !matches!(self.stage(), Stage::Ended)
-    }
-
-    /// Not every command comes from a request, so the check of the routes does not suffice.
-    fn check_fence(&self) -> Result<(), Problem> {
-        match self.stage() {
-            Stage::Lone(local) => local.replica.fence().check(),
-            Stage::Host(hosted) => hosted.replicas.admin().fence(self.group).check(),
-            Stage::Unused | Stage::Starting | Stage::Ended => Ok(()),
-        }
     }
 
     /// The local replica, once it is as recent as `mode` requires.
@@ -258,23 +227,6 @@ impl Target {
         match retry.pause().await {
             true => Ok(()),
             false => Err(Stage::Starting.problem()),
-        }
-    }
-
-    /// As [`Self::place`], but avoids a replica whose response would be wrong or late.
-    fn place_for_commands(&self) -> Result<Place, Problem> {
-        match self.place()? {
-            Place::Here(local)
-                if self.pinned.is_none() && !local.replica.node().is_fit_to_serve() =>
-            {
-                match self.stage() {
-                    Stage::Host(hosted) => Ok(Place::Elsewhere(hosted.replicas)),
-                    _ => Err(Problem::unavailable(
-                        &"this node waits for an upgrade, or its state has diverged or is being repaired: ask a different node",
-                    )),
-                }
-            }
-            place => Ok(place),
         }
     }
 

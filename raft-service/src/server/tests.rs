@@ -19,6 +19,7 @@ mod one_handle;
 #[cfg(feature = "grpc")]
 mod one_port;
 mod openapi;
+mod remote_commands;
 mod requests;
 mod rollouts;
 mod round_trips;

@@ -12,6 +12,7 @@ mod edits;
 mod first_state;
 mod held_back;
 mod large_commands;
+mod order;
 mod outside_database;
 mod overload;
 mod plain_command;

@@ -1,12 +1,9 @@
 //! Commands of a session, when more arrive than the state machine can apply. The paused clock waits for its thread only on Linux.
 #![cfg(target_os = "linux")]
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use raft_core::sessions::{SessionLimits, Sessions};
 use raft_service::Replica;
-use raft_service::session::{LIMITS, LazySession};
+use raft_service::session::LIMITS;
 use raft_test_support::{
     Cluster, cluster_test, each_takes, offer, slow_machine, soon, succeeds, successes,
 };
@@ -50,12 +47,11 @@ async fn a_full_window_of_a_session_does_not_spend_the_time_of_every_caller() {
         window_max: 8,
         ..LIMITS
     };
-    let session = Arc::new(LazySession::with_limits(cluster.node(1).clone(), limits));
+    let replica = Replica::with_limits(cluster.node(1).clone(), limits);
 
     let execute = |_| {
-        let session = Arc::clone(&session);
-        let within = Duration::from_secs(10);
-        async move { session.execute(&"line".into(), within).await.is_ok() }
+        let replica = replica.clone();
+        async move { replica.execute("line").await.is_ok() }
     };
     let seconds = soon(offer(&[(10, 200)], execute)).await;
     assert!(successes(&seconds) >= 10 * 16, "{seconds:?}");
@@ -65,7 +61,7 @@ async fn a_full_window_of_a_session_does_not_spend_the_time_of_every_caller() {
 async fn a_session_opens_although_its_first_callers_give_up() {
     let cluster = start().await;
     let node = cluster.node(cluster.leader().await).clone();
-    let session = Arc::new(LazySession::new(node.clone()));
+    let replica = Replica::new(node.clone());
 
     // The machine is busy for longer than the first caller waits, and every later answer takes a while too.
     let backlog = node.propose_many(vec!["row".into(); 50]);
@@ -74,9 +70,8 @@ async fn a_session_opens_although_its_first_callers_give_up() {
         async move { node.propose("row").await.is_ok() }
     };
     let execute = |_| {
-        let session = Arc::clone(&session);
-        let within = Duration::from_secs(10);
-        async move { session.execute(&"line".into(), within).await.is_ok() }
+        let replica = replica.clone();
+        async move { replica.execute("line").await.is_ok() }
     };
     let others = offer(&[(10, 40)], propose);
     let clients = offer(&[(10, 100)], execute);

@@ -169,8 +169,8 @@ impl Clients {
         let deadline =
             Some(node.local(cluster.now) + CLIENT_TIMEOUT).filter(|_| self.tell_deadlines);
         let conditions = Conditions {
-            expected_term: None,
             forward: true,
+            ..Conditions::default()
         };
 
         let write = Write::of(cluster.group.clients.command(), 0).proposed_by(None);

@@ -358,6 +358,7 @@ impl Harness {
         let conditions = Conditions {
             expected_term,
             forward,
+            in_order: false,
         };
         let event = Event::Proposed(conditions, proposal.collect());
         self.script.step(command.node(), event);

@@ -85,7 +85,7 @@ impl Backups {
         let is_bound = !is_first && !command.words.contains(&"late");
         let conditions = Conditions {
             expected_term: is_bound.then_some(begun.term),
-            forward: false,
+            ..Conditions::default()
         };
         let proposal = Proposal::new(Payload::restoration(&part));
         let accepted = script.propose(command.node(), conditions, proposal);

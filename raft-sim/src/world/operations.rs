@@ -113,6 +113,7 @@ impl Cluster {
         let conditions = Conditions {
             expected_term: leadership.map(|(at, later)| Term::new(at.term.get() + later)),
             forward,
+            in_order: false,
         };
         let deadline = wishes.deadline.map(|within| at.local(now) + within);
         self.propose(node, conditions, (batch, deadline))

@@ -16,12 +16,14 @@ use tokio::time::{Instant, sleep_until};
 
 const ONE_WAY: Duration = Duration::from_millis(10);
 
-/// Delays the messages of a node or a host, and keeps their order.
+/// Delays the messages of a node or a host, and keeps their order unless it has [detours](Self::with_detours).
 pub struct DistantTransport {
     transport: Arc<NetworkTransport>,
+    detour: Box<Detour>,
     queue: mpsc::UnboundedSender<(Instant, Sending)>,
 }
 
+type Detour = dyn Fn(&Message) -> Option<Duration> + Send + Sync;
 type Sending = Box<dyn FnOnce(&NetworkTransport) + Send>;
 
 /// The result of `request`, and the round trips between [`DistantTransport`]s that it took, rounded up.
@@ -43,12 +45,39 @@ impl DistantTransport {
                 send(&sender);
             }
         });
-        Self { transport, queue }
+        Self {
+            transport,
+            detour: Box::new(|_| None),
+            queue,
+        }
     }
 
-    fn later(&self, send: impl FnOnce(&NetworkTransport) + Send + 'static) {
-        // Fails if the test has ended.
-        let _ = self.queue.send((Instant::now() + ONE_WAY, Box::new(send)));
+    /// A message for which `detour` returns a time takes that long, so that later ones overtake it.
+    #[must_use]
+    pub fn with_detours(
+        mut self,
+        detour: impl Fn(&Message) -> Option<Duration> + Send + Sync + 'static,
+    ) -> Self {
+        self.detour = Box::new(detour);
+        self
+    }
+
+    fn later(
+        &self,
+        detour: Option<Duration>,
+        send: impl FnOnce(&NetworkTransport) + Send + 'static,
+    ) {
+        let Some(detour) = detour else {
+            // Fails if the test has ended.
+            let _ = self.queue.send((Instant::now() + ONE_WAY, Box::new(send)));
+            return;
+        };
+
+        let (transport, due) = (Arc::clone(&self.transport), Instant::now() + detour);
+        tokio::spawn(async move {
+            sleep_until(due).await;
+            send(&transport);
+        });
     }
 }
 
@@ -62,13 +91,19 @@ impl Transport for DistantTransport {
     }
 
     fn send(&self, to: &Peer, message: Message) {
-        let to = to.clone();
-        self.later(move |transport| transport.send(&to, message));
+        let (to, detour) = (to.clone(), (self.detour)(&message));
+        self.later(detour, move |transport| transport.send(&to, message));
     }
 
     fn send_envelope(&self, to: &Peer, envelope: Envelope) {
+        let detour = match &envelope {
+            Envelope::Message { message, .. } => (self.detour)(message),
+            _ => None,
+        };
         let to = to.clone();
-        self.later(move |transport| transport.send_envelope(&to, envelope));
+        self.later(detour, move |transport| {
+            transport.send_envelope(&to, envelope)
+        });
     }
 
     fn probe_address(&self, probe: AddressProbe) {

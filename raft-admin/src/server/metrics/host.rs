@@ -162,7 +162,7 @@ fn of_load(status: &HostStatus) -> Vec<Metric> {
         ),
         gauge(
             "raft_host_disk_is_stalled",
-            "Whether a commit has lasted longer than disk_stall_timeout.",
+            "Whether a commit has waited for an fsync for longer than disk_stall_timeout.",
             flag(status.disk_is_stalled),
         ),
         gauge(

@@ -9,6 +9,8 @@
 //! has not appended. So it keeps these numbers after it has lost its leadership, and a node that has not led
 //! the term of the message answers nothing.
 //!
+//! A message that a later one of the same node has overtaken is refused. Its callers may have given up and sent their next commands.
+//!
 //! After each start a node numbers its messages from another random number, so an answer to a message from
 //! before does not fit a new one.
 
@@ -128,26 +130,30 @@ impl Raft {
         out: &mut Effects,
     ) {
         let leader = self.leader();
+        let taken = self.state.forwards.taken.get(&from);
+        let is_overtaken = taken.is_some_and(|taken| taken.has_successor_of(forward.0));
         if !self.state.membership().contains(from)
             || !self.state.forwards.take_if_new(term, from, forward)
         {
             return; // This node cannot tell whether the commands were appended, so it must not refuse them.
         }
 
-        match &mut self.role {
+        let refused = match &mut self.role {
+            Role::Leader(role) if role.term == term && is_overtaken => Rejection::Overloaded,
             Role::Leader(role) if role.term == term => {
-                role.take_forwarded(&mut self.state, from, forward, commands, out);
+                return role.take_forwarded(&mut self.state, from, forward, commands, out);
             }
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Leader(_) => {
-                let answer = Body::ProposeReply {
-                    forward,
-                    first: LogIndex::ZERO,
-                    count: 0,
-                    refused: Some(Rejection::NotLeader(leader)),
-                };
-                self.state.send(from, answer, out);
+                Rejection::NotLeader(leader)
             }
-        }
+        };
+        let answer = Body::ProposeReply {
+            forward,
+            first: LogIndex::ZERO,
+            count: 0,
+            refused: Some(refused),
+        };
+        self.state.send(from, answer, out);
     }
 }
 
@@ -198,10 +204,16 @@ impl Leader {
 
 impl NodeState {
     /// Sends commands to the leader, in messages of limited size. Refuses those that are too large for an
-    /// entry.
-    pub(crate) fn forward(&mut self, leader: NodeId, batch: Vec<Proposal>, out: &mut Effects) {
+    /// entry. Commands `in_order` get one message, because a second one may arrive although the first is lost.
+    pub(crate) fn forward(
+        &mut self,
+        leader: NodeId,
+        batch: Vec<Proposal>,
+        in_order: bool,
+        out: &mut Effects,
+    ) {
         let mut commands: Vec<Proposal> = Vec::new();
-        let mut bytes = 0;
+        let (mut bytes, mut has_gap) = (0, false);
         for proposal in batch {
             let size = proposal.len();
             let bytes_max = self.config.entry_bytes_max;
@@ -213,13 +225,19 @@ impl NodeState {
             if is_full && !commands.is_empty() {
                 let full = std::mem::take(&mut commands);
                 self.send_commands(leader, full, bytes, out);
-                bytes = 0;
+                (bytes, has_gap) = (0, in_order);
             }
 
             if size > bytes_max {
                 let (count, bytes) = (1, size);
                 let reason = Refusal::TooLarge { bytes, bytes_max };
                 out.push(Effect::Refused { count, reason });
+                has_gap = in_order;
+                continue;
+            }
+            if has_gap {
+                let reason = Refusal::Overloaded;
+                out.push(Effect::Refused { count: 1, reason });
                 continue;
             }
 

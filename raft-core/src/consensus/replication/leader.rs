@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::consensus::effect::{Effect, Effects, InvalidMessage};
+use crate::consensus::effect::{Effect, Effects, InvalidMessage, Refusal};
 use crate::consensus::event::IndexRange;
 use crate::consensus::reasons::LeadershipReason;
 use crate::consensus::state::append_times::AppendTimes;
@@ -84,13 +84,17 @@ impl Leader {
         &mut self,
         state: &mut NodeState,
         mut batch: Vec<Proposal>,
+        in_order: bool,
         out: &mut Effects,
     ) {
         let next = state.log.last().id.index.next();
         // `run` has the indexes of accepted commands that are not reported yet.
         let (mut run, mut bytes) = (next..next, 0);
+        let mut has_gap = false;
         batch.retain(|proposal| {
-            if let Some(reason) = self.refusal(state, proposal, bytes) {
+            let behind_gap = || has_gap.then_some(Refusal::Overloaded);
+            if let Some(reason) = self.refusal(state, proposal, bytes).or_else(behind_gap) {
+                has_gap = in_order;
                 self.report_accepted(&mut run, out);
                 out.push(Effect::Refused { count: 1, reason });
                 return false;

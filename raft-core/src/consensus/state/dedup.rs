@@ -13,6 +13,8 @@ pub(crate) struct Seen {
 /// If there are more ranges than this, two neighbouring ones are joined. The numbers between them then
 /// count as seen.
 const RUNS_MAX: usize = 256;
+/// Each series begins at a random number, so two numbers that are further apart than this belong to different ones.
+const SERIES_SPAN: u64 = 1 << 32;
 
 impl Seen {
     /// Adds a number. Returns whether it is new.
@@ -33,6 +35,12 @@ impl Seen {
             self.join_nearest();
         }
         true
+    }
+
+    /// Whether a later number of the same series was added before this new one.
+    pub(crate) fn has_successor_of(&self, number: u64) -> bool {
+        let series = number..=number.saturating_add(SERIES_SPAN);
+        self.runs.range(series).next().is_some()
     }
 
     fn join_nearest(&mut self) {
@@ -60,6 +68,14 @@ mod tests {
         }
         assert_eq!(seen.runs.len(), 1);
         assert!(seen.insert(10) && seen.insert(u64::MAX));
+    }
+
+    #[test]
+    fn only_a_later_number_of_its_own_series_overtakes_a_number() {
+        let mut seen = Seen::default();
+        assert!(seen.insert(5) && seen.insert(1 << 60));
+        assert!(seen.has_successor_of(3));
+        assert!(!seen.has_successor_of(6) && !seen.has_successor_of(u64::MAX));
     }
 
     #[test]

@@ -24,7 +24,7 @@ use crate::time::Timestamp;
 #[must_use = "options do nothing before they are given to a node"]
 pub struct ProposeOptions {
     deadline: Option<Duration>,
-    conditions: Conditions,
+    pub(crate) conditions: Conditions,
     pub(crate) handover: Handover,
 }
 
@@ -126,7 +126,7 @@ impl Node {
     }
 
     /// As [`Node::propose_many`], with options. Forwarded commands may be split into several messages,
-    /// which can overtake each other. Then only the commands of one message keep their order.
+    /// of which one may be lost while a later one is applied.
     pub async fn propose_many_with(
         &self,
         commands: Vec<Bytes>,
@@ -164,6 +164,9 @@ impl Node {
         let mut batch = Vec::with_capacity(commands.len());
         let admit = |(position, command)| {
             decisions.remove(&position).transpose()?;
+            if options.conditions.in_order && batch.len() < position {
+                return Err(ProposeError::Overloaded);
+            }
             let (proposal, responder, answer) = self.admit(command, deadline)?;
             batch.push((proposal, responder));
             Ok(answer)

@@ -165,10 +165,16 @@ impl Node {
         options: ProposeOptions,
         deadline: Option<Timestamp>,
     ) -> Vec<ProposeResult> {
-        let stamped: Vec<_> = commands
-            .iter()
-            .map(|payload| with_stamp(stamping, format, payload))
-            .collect();
+        let mut has_gap = false;
+        let stamp = |payload| {
+            if has_gap {
+                return Err(ProposeError::Overloaded);
+            }
+            with_stamp(stamping, format, payload)
+                .inspect_err(|_| has_gap = options.conditions.in_order)
+        };
+
+        let stamped: Vec<_> = commands.iter().map(stamp).collect();
         let entries = stamped.iter().flatten().cloned().collect();
         let mut results = self
             .submit_many(entries, options, deadline)

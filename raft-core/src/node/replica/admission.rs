@@ -32,9 +32,16 @@ impl Replica {
     /// As [`Self::propose`], for the proposals of one call. They are not separated.
     pub(super) fn propose_many(
         &mut self,
-        proposals: Vec<(Proposal, Responder)>,
+        mut proposals: Vec<(Proposal, Responder)>,
         conditions: Conditions,
     ) {
+        if conditions.in_order && proposals.len() > self.pace.window() {
+            // Their caller sends these again, so they need not make a backlog.
+            for (_, responder) in proposals.split_off(self.pace.window()) {
+                responder.answer(Err(ProposeError::Overloaded));
+            }
+        }
+
         if self.must_hold(conditions) {
             self.hold_call(proposals, conditions);
         } else {
@@ -196,8 +203,10 @@ impl Replica {
             conditions,
         };
 
+        let mut has_gap = false;
         for (proposal, responder) in proposals {
-            if bytes > 0 && bytes + proposal.len() > bytes_max {
+            if has_gap || (bytes > 0 && bytes + proposal.len() > bytes_max) {
+                has_gap = conditions.in_order;
                 self.counters.proposals_refused += 1;
                 responder.answer(Err(ProposeError::Overloaded));
             } else {
@@ -216,6 +225,10 @@ impl Replica {
     fn admit_call(&mut self, proposals: Vec<(Proposal, Responder)>, conditions: Conditions) {
         for (proposal, responder) in proposals {
             self.admit(proposal, responder, conditions);
+        }
+        if conditions.in_order {
+            // A rejection must not concern the next call.
+            self.flush_proposals();
         }
     }
 

@@ -148,10 +148,7 @@ impl Replica {
                 deadline: None,
             });
         }
-        let conditions = Conditions {
-            expected_term: None,
-            forward: false,
-        };
+        let conditions = Conditions::default();
         let batch = vec![parts.proposal; parts.count];
         self.push_event(Event::Proposed(conditions, batch));
     }

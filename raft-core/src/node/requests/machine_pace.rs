@@ -45,6 +45,16 @@ impl MachinePace {
         (under_way as f32) < self.window
     }
 
+    /// The number of proposals that may be under way. At least one.
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "the cast saturates"
+    )]
+    pub(crate) fn window(&self) -> usize {
+        (self.window as usize).max(1)
+    }
+
     /// The machine begins a batch, after it was idle or did other work.
     pub(crate) fn begin(&mut self, now: Timestamp) {
         self.began = now;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::consensus::TransferTarget;
 use raft_core::id::Term;
+use raft_core::internal::calls::in_order;
 use raft_core::message::Body;
 use raft_core::node::{Outcome, ProposeError, ProposeOptions, ReadMode};
 use raft_test_support::{Book, Cluster, assert_matches, cluster_test, fails, id, soon, succeeds};
@@ -161,4 +162,61 @@ async fn an_expected_term_of_the_past_refuses_everywhere() {
         assert_matches!(error, ProposeError::TermChanged { expected, current } if (expected, current) == (was, is));
         assert_eq!(error.outcome(), Outcome::NeverApplied);
     }
+}
+
+#[cluster_test(start_paused = true)]
+async fn the_log_takes_a_prefix_of_commands_in_order() {
+    let sizes =
+        |sizes: &[usize]| Vec::from_iter(sizes.iter().map(|size| Bytes::from("x".repeat(*size))));
+    let mut config = Config::default();
+    (config.entry_bytes_max, config.append_bytes_max) = (64 << 10, 64 << 10);
+    let (cluster, leader, follower) = three(config).await;
+
+    for (node, commands, taken) in [
+        (leader, sizes(&[1, 65 << 10, 1]), 1),
+        // They need two messages.
+        (follower, sizes(&[40 << 10, 40 << 10, 1]), 1),
+    ] {
+        let before = cluster.book(leader).lines().len();
+        let results = soon(
+            cluster
+                .node(node)
+                .propose_many_with(commands, in_order(forward())),
+        )
+        .await;
+
+        assert!(results[..taken].iter().all(Result::is_ok), "{results:?}");
+        assert_matches!(results[2], Err(ProposeError::Overloaded));
+        assert_eq!(cluster.book(leader).lines().len(), before + taken);
+    }
+
+    // The machine has not shown yet that it can apply so many soon.
+    let many = cluster
+        .node(leader)
+        .propose_many_with(sizes(&[1; 1_000]), in_order(forward()));
+    let results = soon(many).await;
+    let taken = results.iter().take_while(|result| result.is_ok()).count();
+    assert!((1..1_000).contains(&taken) && results[taken..].iter().all(Result::is_err));
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_leader_without_room_for_a_command_in_order_takes_no_smaller_one_behind_it() {
+    let mut config = Config::default();
+    (config.entry_bytes_max, config.append_bytes_max) = (64 << 10, 64 << 10);
+    config.unapplied_bytes_max = 100 << 10;
+    let (cluster, leader, _) = three(config).await;
+    let (node, large) = (cluster.node(leader), Bytes::from("x".repeat(60 << 10)));
+
+    cluster.network.isolate(leader);
+    let before = node.status().await.unwrap().raft.last.index;
+    let hurry = ProposeOptions::new().deadline(Duration::from_millis(20));
+    fails(node.propose_with(large.clone(), hurry)).await;
+    let results = soon(node.propose_many_with(vec![large, "a".into()], in_order(hurry))).await;
+
+    assert!(
+        results
+            .iter()
+            .all(|result| matches!(result, Err(ProposeError::Overloaded)))
+    );
+    assert_eq!(node.status().await.unwrap().raft.last.index, before.next());
 }

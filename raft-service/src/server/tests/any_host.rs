@@ -1,16 +1,10 @@
 //! Groups by name, at hosts with and without a replica.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use axum::extract::{Path, Request, State};
-use axum::http::StatusCode;
-use axum::middleware::{Next, from_fn};
-use axum::response::IntoResponse as _;
+use axum::extract::{Path, State};
 use axum::routing::get;
 use axum::{Json, Router};
-use tokio::net::TcpListener;
 
 use super::application::{CounterFile, Filed};
 use super::{Cluster, DEADLINE, until};
@@ -189,42 +183,6 @@ async fn the_size_of_a_group_includes_the_files_in_its_directory() {
         usage["largest"][0]["size_bytes"].as_u64() >= Some(SIZE)
     })
     .await;
-}
-
-#[tokio::test]
-async fn a_command_whose_answer_is_lost_between_two_hosts_is_applied_once() {
-    let cluster = Cluster::with_elections(2, "placement.replicas = 1");
-    let hosts = [handle(), handle()];
-    let is_lost = Arc::new(AtomicBool::new(false));
-    let mut services = Vec::new();
-    for (id, groups) in (1..).zip(&hosts) {
-        let is_lost = Arc::clone(&is_lost);
-        let lose_first = move |request: Request, next: Next| {
-            let loses = request.uri() == "/raft/commands" && !is_lost.swap(true, Ordering::Relaxed);
-            async move {
-                match next.run(request).await {
-                    _ if loses => StatusCode::BAD_GATEWAY.into_response(),
-                    answer => answer,
-                }
-            }
-        };
-        let service = service(groups).start(cluster.file(id)).await.unwrap();
-        let listener = TcpListener::bind(service.config().http.as_str())
-            .await
-            .unwrap();
-        let routes = service.router().layer(from_fn(lose_first));
-        tokio::spawn(
-            service
-                .http_server(listener)
-                .serve(routes, std::future::pending()),
-        );
-        services.push(service);
-    }
-    for (count, host) in (1..).zip(&hosts) {
-        let group = host.get_or_create(NAME).await.unwrap();
-        assert_eq!(group.execute(1).await.unwrap(), count);
-    }
-    assert!(is_lost.load(Ordering::Relaxed));
 }
 
 #[tokio::test]

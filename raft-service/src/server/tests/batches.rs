@@ -142,5 +142,8 @@ async fn each_write_of_a_batch_keeps_its_order_its_deadline_and_its_cancellation
 
     let values = values.into_iter().map(Result::unwrap);
     assert!(values.eq(CALLS + 1..=CALLS + 10));
-    assert_eq!(timed_out.unwrap_err().outcome(), Outcome::Unknown);
+    // Its deadline has passed while the earlier calls of its task were under way.
+    assert_eq!(timed_out.unwrap_err().outcome(), Outcome::NeverApplied);
+    let alone = hasty.execute(0).await;
+    assert_eq!(alone.unwrap_err().outcome(), Outcome::Unknown);
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::manual::has_fault;
 
 /// The number of rules.
-const RULES: usize = 482;
+const RULES: usize = 493;
 /// The beginning of a row that names no test.
 const REASONS: [&str; 2] = ["cannot be broken: ", "does not apply: "];
 /// Functions here are checkers, which run after every step of every story or simulated run.

@@ -1,0 +1,23 @@
+//! The parts from which a service builds its queue of calls.
+
+pub use crate::sessions::client::{PAUSE_MAX, PAUSE_MIN};
+pub use crate::sessions::exchange::{Exchange, Progress};
+pub use crate::sessions::named_call::read_time;
+pub use crate::sessions::window::{Ticket, Window};
+pub use crate::waiting_line::Origin;
+
+use crate::id::FoundingId;
+use crate::node::{Node, ProposeOptions};
+
+/// The same options, for commands of which none may enter the log without all earlier ones. After the first rejection, the others
+/// are rejected too, as overload unless they have a reason of their own. A node takes only as many as it can apply soon, and as fit
+/// into one message to its leader.
+pub fn in_order(mut options: ProposeOptions) -> ProposeOptions {
+    options.conditions.in_order = true;
+    options
+}
+
+/// The bootstrap id of a host's replica, once the host knows it. `None` for a lone node.
+pub fn founding_of(node: &Node) -> Option<FoundingId> {
+    *node.shared.bootstrap.lock()
+}

@@ -1,0 +1,272 @@
+//! The requests by which a client gets one command applied, and what their replies mean. Has no I/O and no clock.
+//!
+//! Most commands take one request. One that needs room in a [full table](super::room), or whose name is
+//! [in use](super::origin), takes further ones. A client proposes the [payload](Exchange::payload) until an attempt settles the exchange.
+
+use bytes::Bytes;
+
+use super::error::SessionError;
+use super::limits::{InvalidLimits, NamedLimits, SessionLimits};
+use super::origin::Origin;
+use super::reply::Reply;
+use super::request::{Once, Request, USAGE, plain};
+use super::room::Room;
+use super::window::Ticket;
+use crate::node::{Applied, Outcome};
+use crate::time::ClusterTime;
+
+/// One command on its way, with what its attempts have shown.
+#[derive(Debug)]
+pub struct Exchange {
+    goal: Goal,
+    step: Step,
+    outcome: Outcome,
+    /// The number of entries up to which the request finds room in its table.
+    limit: u32,
+    has_raised_limit: bool,
+}
+
+/// The result of a reply.
+#[derive(Debug)]
+pub enum Progress {
+    /// The exchange is over. The response is that of the wrapped machine.
+    Done(Result<Applied, SessionError>),
+    /// Propose the next payload at once.
+    Continue,
+    /// The group has no room at the moment. Propose the next payload after a pause.
+    Retry,
+}
+
+#[derive(Debug)]
+enum Goal {
+    Plain(Bytes),
+    Open(SessionLimits),
+    /// Renews or closes a session.
+    Upkeep(Request),
+    Execute(Ticket, Bytes),
+    Named(NamedRequest),
+}
+
+#[derive(Debug)]
+struct NamedRequest {
+    name: u128,
+    command: Bytes,
+    limits: NamedLimits,
+    /// All attempts have the same deadline, so none is applied after the group has forgotten an earlier one.
+    until: ClusterTime,
+    /// Those that are still to be looked up, in this order.
+    origins: [Option<Origin>; 2],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Request,
+    /// Asks for the size of the tables.
+    Usage,
+    /// Asks for the response to an earlier request with this name and origin.
+    Lookup(Origin),
+}
+
+impl Exchange {
+    /// A command that is applied as often as it is in the log.
+    pub fn plain(command: Bytes) -> Self {
+        Self::of(Goal::Plain(plain(command)))
+    }
+
+    /// Opens a session, whose id is the index of the entry in the result.
+    ///
+    /// # Errors
+    /// [`InvalidLimits`].
+    pub fn open(limits: SessionLimits) -> Result<Self, InvalidLimits> {
+        limits.validate()?;
+        Ok(Self::of(Goal::Open(limits)))
+    }
+
+    pub(super) fn upkeep(request: Request) -> Self {
+        Self::of(Goal::Upkeep(request))
+    }
+
+    /// A command in the session of `ticket`.
+    pub fn in_session(ticket: Ticket, command: Bytes) -> Self {
+        Self::of(Goal::Execute(ticket, command))
+    }
+
+    /// A named request, which the group remembers for its lifetime from `now` on. It stores the first of the `request_hashes`, and a
+    /// different command under the name counts as the same request if it has stored either.
+    ///
+    /// # Errors
+    /// [`InvalidLimits`].
+    pub fn named(
+        name: u128,
+        request_hashes: [Option<u64>; 2],
+        command: Bytes,
+        limits: NamedLimits,
+        now: ClusterTime,
+    ) -> Result<Self, InvalidLimits> {
+        limits.validate()?;
+
+        let origins = request_hashes.map(|hash| hash.map(Origin::of_hash));
+        let earliest = now.plus(limits.lifetime);
+        Ok(Self::of(Goal::Named(NamedRequest {
+            name,
+            command,
+            limits,
+            until: origins[0].map_or(earliest, |origin| origin.deadline(earliest)),
+            origins,
+        })))
+    }
+
+    fn of(goal: Goal) -> Self {
+        Self {
+            limit: goal.room().map_or(0, Room::first_limit),
+            goal,
+            step: Step::Request,
+            outcome: Outcome::NeverApplied,
+            has_raised_limit: false,
+        }
+    }
+
+    /// The bytes to propose next.
+    pub fn payload(&self) -> Bytes {
+        let request = match (&self.goal, self.step) {
+            (_, Step::Usage) => Request::KeepAlive(USAGE),
+            (Goal::Plain(payload), _) => return payload.clone(),
+            (Goal::Upkeep(request), _) => request.clone(),
+            (Goal::Open(limits), _) => Request::Open(SessionLimits {
+                sessions_max: self.limit,
+                ..*limits
+            }),
+            (Goal::Execute(ticket, command), _) => Request::Execute {
+                call: ticket.call(),
+                command: command.clone(),
+            },
+            // The lookup carries the command, because a leader rejects an entry that its machine cannot decode.
+            (Goal::Named(named), Step::Lookup(origin)) => Request::Once {
+                once: origin.lookup(named.name),
+                command: named.command.clone(),
+            },
+            (Goal::Named(named), Step::Request) => Request::Once {
+                once: Once {
+                    token: named.name,
+                    until: named.until,
+                    sessions_max: self.limit,
+                    response_bytes_max: named.limits.response_bytes_max,
+                },
+                command: named.command.clone(),
+            },
+        };
+        request.encode()
+    }
+
+    /// Records an attempt without a reply.
+    pub fn note_failure(&mut self, outcome: Outcome) {
+        if self.step != Step::Usage && outcome == Outcome::Unknown {
+            self.outcome = outcome;
+        }
+    }
+
+    /// Reads the reply to the latest payload.
+    pub fn read(&mut self, Applied { id, response }: Applied) -> Progress {
+        let done = |response| Progress::Done(Ok(Applied { id, response }));
+        if self.is_plain() {
+            return done(response);
+        }
+        let reply = Reply::decode_owned(response);
+        if self.step == Step::Usage {
+            return self.read_usage(reply);
+        }
+
+        let is_lookup = self.is_lookup();
+        let error = match (&mut self.goal, reply) {
+            (Goal::Open(_) | Goal::Upkeep(_), Some(Reply::Done)) => return done(Bytes::new()),
+            (Goal::Named(_), Some(Reply::Applied(response))) => return done(response),
+            (Goal::Execute(ticket, _), Some(Reply::Applied(response))) => {
+                ticket.note_answer();
+                return done(response);
+            }
+            (_, Some(Reply::NotKept)) => SessionError::ResponseNotKept,
+            (_, Some(Reply::WindowFull)) => return Progress::Retry,
+            (_, Some(Reply::TooManySessions)) => {
+                self.step = Step::Usage;
+                return Progress::Continue;
+            }
+            (_, Some(Reply::Expired)) if !is_lookup => SessionError::Expired {
+                outcome: self.outcome,
+            },
+            (Goal::Named(named), Some(Reply::NameReused | Reply::Expired)) => {
+                match named.origins.iter_mut().find_map(Option::take) {
+                    Some(origin) => {
+                        self.step = Step::Lookup(origin);
+                        return Progress::Continue;
+                    }
+                    None => SessionError::NameReused,
+                }
+            }
+            _ => SessionError::NoSessions,
+        };
+        Progress::Done(Err(error))
+    }
+
+    fn read_usage(&mut self, reply: Option<Reply>) -> Progress {
+        self.step = Step::Request;
+        let limit = match (self.goal.room(), reply) {
+            (Some(room), Some(Reply::Usage(usage))) => room.limit(usage),
+            _ => None,
+        };
+
+        match limit {
+            Some(limit) => {
+                self.limit = limit;
+                match std::mem::replace(&mut self.has_raised_limit, true) {
+                    false => Progress::Continue,
+                    true => Progress::Retry,
+                }
+            }
+            // An earlier attempt may still be applied and find room, or a later one.
+            None if self.outcome == Outcome::Unknown => Progress::Retry,
+            None => Progress::Done(Err(SessionError::TooManySessions)),
+        }
+    }
+
+    /// Whether the command may have been applied, as long as the exchange is not over.
+    pub fn outcome(&self) -> Outcome {
+        match self.step {
+            // The command that was applied under this name may be from the same request.
+            Step::Lookup(_) => Outcome::Unknown,
+            Step::Request | Step::Usage => self.outcome,
+        }
+    }
+
+    /// Whether the group applies each copy of the payload.
+    pub fn is_plain(&self) -> bool {
+        matches!(self.goal, Goal::Plain(_))
+    }
+
+    /// Whether the payload only asks for room, so that the command itself follows later.
+    pub fn is_asking_for_room(&self) -> bool {
+        self.step == Step::Usage
+    }
+
+    /// Whether the name is in use, so that no further payload applies the command.
+    pub fn is_lookup(&self) -> bool {
+        matches!(self.step, Step::Lookup(_))
+    }
+
+    /// The command's place in the window of its session, if it has one.
+    pub fn ticket(&mut self) -> Option<&mut Ticket> {
+        match &mut self.goal {
+            Goal::Execute(ticket, _) => Some(ticket),
+            _ => None,
+        }
+    }
+}
+
+impl Goal {
+    fn room(&self) -> Option<Room> {
+        match self {
+            Self::Open(limits) => Some(Room::Session(limits.sessions_max)),
+            Self::Named(named) => Some(Room::Named(named.limits)),
+            Self::Plain(_) | Self::Upkeep(_) | Self::Execute(..) => None,
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! One attempt of a lane: finds the replica, encodes the first calls, proposes them together, and reads the results.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+
+use bytes::Bytes;
+use raft_core::internal::calls::Exchange;
+use raft_core::node::{Outcome, ProposeError};
+use raft_core::sessions::SessionError;
+use tokio::time::{Instant, timeout_at};
+
+use super::error::{CallError, Kind};
+use super::local::{Facts, Needs, Results};
+use super::pending::{Pending, Successors};
+use super::previous_release::submit_singly;
+use super::remote::Outbox;
+use super::route::Route;
+use super::session::{Opener, SharedSession, Wait};
+
+/// The parts of a queue that an attempt uses.
+pub(super) trait Shared: Send + Sync + 'static {
+    fn session(&self) -> &SharedSession;
+    fn outbox(&self) -> &Arc<Outbox>;
+    /// Opens the session in a task of its own, so that no caller takes the opening with it when it gives up.
+    fn open_session(self: &Arc<Self>, opener: Opener, wish: &Pending, route: &Route, facts: &Facts);
+}
+
+/// The first calls of a lane, with the time of their attempt.
+pub(super) struct Attempt<'a, Q> {
+    pub(super) queue: &'a Arc<Q>,
+    pub(super) calls: &'a mut [Pending],
+    pub(super) now: Instant,
+    pub(super) deadline: Instant,
+}
+
+/// The effect of an attempt on its lane.
+#[derive(Default)]
+pub(super) struct Effect {
+    /// Whether the next attempt needs no pause.
+    pub(super) has_advanced: bool,
+    /// The number of calls before the first one for which the node had no room, if there was such a one.
+    pub(super) room: Option<usize>,
+}
+
+/// The reason why an attempt has proposed nothing.
+enum Stop {
+    /// All its callers have left.
+    Abandoned,
+    Failed(CallError),
+}
+
+impl<Q: Shared> Attempt<'_, Q> {
+    pub(super) async fn make(mut self) -> Effect {
+        let Some(first) = self.calls.first() else {
+            return Effect::default();
+        };
+        let (results, route) = match Arc::clone(&first.call.finder).find() {
+            Ok(route) => (self.propose(&route).await, Some(route)),
+            Err(error) => (Err(error.into()), None),
+        };
+
+        match (results, route) {
+            (Ok(results), _) => self.read(results),
+            (Err(Stop::Abandoned), _) => Effect {
+                has_advanced: true,
+                room: None,
+            },
+            (Err(Stop::Failed(error)), Some(Route::Remote(remote)))
+                if error.kind == Kind::PreviousRelease =>
+            {
+                let has_advanced = Box::pin(submit_singly(&remote, self.calls)).await;
+                let room = None;
+                Effect { has_advanced, room }
+            }
+            (Err(Stop::Failed(error)), _) => {
+                let error = error.with_outcome(Outcome::NeverApplied);
+                self.read(vec![Err(error); self.calls.len()])
+            }
+        }
+    }
+
+    /// Returns the results of the first calls.
+    async fn propose(&mut self, route: &Route) -> Result<Results, Stop> {
+        let mut needs = Needs::default();
+        for pending in &*self.calls {
+            pending.add_needs(&mut needs);
+        }
+        let known = match route {
+            Route::Local(local) => Some(local.known_facts()),
+            Route::Remote(_) => self.queue.outbox().known_facts(self.now)?,
+        };
+        let facts = match known.filter(|facts| facts.meet(needs)) {
+            Some(facts) => facts,
+            // Boxed, so that a rare step does not enlarge the future of every command.
+            None => Box::pin(self.read_facts(route, needs)).await?,
+        };
+
+        let payloads = loop {
+            match self.encode(route, &facts) {
+                Ok(payloads) => break payloads,
+                Err(wait) => Box::pin(self.wait(wait, &facts)).await?,
+            }
+        };
+        if payloads.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let within = self.deadline.saturating_duration_since(self.now);
+        match route {
+            Route::Local(local) => while_wanted(self.calls, local.propose(payloads, within)).await,
+            // The other host cannot be stopped, so the next attempt must wait for it.
+            Route::Remote(remote) => {
+                let outbox = self.queue.outbox();
+                Ok(Box::pin(remote.propose(outbox, facts.lineage, payloads, within)).await?)
+            }
+        }
+    }
+
+    async fn read_facts(&mut self, route: &Route, needs: Needs) -> Result<Facts, Stop> {
+        let (outbox, deadline) = (self.queue.outbox(), self.deadline);
+        let read = async {
+            match route {
+                Route::Local(local) => local.read_facts(needs, deadline).await,
+                Route::Remote(remote) => remote.read_facts(outbox, needs, deadline).await,
+            }
+        };
+
+        let facts = while_wanted(self.calls, read).await?.map_err(unsent)?;
+        self.now = Instant::now();
+        Ok(facts)
+    }
+
+    /// The payloads of the calls before the first one that has to wait or has ended. Fails if the very first one has to wait.
+    fn encode(&mut self, route: &Route, facts: &Facts) -> Result<Vec<Bytes>, Wait> {
+        let mut payloads = Vec::with_capacity(self.calls.len());
+        let mut is_asking_for_room = false;
+
+        for pending in &mut *self.calls {
+            let is_foreign = pending.ticket().is_some()
+                && pending
+                    .lineage
+                    .is_some_and(|own| !own.matches(&facts.lineage));
+            if is_foreign && pending.outcome == Outcome::Unknown {
+                let outcome = Outcome::Unknown;
+                pending.fail(SessionError::Expired { outcome }.into());
+            } else if is_foreign || pending.exchange.is_none() {
+                pending.exchange = None;
+                if pending.outcome == Outcome::NeverApplied {
+                    let command = std::mem::take(&mut pending.call.command);
+                    pending.call.command = route.hooks().adapt(command);
+                }
+
+                let session = self.queue.session();
+                let (wait, opener) =
+                    session.protect(pending, facts, route.session_limits(), self.now);
+                if let Some(opener) = opener {
+                    self.queue.open_session(opener, pending, route, facts);
+                }
+                if let Some(wait) = wait.filter(|_| payloads.is_empty()) {
+                    return Err(wait);
+                }
+            }
+
+            // A command would overtake an earlier one that only asks for room.
+            let may_follow =
+                |exchange: &&Exchange| exchange.is_asking_for_room() || !is_asking_for_room;
+            let Some(exchange) = pending.exchange.as_ref().filter(may_follow) else {
+                break;
+            };
+            is_asking_for_room = exchange.is_asking_for_room();
+            payloads.push(exchange.payload());
+        }
+        Ok(payloads)
+    }
+
+    /// Waits until the first call can get its exchange.
+    async fn wait(&mut self, wait: Wait, facts: &Facts) -> Result<(), Stop> {
+        let waited = async {
+            match wait {
+                Wait::Window(window) => Ok(Some(window.enter().await)),
+                Wait::Opening(mut opening) => match opening.wait_for(Option::is_some).await {
+                    Ok(error) => error.clone().map_or(Ok(None), Err),
+                    Err(_) => Ok(None),
+                },
+            }
+        };
+
+        let waited = while_wanted(self.calls, timeout_at(self.deadline, waited)).await?;
+        let ticket = waited.map_err(|_| CallError::late())?.map_err(unsent)?;
+        self.now = Instant::now();
+
+        if let Some((ticket, first)) = ticket.zip(self.calls.first_mut()) {
+            first.exchange = Some(Exchange::in_session(ticket, first.call.command.clone()));
+            first.lineage = Some(facts.lineage);
+        }
+        Ok(())
+    }
+
+    /// Goes from the last call to the first, because a call may be sent again only if no later one has overtaken it.
+    fn read(&mut self, results: Results) -> Effect {
+        let mut effect = Effect {
+            has_advanced: results.is_empty(),
+            room: None,
+        };
+        let mut successors = Successors::default();
+
+        let attempted = self.calls.iter_mut().zip(results).enumerate();
+        for (position, (pending, result)) in attempted.rev() {
+            let session = pending.ticket().map(|ticket| ticket.session());
+            let has_advanced = match result {
+                Ok(applied) => {
+                    let has_advanced = pending.note_reply(applied, successors);
+                    if let Some(session) = session.filter(|_| pending.has_lost_session()) {
+                        self.queue.session().forget(session);
+                    }
+                    successors.are_applied |= pending.may_have_effect();
+                    has_advanced
+                }
+                Err(mut error) => {
+                    // A leader gives all later commands of a message the reason of the first rejected one.
+                    if position > 0 && !error.kind.may_pass() {
+                        error = ProposeError::Overloaded.into();
+                    }
+                    if error.kind == Kind::Busy {
+                        effect.room = Some(position);
+                    }
+                    pending.note_failure(error, successors)
+                }
+            };
+
+            successors.are_in_doubt |= pending.outcome == Outcome::Unknown;
+            effect.has_advanced |= has_advanced;
+        }
+        effect
+    }
+}
+
+impl From<CallError> for Stop {
+    fn from(error: CallError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// The error of a command whose preparation has failed, whatever has become of that.
+fn unsent(error: CallError) -> CallError {
+    match error.kind {
+        Kind::Appended | Kind::Lost => error.with_kind(Kind::Passing),
+        _ => error,
+    }
+}
+
+/// Drops `work` when the callers of all `calls` have left.
+async fn while_wanted<T>(calls: &mut [Pending], work: impl Future<Output = T>) -> Result<T, Stop> {
+    let mut work = pin!(work);
+    poll_fn(|context| {
+        if calls.iter_mut().all(|call| call.poll_is_abandoned(context)) {
+            return Poll::Ready(Err(Stop::Abandoned));
+        }
+        work.as_mut().poll(context).map(Ok)
+    })
+    .await
+}

@@ -1,0 +1,210 @@
+//! The calls of one task, and which of them the next attempt takes.
+
+use std::collections::VecDeque;
+use std::task::Waker;
+use std::time::Duration;
+
+use raft_core::internal::calls::{PAUSE_MAX, PAUSE_MIN};
+use tokio::time::{Instant, timeout};
+
+use super::attempt::Effect;
+use super::error::Kind;
+use super::pending::Pending;
+use super::route::Call;
+
+/// The largest number of commands in one attempt, which is that of one message to the leader.
+const COMMANDS_MAX: usize = 1_024;
+/// An attempt offers this many commands, however few the node has taken of the last one.
+const COMMANDS_MIN: usize = 16;
+/// The largest size of the commands of one attempt, unless there is only one.
+pub(super) const BYTES_MAX: usize = 4 << 20;
+/// The deadlines of the calls of one attempt differ by at most this part of their timeout, because it ends at the earliest one.
+const DEADLINE_PARTS: u32 = 8;
+
+/// The calls of one task that are not in an attempt, in their order.
+#[derive(Default)]
+pub(super) struct Lane {
+    waiting: VecDeque<Pending>,
+    last_serial: u64,
+    /// Set while the lane has only lost commands without callers.
+    pub(super) parked: Option<Waker>,
+}
+
+/// The next step of a lane.
+pub(super) enum Turn {
+    /// An attempt with this deadline.
+    Attempt(Instant),
+    /// Keep the lane until this time, or until a call joins.
+    Park(Instant),
+    End,
+}
+
+/// The size of a lane's attempts, and the pauses between them.
+pub(super) struct Pace {
+    pub(super) commands_max: usize,
+    pause: Duration,
+}
+
+impl Lane {
+    /// Returns the serial number of the call.
+    pub(super) fn join(&mut self, mut pending: Pending) -> u64 {
+        self.last_serial += 1;
+        pending.serial = self.last_serial;
+        self.waiting.push_back(pending);
+
+        if let Some(parked) = self.parked.take() {
+            parked.wake();
+        }
+        self.last_serial
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Whether the next attempt repeats one that has failed, and is not the first one of a further call.
+    pub(super) fn begins_with_failure(&self) -> bool {
+        let wanted = self.waiting.iter().find(|call| call.has_caller());
+        let begins_with_lost = self.waiting.front().is_some_and(Pending::is_lost);
+        begins_with_lost || wanted.is_some_and(|call| call.error.is_some())
+    }
+
+    /// Answers a caller whose deadline has passed, unless its call is in an attempt, which ends by itself.
+    pub(super) fn expire(&mut self, serial: u64) {
+        let found = self
+            .waiting
+            .binary_search_by_key(&serial, |call| call.serial);
+        if let Some(pending) = found
+            .ok()
+            .and_then(|position| self.waiting.get_mut(position))
+        {
+            pending.give_up(Instant::now());
+        }
+    }
+
+    /// Puts the calls that go on back at the head of the lane, and leaves the others in `calls`.
+    pub(super) fn put_back(&mut self, calls: &mut Vec<Pending>) {
+        let kept = Vec::from_iter(calls.extract_if(.., |call| !call.has_ended()));
+        for pending in kept.into_iter().rev() {
+            self.waiting.push_front(pending);
+        }
+    }
+
+    /// Moves the calls of the next attempt to `calls`.
+    pub(super) fn take(
+        &mut self,
+        calls: &mut Vec<Pending>,
+        count_max: usize,
+        now: Instant,
+    ) -> Turn {
+        self.end_wait_for_upgrade(now);
+
+        // A lost command without a caller is sent again only before one that is wanted.
+        let Some(last) = self.waiting.iter().rfind(|call| call.is_wanted(now)) else {
+            let mut latest = None;
+            self.waiting.retain_mut(|pending| {
+                let kept_until = pending.give_up(now);
+                latest = latest.max(kept_until);
+                kept_until.is_some()
+            });
+            return latest.map_or(Turn::End, Turn::Park);
+        };
+        let (last, last_deadline) = (last.serial, last.call.deadline());
+
+        let (mut deadline, mut bytes) = (None, 0);
+        while let Some(next) = self.waiting.front_mut().filter(|next| next.serial <= last) {
+            if !next.is_wanted(now) && next.give_up(now).is_none() {
+                self.waiting.pop_front();
+                continue;
+            }
+
+            bytes += next.call.command.len();
+            let own_deadline = next.has_caller().then(|| next.call.deadline());
+            let is_near = |(own, earliest)| is_near(&next.call, own, earliest);
+            let fits = |first: &Pending| {
+                calls.len() < count_max
+                    && bytes <= BYTES_MAX
+                    && first.call.finder.term() == next.call.finder.term()
+                    && own_deadline.zip(deadline).is_none_or(is_near)
+            };
+            if !calls.first().is_none_or(fits) {
+                break;
+            }
+
+            deadline = deadline.into_iter().chain(own_deadline).min();
+            calls.extend(self.waiting.pop_front());
+        }
+        Turn::Attempt(deadline.unwrap_or(last_deadline))
+    }
+
+    /// A command that waits for an upgrade would use up the time of the later ones. So it fails when they have used half of that.
+    fn end_wait_for_upgrade(&mut self, now: Instant) {
+        let mut wanted = self.waiting.iter_mut().filter(|call| call.is_wanted(now));
+        if let Some(first) = wanted.next().filter(|call| call.has_error(Kind::HeldBack))
+            && wanted
+                .next()
+                .is_some_and(|next| next.call.half_time() <= now)
+        {
+            first.give_up(now);
+        }
+    }
+}
+
+impl Pace {
+    pub(super) const FIRST: Self = Self {
+        commands_max: COMMANDS_MAX,
+        pause: PAUSE_MIN,
+    };
+
+    /// Returns the pause after an attempt, if it needs one. Ends the waits of the callers who have no time for it.
+    pub(super) fn after(&mut self, effect: &Effect, calls: &mut [Pending]) -> Option<Duration> {
+        let taken = effect.room.unwrap_or(self.commands_max);
+        self.commands_max = (2 * taken).clamp(COMMANDS_MIN, COMMANDS_MAX);
+        if effect.has_advanced {
+            self.pause = PAUSE_MIN;
+            return None;
+        }
+
+        let (pause, now) = (self.pause, Instant::now());
+        self.pause = (2 * pause).min(PAUSE_MAX);
+        for (position, pending) in calls.iter_mut().enumerate() {
+            // A forwarded attempt that the deadline cuts short would make the outcome unknown.
+            let needed = pause
+                * if pending.has_error(Kind::HeldBack) {
+                    2
+                } else {
+                    1
+                };
+            let had_turn = position == 0 || !pending.has_error(Kind::Busy);
+            if had_turn && pending.error.is_some() && now + needed >= pending.call.retry_until {
+                pending.give_up(now);
+            }
+        }
+        Some(pause)
+    }
+}
+
+/// Answers the calls that have ended, and puts their fallbacks into their places.
+pub(super) async fn replace_by_fallbacks(calls: &mut Vec<Pending>) {
+    let places = Vec::from_iter(calls.drain(..).map(|mut pending| {
+        let has_ended = pending.has_ended();
+        let fallback = pending.answer();
+        (pending, has_ended, fallback)
+    }));
+
+    for (pending, has_ended, fallback) in places {
+        if let Some(fallback) = fallback {
+            // A caller that is not polled must not stop its successors.
+            if let Ok(Ok(mut older)) = timeout(pending.call.timeout / 2, fallback).await {
+                older.serial = pending.serial;
+                calls.push(*older);
+            }
+        } else if !has_ended {
+            calls.push(pending);
+        }
+    }
+}
+
+fn is_near(call: &Call, deadline: Instant, other: Instant) -> bool {
+    deadline.max(other) - deadline.min(other) <= call.timeout / DEADLINE_PARTS
+}

@@ -1,0 +1,473 @@
+//! The queue of one group: a lane for each task that has calls under way, and the only loop that retries them.
+//!
+//! The first caller of a lane runs that loop within its own future, so a single call needs no task and no timer. A future may be left
+//! unpolled, so the loop moves to a task if further calls depend on it, or if that caller leaves.
+
+use std::collections::BTreeMap;
+use std::collections::hash_map::Entry;
+use std::fmt;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use raft_admin::http::Retry;
+use raft_admin::server::Problem;
+use raft_core::id::GroupId;
+use raft_core::internal::calls::{Exchange, Origin, Window};
+use raft_core::node::Applied;
+use raft_core::sessions::{SessionError, SessionId};
+use tokio::runtime::{self, Handle};
+use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout_at};
+
+use super::attempt::{Attempt, Shared};
+use super::error::CallError;
+use super::lane::{Lane, Pace, Turn, replace_by_fallbacks};
+use super::local::Facts;
+use super::pending::{Answer, Pending};
+use super::remote::Outbox;
+use super::route::{Call, Route};
+use super::session::{Opener, SharedSession};
+use crate::boxed::Boxed;
+
+/// The time after which a lane with several calls no longer relies on its first caller.
+const HANDED_OVER_AFTER: Duration = Duration::from_millis(1);
+/// The number of new lanes that let their task begin further calls first, after some task has had several.
+const GATHERINGS: u16 = 256;
+/// The time for which the queue of an idle group is kept. Its session is of no use afterwards.
+const IDLE_MAX: Duration = Duration::from_secs(300);
+
+/// The queues of all groups that a service's handles have used recently.
+#[derive(Default)]
+pub(crate) struct Queues(Mutex<RecentQueues>);
+
+#[derive(Default)]
+struct RecentQueues {
+    by_group: BTreeMap<GroupId, (Arc<Queue>, Instant)>,
+    /// The idle ones are dropped when there are this many.
+    sweep_at: usize,
+}
+
+#[derive(Default)]
+pub(crate) struct Queue {
+    lanes: Mutex<Lanes>,
+    session: SharedSession,
+    outbox: OnceLock<Arc<Outbox>>,
+}
+
+#[derive(Default)]
+struct Lanes {
+    /// Each with its loop, until that has a task that watches it.
+    #[expect(clippy::disallowed_types, reason = "it is never iterated")]
+    by_task: std::collections::HashMap<Task, (Lane, Option<Arc<Driver>>)>,
+    /// The number of new lanes since a task has had several calls.
+    single_calls: u16,
+}
+
+/// A thread may block on several runtimes, of which only one runs.
+type Task = (Origin, runtime::Id);
+
+/// The loop of a lane while its first caller runs it, and the waker of that caller.
+struct Driver {
+    work: Mutex<Option<(Boxed<'static, ()>, Waker)>>,
+    runtime: Option<Handle>,
+}
+
+/// The loop's hold on its lane. If the runtime ends first, dropping this answers the callers.
+struct Running {
+    queue: Arc<Queue>,
+    /// `None` for a caller without a runtime, whose lane no other call can join, and when the lane is removed.
+    task: Option<Task>,
+}
+
+/// The future of a call.
+pub(crate) struct Response {
+    answer: oneshot::Receiver<Answer>,
+    driver: Option<Arc<Driver>>,
+    /// The deadline of a call behind others, with its place.
+    timer: Option<Timer>,
+}
+
+struct Timer {
+    deadline: Pin<Box<Sleep>>,
+    queue: Arc<Queue>,
+    task: Task,
+    serial: u64,
+}
+
+/// The reason why a call has no response.
+pub(crate) struct Failed {
+    pub(crate) error: CallError,
+    /// Set if an older command may succeed, and is safe to submit.
+    pub(crate) place: Option<Place>,
+}
+
+/// The position of a call in its lane, for the fallback of its command.
+pub(crate) struct Place(oneshot::Sender<Box<Pending>>, CallError);
+
+impl Queues {
+    pub(crate) fn submit(&self, group: GroupId, call: Call) -> Response {
+        let now = call.began;
+        let mut recent = self.0.lock();
+        if recent.by_group.len() >= recent.sweep_at {
+            recent.by_group.retain(|_, (queue, used_at)| {
+                Arc::strong_count(queue) > 1 || now < *used_at + IDLE_MAX
+            });
+            recent.sweep_at = 2 * recent.by_group.len() + 16;
+        }
+
+        let new = || (Arc::default(), now);
+        let (queue, used_at) = recent.by_group.entry(group).or_insert_with(new);
+        *used_at = now;
+        let queue = Arc::clone(queue);
+        drop(recent);
+        queue.submit(call)
+    }
+
+    /// The next service may have a different log.
+    pub(crate) fn clear(&self) {
+        let former = std::mem::take(&mut *self.0.lock());
+        drop(former);
+    }
+}
+
+impl Queue {
+    /// Puts a call behind the earlier ones of the current task.
+    pub(crate) fn submit(self: Arc<Self>, call: Call) -> Response {
+        let (pending, answer) = Pending::new(call);
+        self.enter(pending, answer)
+    }
+
+    fn enter(self: Arc<Self>, pending: Pending, answer: oneshot::Receiver<Answer>) -> Response {
+        let runtime = Handle::try_current().ok();
+        let task = runtime
+            .as_ref()
+            .map(|runtime| (Origin::current(), runtime.id()));
+
+        let mut lanes = self.lanes.lock();
+        let gathers = lanes.single_calls < GATHERINGS && task.is_some();
+        let new_lane = match task.map(|task| (task, lanes.by_task.entry(task))) {
+            Some((task, Entry::Occupied(mut known))) => {
+                let (deadline, (lane, driver)) = (pending.call.deadline(), known.get_mut());
+                let (serial, driver) = (lane.join(pending), driver.take());
+                lanes.single_calls = 0;
+                drop(lanes);
+
+                if let Some(driver) = driver {
+                    tokio::spawn(driver.take_over());
+                }
+                let timer = Timer {
+                    deadline: Box::pin(sleep_until(deadline)),
+                    queue: self,
+                    task,
+                    serial,
+                };
+                return Response::new(answer, None, Some(timer));
+            }
+            Some((_, Entry::Vacant(new_lane))) => Some(new_lane),
+            None => None,
+        };
+
+        let work = Mutex::default();
+        let driver = Arc::new(Driver { work, runtime });
+        if let Some(new_lane) = new_lane {
+            new_lane.insert((Lane::default(), Some(Arc::clone(&driver))));
+        }
+        lanes.single_calls = lanes.single_calls.saturating_add(1);
+        drop(lanes);
+
+        let first = (pending.call.began, pending.call.deadline());
+        let work = Running { queue: self, task }.run(vec![pending], first, gathers);
+        *driver.work.lock() = Some((Box::pin(work), Waker::noop().clone()));
+        Response::new(answer, Some(driver), None)
+    }
+}
+
+impl Shared for Queue {
+    fn session(&self) -> &SharedSession {
+        &self.session
+    }
+
+    fn outbox(&self) -> &Arc<Outbox> {
+        self.outbox.get_or_init(Arc::default)
+    }
+
+    fn open_session(
+        self: &Arc<Self>,
+        opener: Opener,
+        wish: &Pending,
+        route: &Route,
+        facts: &Facts,
+    ) {
+        let (queue, finder) = (Arc::clone(self), Arc::clone(&wish.call.finder));
+        let (limits, lineage) = (route.session_limits(), facts.lineage);
+        let open = async move {
+            let exchange = Exchange::open(limits).map_err(SessionError::from)?;
+            let (mut pending, answer) =
+                Pending::new(Call::new(finder, Bytes::new(), Retry::TIMEOUT));
+            (pending.exchange, pending.is_opening) = (Some(exchange), true);
+
+            let opened = Arc::clone(&queue).enter(pending, answer).await;
+            let session = SessionId::new(opened.map_err(|failed| failed.error)?.id.index);
+            queue
+                .session
+                .set(Window::new(session, limits.window_max), lineage);
+            Ok::<(), CallError>(())
+        };
+
+        if let Ok(runtime) = Handle::try_current() {
+            runtime.spawn(async move { opener.send_replace(open.await.err()) });
+        }
+    }
+}
+
+impl Running {
+    /// `calls` has the first call, and `first` its beginning and its deadline. If it `gathers`, the calls that its task begins in the same poll share its attempt.
+    async fn run(mut self, mut calls: Vec<Pending>, first: (Instant, Instant), gathers: bool) {
+        let mut pace = Pace::FIRST;
+        let mut own = Lane::default();
+        let mut next = Some(first);
+        if gathers {
+            poll_again().await;
+            self.with_lane(&mut own, |lane| {
+                if !lane.is_empty() {
+                    lane.put_back(&mut calls);
+                    next = None;
+                }
+            });
+        }
+
+        loop {
+            let (now, deadline) = match next.take() {
+                Some(first) => first,
+                None => match Box::pin(self.next_attempt(&mut own, &mut calls, &pace)).await {
+                    Some(next) => next,
+                    None => return,
+                },
+            };
+            let attempt = Attempt {
+                queue: &self.queue,
+                calls: &mut calls,
+                now,
+                deadline,
+            };
+            let effect = attempt.make().await;
+
+            let pause = pace.after(&effect, &mut calls);
+            if calls.iter().any(Pending::needs_fallback) {
+                Box::pin(replace_by_fallbacks(&mut calls)).await;
+            }
+
+            // The lane ends before the answers, so that the next calls of the task begin together again.
+            let has_ended = self.end_unless(&mut own, |lane| {
+                lane.put_back(&mut calls);
+                !lane.is_empty()
+            });
+            for mut pending in calls.drain(..) {
+                pending.answer();
+            }
+            if has_ended {
+                return;
+            }
+
+            let is_awaited = |lane: &mut Lane| lane.begins_with_failure();
+            if let Some(pause) = pause.filter(|_| self.with_lane(&mut own, is_awaited)) {
+                Box::pin(sleep(pause)).await;
+            }
+        }
+    }
+
+    /// Fills `calls`, and returns the current time and their deadline. `None` if the lane has ended.
+    async fn next_attempt(
+        &mut self,
+        own: &mut Lane,
+        calls: &mut Vec<Pending>,
+        pace: &Pace,
+    ) -> Option<(Instant, Instant)> {
+        loop {
+            let (now, mut turn) = (Instant::now(), Turn::End);
+            let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+            self.end_unless(own, |lane| {
+                turn = lane.take(calls, pace.commands_max, now);
+                lane.parked = matches!(turn, Turn::Park(_)).then_some(waker);
+                !matches!(turn, Turn::End)
+            });
+
+            match turn {
+                Turn::Attempt(deadline) => return Some((now, deadline)),
+                Turn::End => return None,
+                Turn::Park(until) => drop(timeout_at(until, next_poll()).await),
+            }
+        }
+    }
+
+    fn with_lane<T>(&self, own: &mut Lane, change: impl FnOnce(&mut Lane) -> T) -> T {
+        let mut lanes = self.queue.lanes.lock();
+        let shared = self.task.and_then(|task| lanes.by_task.get_mut(&task));
+        change(shared.map_or(own, |(lane, _)| lane))
+    }
+
+    /// Removes the lane in the same step, so that no call joins it too late. Returns whether it did.
+    fn end_unless(&mut self, own: &mut Lane, goes_on: impl FnOnce(&mut Lane) -> bool) -> bool {
+        let mut lanes = self.queue.lanes.lock();
+        let Some(Entry::Occupied(mut shared)) = self.task.map(|task| lanes.by_task.entry(task))
+        else {
+            return !goes_on(own);
+        };
+        if goes_on(&mut shared.get_mut().0) {
+            return false;
+        }
+
+        shared.remove();
+        self.task = None;
+        true
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Some(task) = self.task {
+            let lane = self.queue.lanes.lock().by_task.remove(&task);
+            drop(lane);
+        }
+    }
+}
+
+impl Driver {
+    /// Returns false if the loop has a task of its own, or had ended before.
+    fn poll(&self, context: &mut Context<'_>) -> bool {
+        let mut slot = self.work.lock();
+        let Some((work, caller)) = &mut *slot else {
+            return false;
+        };
+
+        match work.as_mut().poll(context) {
+            Poll::Ready(()) => *slot = None,
+            Poll::Pending => caller.clone_from(context.waker()),
+        }
+        true
+    }
+
+    async fn take_over(self: Arc<Self>) {
+        sleep(HANDED_OVER_AFTER).await;
+        let taken = self.work.lock().take();
+        if let Some((work, caller)) = taken {
+            // It must now wait for its answer like the others.
+            caller.wake();
+            work.await;
+        }
+    }
+}
+
+impl Response {
+    fn new(
+        answer: oneshot::Receiver<Answer>,
+        driver: Option<Arc<Driver>>,
+        timer: Option<Timer>,
+    ) -> Self {
+        Self {
+            answer,
+            driver,
+            timer,
+        }
+    }
+
+    fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<Option<Answer>> {
+        let is_driving = self
+            .driver
+            .as_ref()
+            .is_some_and(|driver| driver.poll(context));
+        match self.answer.try_recv() {
+            Ok(answer) => return Poll::Ready(Some(answer)),
+            Err(TryRecvError::Closed) => return Poll::Ready(None),
+            // The answer will be sent within a poll of this future, so it need not wake it.
+            Err(TryRecvError::Empty) if is_driving => return Poll::Pending,
+            Err(TryRecvError::Empty) => {}
+        }
+
+        let is_due = |timer: &mut Timer| timer.deadline.as_mut().poll(context).is_ready();
+        if let Some(timer) = self.timer.take_if(is_due)
+            && let Some((lane, _)) = timer.queue.lanes.lock().by_task.get_mut(&timer.task)
+        {
+            lane.expire(timer.serial);
+        }
+        Pin::new(&mut self.answer).poll(context).map(Result::ok)
+    }
+}
+
+impl Future for Response {
+    type Output = Result<Applied, Failed>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let (error, place) = match std::task::ready!(self.poll_answer(context)) {
+            Some(Answer::Ended(Ok(applied))) => return Poll::Ready(Ok(applied)),
+            Some(Answer::Ended(Err(error))) => (error, None),
+            Some(Answer::NeedsFallback(error, place)) => (error.clone(), Some(Place(place, error))),
+            None => {
+                let text = "the runtime of the call has ended: the command may have been applied";
+                let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unknown", &text);
+                (problem.into(), None)
+            }
+        };
+        Poll::Ready(Err(Failed { error, place }))
+    }
+}
+
+impl Drop for Response {
+    fn drop(&mut self) {
+        if let Some(driver) = &self.driver
+            && let Some((work, _)) = { driver.work.lock().take() }
+            && let Some(runtime) = &driver.runtime
+        {
+            self.answer.close();
+            runtime.spawn(work);
+        }
+    }
+}
+
+impl Place {
+    /// Puts the fallback into the place of its command.
+    ///
+    /// # Errors
+    /// That of the command, if the lane has gone on without it.
+    pub(crate) fn submit(self, call: Call) -> Result<Response, Failed> {
+        let Self(lane, error) = self;
+        let (mut pending, answer) = Pending::new(call);
+        pending.outcome = error.outcome();
+
+        lane.send(Box::new(pending))
+            .map_err(|_| Failed { error, place: None })?;
+        Ok(Response::new(answer, None, None))
+    }
+}
+
+impl fmt::Debug for Queue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Queue").finish_non_exhaustive()
+    }
+}
+
+/// Lets the task finish its current poll.
+async fn poll_again() {
+    poll_fn(|context| {
+        context.waker().wake_by_ref();
+        Poll::Ready(())
+    })
+    .await;
+    next_poll().await;
+}
+
+/// Ends when it is polled for the second time.
+fn next_poll() -> impl Future<Output = ()> {
+    let mut is_first = true;
+    poll_fn(move |_| match std::mem::take(&mut is_first) {
+        true => Poll::Pending,
+        false => Poll::Ready(()),
+    })
+}

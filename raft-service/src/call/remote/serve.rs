@@ -1,0 +1,57 @@
+//! Answers the question of a host without a replica. It makes one attempt, because only the asking host knows what to repeat.
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use raft_admin::http::Retry;
+use raft_admin::server::Problem;
+use tokio::time::Instant;
+
+use super::wire::{Parcel, Question, Rejection, Verdict, encode};
+use crate::call::error::{CallError, Kind};
+use crate::call::local::{Local, Results};
+
+pub(crate) async fn serve(local: &Local, body: &[u8]) -> Result<Bytes, Rejection> {
+    let question = rmp_serde::from_slice(body).map_err(|error| {
+        let text = format!("only hosts use this route, and the body is invalid: {error}");
+        Problem::new(StatusCode::BAD_REQUEST, "refused", &text)
+    })?;
+
+    let parcels = match question {
+        Question::Propose(parcels) => parcels,
+        Question::Facts { mut needs, within } => {
+            needs.time_within = needs.time_within.min(Some(Retry::TIMEOUT_MAX));
+            let deadline = Instant::now() + within.min(Retry::TIMEOUT_MAX);
+            return Ok(encode(&local.read_facts(needs, deadline).await?));
+        }
+    };
+    let results = join_all(parcels.into_iter().map(|parcel| propose(local, parcel))).await;
+
+    // The error of the whole request makes the other host look for a better member.
+    let is_shared = |error: &CallError| match error.kind {
+        Kind::Passing => true,
+        Kind::UnknownCommand => results.iter().flatten().count() == 1,
+        _ => false,
+    };
+    let mut all = results.iter().flatten();
+    if all
+        .clone()
+        .all(|result| result.as_ref().is_err_and(is_shared))
+        && let Some(Err(error)) = all.next()
+    {
+        return Err(local.explain(error.clone()).await.into());
+    }
+
+    let verdicts = |results: Results| Vec::from_iter(results.into_iter().map(Verdict::from));
+    Ok(encode(&Vec::from_iter(results.into_iter().map(verdicts))))
+}
+
+async fn propose(local: &Local, parcel: Parcel) -> Results {
+    if !parcel.lineage.matches(&local.lineage()) {
+        let problem = Problem::unavailable(&"the group has been recovered: try again");
+        return vec![Err(problem.into()); parcel.payloads.len()];
+    }
+
+    let within = parcel.within.min(Retry::TIMEOUT_MAX);
+    local.propose(parcel.payloads, within).await
+}

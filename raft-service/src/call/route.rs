@@ -1,0 +1,106 @@
+//! A call's wishes, and the two ways on which its command reaches a replica.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_admin::http::Retry;
+use raft_core::id::Term;
+use raft_core::internal::program::{HookSlot, hooks_of_node};
+use raft_core::sessions::{NamedLimits, SessionLimits};
+use tokio::time::Instant;
+
+use super::error::CallError;
+use super::local::Local;
+use super::remote::Remote;
+use crate::request::Name;
+
+/// An encoded command, and everything that its caller wishes.
+pub(crate) struct Call {
+    pub(crate) command: Bytes,
+    pub(crate) name: Option<Name>,
+    pub(crate) limits: NamedLimits,
+    /// The command version from which every member has sessions. `None` if the command is idempotent.
+    pub(crate) sessions_since: Option<u16>,
+    /// Whether the caller would rather try an older command than wait for a member's upgrade.
+    pub(crate) has_fallback: bool,
+    pub(super) finder: Arc<dyn Finder>,
+    pub(super) began: Instant,
+    pub(super) timeout: Duration,
+    /// No further attempt begins after this time. It is before the deadline if the client of the request prefers that.
+    pub(super) retry_until: Instant,
+}
+
+/// Chooses the replica for each attempt of a handle's calls.
+pub(crate) trait Finder: Send + Sync {
+    fn find(self: Arc<Self>) -> Result<Route, CallError>;
+
+    /// Whether a further attempt may find a replica that takes the command.
+    fn may_retry(&self) -> bool;
+
+    /// The term of the leader task that has the handle.
+    fn term(&self) -> Option<Term>;
+}
+
+pub(crate) enum Route {
+    Local(Arc<Local>),
+    Remote(Box<Remote>),
+}
+
+impl Call {
+    /// A call without a key that begins now.
+    pub(crate) fn new(finder: Arc<dyn Finder>, command: Bytes, timeout: Duration) -> Self {
+        let began = Instant::now();
+        Self {
+            command,
+            name: None,
+            limits: NamedLimits::default(),
+            sessions_since: Some(0),
+            has_fallback: false,
+            finder,
+            began,
+            timeout,
+            retry_until: Retry::end_by(began + timeout),
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        self.began + self.timeout
+    }
+
+    /// The time at which the call has used half of its timeout.
+    pub(super) fn half_time(&self) -> Instant {
+        self.began + self.timeout / 2
+    }
+}
+
+/// A handle that keeps to one start of a replica.
+impl Finder for Local {
+    fn find(self: Arc<Self>) -> Result<Route, CallError> {
+        Ok(Route::Local(self))
+    }
+
+    fn may_retry(&self) -> bool {
+        self.may_recover()
+    }
+
+    fn term(&self) -> Option<Term> {
+        self.term
+    }
+}
+
+impl Route {
+    pub(super) fn hooks(&self) -> &HookSlot {
+        match self {
+            Self::Local(local) => hooks_of_node(&local.node),
+            Self::Remote(remote) => remote.hooks(),
+        }
+    }
+
+    pub(super) fn session_limits(&self) -> SessionLimits {
+        match self {
+            Self::Local(local) => local.sessions,
+            Self::Remote(remote) => remote.sessions,
+        }
+    }
+}

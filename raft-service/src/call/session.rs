@@ -1,0 +1,161 @@
+//! Gives each command the means by which the group recognises its repetitions: its key, a random name, or a number in a session.
+//!
+//! A name takes one entry and no preparation, but stays in the group's table for a while. So an occasional command gets a name, and a
+//! stream of commands opens a session.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use raft_core::internal::calls::{Exchange, Window};
+use raft_core::sessions::{NamedLimits, SessionError, SessionId, SessionLimits};
+use raft_core::time::ClusterTime;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::error::CallError;
+use super::local::{Facts, Lineage};
+use super::pending::{NAME_MARGIN, Pending};
+use crate::request::Name;
+
+/// This many commands within [`STREAM_WITHIN`] are a stream.
+const STREAM_COMMANDS: u32 = 16;
+const STREAM_WITHIN: Duration = Duration::from_secs(10);
+
+/// The session that all lanes of a queue share.
+#[derive(Default)]
+pub(super) struct SharedSession(Mutex<Slot>);
+
+#[derive(Default)]
+struct Slot {
+    open: Option<OpenSession>,
+    /// An opening is under way while its sender exists.
+    opening: Option<Opening>,
+    /// The number of commands that have found no session, and the time of the first.
+    counted: Option<(u32, Instant)>,
+}
+
+struct OpenSession {
+    window: Arc<Window>,
+    lineage: Lineage,
+    used_at: Instant,
+}
+
+/// Closes when an opening has ended. It then has the error, if there is one.
+pub(super) type Opening = watch::Receiver<Option<CallError>>;
+/// The duty to open the session.
+pub(super) type Opener = watch::Sender<Option<CallError>>;
+
+/// The reason why a command has no exchange yet.
+pub(super) enum Wait {
+    Opening(Opening),
+    Window(Arc<Window>),
+}
+
+impl SharedSession {
+    /// Gives a call its exchange, unless it has to wait. Also returns the duty to open the session, if this call has got it.
+    pub(super) fn protect(
+        &self,
+        pending: &mut Pending,
+        facts: &Facts,
+        limits: SessionLimits,
+        now: Instant,
+    ) -> (Option<Wait>, Option<Opener>) {
+        let call = &pending.call;
+        let has_sessions = |since| since <= facts.log_version;
+        if !call.sessions_since.is_some_and(has_sessions) {
+            pending.exchange = Some(Exchange::plain(call.command.clone()));
+            return (None, None);
+        }
+
+        if let Some(name) = call.name {
+            // The attempt has read the time. Without it the request would expire, and so read it again.
+            let time = facts.time.unwrap_or(ClusterTime::ZERO);
+            // The lifetime counts from the entry, which the leader may append at any time until the caller gives up.
+            let latest = time.plus(call.timeout.min(call.limits.lifetime));
+            give_name(pending, name, pending.call.limits, latest);
+            return (None, None);
+        }
+
+        let mut slot = self.0.lock();
+        // It would take an entry to find out that the session has expired.
+        let is_stale = |open: &mut OpenSession| {
+            now > open.used_at + limits.lifetime / 2 || !open.lineage.matches(&facts.lineage)
+        };
+        slot.open.take_if(is_stale);
+
+        if let Some(open) = &mut slot.open {
+            open.used_at = open.used_at.max(now);
+            let Some(ticket) = open.window.try_enter() else {
+                return (Some(Wait::Window(Arc::clone(&open.window))), None);
+            };
+            pending.exchange = Some(Exchange::in_session(ticket, call.command.clone()));
+            pending.lineage = Some(open.lineage);
+            return (None, None);
+        }
+
+        let Some(time) = facts.time.filter(|_| !pending.has_failed_name) else {
+            let (opening, opener) = slot.begin_opening();
+            return (Some(Wait::Opening(opening)), opener);
+        };
+        let opener = slot.count(now).then(|| slot.begin_opening().1).flatten();
+        drop(slot);
+
+        let mut named = NamedLimits::default();
+        named.lifetime = limits.lifetime.min(call.timeout + NAME_MARGIN);
+        named.response_bytes_max = limits.response_bytes_max;
+        // A table full of idempotency keys must not stop other commands. The session of a stream bounds these names.
+        named.table_bytes_max = u64::MAX;
+        give_name(pending, Name::random(), named, time);
+        (None, opener)
+    }
+
+    pub(super) fn set(&self, window: Arc<Window>, lineage: Lineage) {
+        self.0.lock().open = Some(OpenSession {
+            window,
+            lineage,
+            used_at: Instant::now(),
+        });
+    }
+
+    pub(super) fn forget(&self, expired: SessionId) {
+        let mut slot = self.0.lock();
+        slot.open.take_if(|open| open.window.session() == expired);
+    }
+}
+
+impl Slot {
+    /// Counts a command without a session. Returns whether it makes a stream.
+    fn count(&mut self, now: Instant) -> bool {
+        let recent = self
+            .counted
+            .filter(|(_, since)| now <= *since + STREAM_WITHIN);
+        let (count, since) = recent.unwrap_or((0, now));
+        self.counted = Some((count + 1, since)).filter(|(count, _)| *count < STREAM_COMMANDS);
+        self.counted.is_none()
+    }
+
+    fn begin_opening(&mut self) -> (Opening, Option<Opener>) {
+        match &self.opening {
+            Some(opening) if opening.has_changed().is_ok() => (opening.clone(), None),
+            Some(_) | None => {
+                let (opener, opening) = watch::channel(None);
+                (self.opening.insert(opening).clone(), Some(opener))
+            }
+        }
+    }
+}
+
+fn give_name(pending: &mut Pending, name: Name, limits: NamedLimits, now: ClusterTime) {
+    // A node that was asked at its own address has stored the anonymous hash.
+    let hashes = [name.request_hash, name.anonymous_hash];
+    match Exchange::named(name.key, hashes, pending.call.command.clone(), limits, now) {
+        Ok(mut exchange) => {
+            exchange.note_failure(pending.outcome);
+            (pending.exchange, pending.lineage) = (Some(exchange), None);
+        }
+        Err(invalid) => {
+            pending.fail(SessionError::from(invalid).into());
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Chooses the replica for each attempt of a handle's commands, through restarts and moves.
+
+use std::sync::Arc;
+
+use raft_admin::server::Problem;
+use raft_core::id::{GroupId, Term};
+use raft_core::sessions::Proposer as _;
+
+use super::link::{Link, Stage};
+use crate::call::{CallError, Finder, Local, Route};
+
+/// The replicas of one group in a service.
+pub(super) struct GroupFinder {
+    pub(super) link: Arc<Link>,
+    pub(super) group: GroupId,
+    /// The only replica that a leader task uses.
+    pub(super) pinned: Option<Arc<Local>>,
+}
+
+impl GroupFinder {
+    fn route(&self, stage: &Stage) -> Result<Route, Problem> {
+        let local = match (&self.pinned, stage) {
+            (Some(pinned), _) => Arc::clone(pinned),
+            (None, Stage::Lone(lone)) if !lone.replica.node().is_gone() => {
+                // Its response would be wrong or late.
+                if !lone.replica.node().is_fit_to_serve() {
+                    return Err(Problem::unavailable(
+                        &"this node waits for an upgrade, or its state has diverged or is being repaired: ask a different node",
+                    ));
+                }
+                Arc::clone(lone.replica.local())
+            }
+            (None, Stage::Host(hosted)) => {
+                let replicas = &hosted.replicas;
+                replicas.directory().restores().check(self.group)?;
+
+                let running = replicas.running(self.group);
+                let Some(replica) = running.filter(|replica| replica.node().is_fit_to_serve())
+                else {
+                    let remote = replicas.remote(self.group, self.link.runtime());
+                    return Ok(Route::Remote(Box::new(remote)));
+                };
+                Arc::clone(replica.local())
+            }
+            (None, stage) => return Err(stage.problem()),
+        };
+
+        self.check_fence(stage)?;
+        Ok(Route::Local(local))
+    }
+
+    /// Not every command comes from a request, so the check of the routes does not suffice.
+    fn check_fence(&self, stage: &Stage) -> Result<(), Problem> {
+        match stage {
+            Stage::Lone(local) => local.replica.fence().check(),
+            Stage::Host(hosted) => hosted.replicas.admin().fence(self.group).check(),
+            Stage::Unused | Stage::Starting | Stage::Ended => Ok(()),
+        }
+    }
+}
+
+impl Finder for GroupFinder {
+    fn find(self: Arc<Self>) -> Result<Route, CallError> {
+        Ok(self.link.with_stage(|stage| self.route(stage))?)
+    }
+
+    fn may_retry(&self) -> bool {
+        let is_open =
+            |stage: &Stage| !matches!(stage, Stage::Ended) && self.check_fence(stage).is_ok();
+        self.link.with_stage(is_open) && self.pinned.as_deref().is_none_or(Local::may_recover)
+    }
+
+    fn term(&self) -> Option<Term> {
+        self.pinned.as_ref()?.term
+    }
+}
