@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use raft_admin::cluster::Directory;
 use raft_admin::http::Retry;
 use raft_admin::server::{Fence, Problem};
 use raft_core::TypedStateMachine;
@@ -15,6 +14,7 @@ use raft_core::internal::batches::read_point_in_batch;
 use raft_core::internal::program::decode_response;
 use raft_core::node::{Node, ReadError, ReadMode, ReadPoint};
 use raft_core::sessions::{NamedLimits, SessionError, SessionLimits};
+use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 
 use crate::call::{Call, Local, Queue, Response};
@@ -44,16 +44,12 @@ impl Replica {
 
     /// As [`Replica::new`], with different limits for the session of its commands.
     pub fn with_limits(node: Node, limits: SessionLimits) -> Self {
-        Self::with_directory(node, limits, None)
+        Self::of(Local::new(node, limits, None, Handle::try_current().ok()))
     }
 
-    pub(crate) fn with_directory(
-        node: Node,
-        limits: SessionLimits,
-        directory: Option<Directory>,
-    ) -> Self {
+    pub(crate) fn of(local: Local) -> Self {
         Self {
-            local: Arc::new(Local::new(node, limits, directory)),
+            local: Arc::new(local),
             queue: Arc::default(),
             timeout: Retry::TIMEOUT,
             fence: Fence::default(),

@@ -15,6 +15,7 @@ use raft_core::membership::Membership;
 use raft_core::sessions::{Proposer as _, SessionLimits};
 use tokio::runtime::Handle;
 
+use crate::call::Local;
 use crate::call::remote::Remote;
 use crate::replica::Replica;
 use crate::request::{Lookup, note_lookup, take_lookups};
@@ -30,6 +31,7 @@ struct Shared {
     /// The hosts of the configuration file, or the reason why they cannot be a group's voters.
     listed: Result<Membership, String>,
     sessions: SessionLimits,
+    runtime: Handle,
     /// The replicas that a route has used. Each keeps its session for the next request.
     used: Mutex<BTreeMap<GroupId, Replica>>,
 }
@@ -51,6 +53,7 @@ impl Replicas {
             admin,
             listed,
             sessions,
+            runtime: Handle::current(),
             used: Mutex::default(),
         }))
     }
@@ -142,13 +145,13 @@ impl Replicas {
     }
 
     /// The members of a group on the other hosts.
-    pub(crate) fn remote(&self, group: GroupId, runtime: Option<Handle>) -> Remote {
+    pub(crate) fn remote(&self, group: GroupId) -> Remote {
         Remote {
             host: self.host().clone(),
             admin: self.admin().clone(),
             group,
             sessions: self.0.sessions,
-            runtime,
+            runtime: self.0.runtime.clone(),
         }
     }
 
@@ -210,7 +213,8 @@ impl Replicas {
             return Some(replica.clone());
         }
         let directory = self.admin().directory().cloned();
-        let replica = Replica::with_directory(node, self.0.sessions, directory);
+        let runtime = Some(self.0.runtime.clone());
+        let replica = Replica::of(Local::new(node, self.0.sessions, directory, runtime));
         used.insert(group, replica.clone());
         Some(replica)
     }

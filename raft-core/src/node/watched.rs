@@ -56,6 +56,10 @@ impl<T: Clone> Watched<T> {
         receiver
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.0.lock().is_closed
+    }
+
     /// Tells present and future watchers that the value stays as it is.
     pub(crate) fn close(&self) {
         let mut state = self.0.lock();

@@ -136,10 +136,10 @@ impl Exchange {
                 sessions_max: self.limit,
                 ..*limits
             }),
-            (Goal::Execute(ticket, command), _) => Request::Execute {
-                call: ticket.call(),
-                command: command.clone(),
-            },
+            (Goal::Execute(ticket, own), _) => {
+                let (call, command) = (ticket.call(), Bytes::new());
+                return Request::Execute { call, command }.encode_with(own);
+            }
             // The lookup carries the command, because a leader rejects an entry that its machine cannot decode.
             (Goal::Named(named), Step::Lookup(origin)) => Request::Once {
                 once: origin.lookup(named.name),
@@ -245,6 +245,11 @@ impl Exchange {
     /// Whether the payload only asks for room, so that the command itself follows later.
     pub fn is_asking_for_room(&self) -> bool {
         self.step == Step::Usage
+    }
+
+    /// Whether the table was too full for the first request.
+    pub fn has_raised_limit(&self) -> bool {
+        self.has_raised_limit
     }
 
     /// Whether the name is in use, so that no further payload applies the command.

@@ -96,7 +96,7 @@ impl SessionLimits {
     }
 
     /// Appends the fields, as requests and saved tables have them.
-    pub(super) fn encode_into(&self, out: &mut Vec<u8>) {
+    pub(super) fn encode_into(&self, out: &mut impl BufMut) {
         out.put_u64_le(self.lifetime_micros());
         out.put_u32_le(self.sessions_max);
         out.put_u32_le(self.window_max);

@@ -36,8 +36,7 @@ impl Proposer for Node {
     }
 
     fn is_gone(&self) -> bool {
-        // A node that has stopped sends no further changes.
-        self.watch().has_changed().is_err()
+        self.shared.leadership.is_closed()
     }
 }
 

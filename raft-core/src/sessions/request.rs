@@ -25,7 +25,7 @@
 
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 
 use super::SessionId;
 use super::limits::{LIMIT_STEP, SessionLimits};
@@ -154,37 +154,44 @@ impl Request {
             return command.clone();
         }
 
-        let command_bytes = match self {
+        let command = match self {
             Self::Execute { command, .. } | Self::Once { command, .. } | Self::Plain(command) => {
-                command.len()
+                &command[..]
             }
-            Self::Open(_) | Self::KeepAlive(_) | Self::Close(_) => 0,
+            Self::Open(_) | Self::KeepAlive(_) | Self::Close(_) => &[],
         };
-        let mut bytes = Vec::with_capacity(HEADER_BYTES_MAX + command_bytes);
-        bytes.extend_from_slice(MAGIC);
-        bytes.extend_from_slice(&[VERSION, self.kind()]);
+        self.encode_with(command)
+    }
+
+    /// As [`Request::encode`], with `command` in place of its own. That saves sharing the command's memory.
+    pub(super) fn encode_with(&self, command: &[u8]) -> Bytes {
+        let mut header = [0; HEADER_BYTES_MAX];
+        let mut rest = &mut header[..];
+        rest.put_slice(MAGIC);
+        rest.put_slice(&[VERSION, self.kind()]);
 
         match self {
-            Self::Open(limits) => limits.encode_into(&mut bytes),
-            Self::Execute { call, command } => {
-                bytes.extend_from_slice(&call.session.index().get().to_le_bytes());
-                bytes.extend_from_slice(&call.sequence.0.to_le_bytes());
-                bytes.extend_from_slice(&call.acknowledged_below.0.to_le_bytes());
-                bytes.extend_from_slice(command);
+            Self::Open(limits) => limits.encode_into(&mut rest),
+            Self::Execute { call, .. } => {
+                rest.put_u64_le(call.session.index().get());
+                rest.put_u64_le(call.sequence.0);
+                rest.put_u64_le(call.acknowledged_below.0);
             }
-            Self::Once { once, command } => {
-                bytes.extend_from_slice(&once.token.to_le_bytes());
-                bytes.extend_from_slice(&once.until.as_micros().to_le_bytes());
-                bytes.extend_from_slice(&once.sessions_max.to_le_bytes());
-                bytes.extend_from_slice(&once.response_bytes_max.to_le_bytes());
-                bytes.extend_from_slice(command);
+            Self::Once { once, .. } => {
+                rest.put_u128_le(once.token);
+                rest.put_u64_le(once.until.as_micros());
+                rest.put_u32_le(once.sessions_max);
+                rest.put_u32_le(once.response_bytes_max);
             }
             Self::KeepAlive(session) | Self::Close(session) => {
-                bytes.extend_from_slice(&session.index().get().to_le_bytes());
+                rest.put_u64_le(session.index().get());
             }
-            Self::Plain(command) => bytes.extend_from_slice(command),
+            Self::Plain(_) => {}
         }
-        bytes.into()
+
+        // With spare capacity, `Bytes` would take a second allocation.
+        let length = HEADER_BYTES_MAX - rest.len();
+        [header.split_at(length).0, command].concat().into()
     }
 
     /// Decodes any bytes. The command shares their memory. Bytes that no client of this version encodes,

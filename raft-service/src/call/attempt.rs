@@ -5,15 +5,16 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-use bytes::Bytes;
+use raft_admin::server::Problem;
 use raft_core::internal::calls::Exchange;
 use raft_core::node::{Outcome, ProposeError};
 use raft_core::sessions::SessionError;
+use smallvec::smallvec;
 use tokio::time::{Instant, timeout_at};
 
 use super::error::{CallError, Kind};
-use super::local::{Facts, Needs, Results};
-use super::pending::{Pending, Successors};
+use super::local::{Facts, Needs, Payloads, Results};
+use super::pending::{IdKind, Pending, Successors};
 use super::previous_release::submit_singly;
 use super::remote::Outbox;
 use super::route::Route;
@@ -33,6 +34,8 @@ pub(super) struct Attempt<'a, Q> {
     pub(super) calls: &'a mut [Pending],
     pub(super) now: Instant,
     pub(super) deadline: Instant,
+    /// The sum of the [`IdKind`]s whose last command in this lane was applied at once.
+    pub(super) proven: &'a mut u8,
 }
 
 /// The effect of an attempt on its lane.
@@ -62,7 +65,7 @@ impl<Q: Shared> Attempt<'_, Q> {
         };
 
         match (results, route) {
-            (Ok(results), _) => self.read(results),
+            (Ok(results), route) => self.read(results, matches!(route, Some(Route::Remote(_)))),
             (Err(Stop::Abandoned), _) => Effect {
                 has_advanced: true,
                 room: None,
@@ -76,13 +79,19 @@ impl<Q: Shared> Attempt<'_, Q> {
             }
             (Err(Stop::Failed(error)), _) => {
                 let error = error.with_outcome(Outcome::NeverApplied);
-                self.read(vec![Err(error); self.calls.len()])
+                self.read(smallvec![Err(error); self.calls.len()], false)
             }
         }
     }
 
     /// Returns the results of the first calls.
     async fn propose(&mut self, route: &Route) -> Result<Results, Stop> {
+        // A deadline that this host chooses for its name might outlast the one that the group remembers.
+        if self.calls.first().is_some_and(Pending::is_in_doubt_singly) {
+            let text = "a host of an earlier release has not answered";
+            return Err(CallError::new(Kind::PreviousRelease, Problem::unavailable(&text)).into());
+        }
+
         let mut needs = Needs::default();
         for pending in &*self.calls {
             pending.add_needs(&mut needs);
@@ -104,7 +113,7 @@ impl<Q: Shared> Attempt<'_, Q> {
             }
         };
         if payloads.is_empty() {
-            return Ok(Vec::new());
+            return Ok(Results::new());
         }
 
         let within = self.deadline.saturating_duration_since(self.now);
@@ -113,7 +122,11 @@ impl<Q: Shared> Attempt<'_, Q> {
             // The other host cannot be stopped, so the next attempt must wait for it.
             Route::Remote(remote) => {
                 let outbox = self.queue.outbox();
-                Ok(Box::pin(remote.propose(outbox, facts.lineage, payloads, within)).await?)
+                Ok(
+                    Box::pin(remote.propose(outbox, facts.lineage, payloads.into_vec(), within))
+                        .await?
+                        .into(),
+                )
             }
         }
     }
@@ -133,11 +146,15 @@ impl<Q: Shared> Attempt<'_, Q> {
     }
 
     /// The payloads of the calls before the first one that has to wait or has ended. Fails if the very first one has to wait.
-    fn encode(&mut self, route: &Route, facts: &Facts) -> Result<Vec<Bytes>, Wait> {
-        let mut payloads = Vec::with_capacity(self.calls.len());
-        let mut is_asking_for_room = false;
+    fn encode(&mut self, route: &Route, facts: &Facts) -> Result<Payloads, Wait> {
+        let mut payloads = Payloads::with_capacity(self.calls.len());
+        let (mut is_asking_for_room, mut unproven) = (false, None);
 
-        for pending in &mut *self.calls {
+        for pending in self
+            .calls
+            .iter_mut()
+            .take_while(|call| !call.is_in_doubt_singly())
+        {
             let is_foreign = pending.ticket().is_some()
                 && pending
                     .lineage
@@ -163,13 +180,17 @@ impl<Q: Shared> Attempt<'_, Q> {
                 }
             }
 
-            // A command would overtake an earlier one that only asks for room.
-            let may_follow =
-                |exchange: &&Exchange| exchange.is_asking_for_room() || !is_asking_for_room;
+            // A command must not overtake an earlier one that only asks for room, or whose kind of ID the group may reject.
+            let kind = pending.id_kind();
+            let may_follow = |exchange: &&Exchange| {
+                (exchange.is_asking_for_room() || !is_asking_for_room)
+                    && (unproven.is_none() || unproven == kind)
+            };
             let Some(exchange) = pending.exchange.as_ref().filter(may_follow) else {
                 break;
             };
             is_asking_for_room = exchange.is_asking_for_room();
+            unproven = kind.filter(|kind| *self.proven & *kind as u8 == 0);
             payloads.push(exchange.payload());
         }
         Ok(payloads)
@@ -199,7 +220,7 @@ impl<Q: Shared> Attempt<'_, Q> {
     }
 
     /// Goes from the last call to the first, because a call may be sent again only if no later one has overtaken it.
-    fn read(&mut self, results: Results) -> Effect {
+    fn read(&mut self, results: Results, is_remote: bool) -> Effect {
         let mut effect = Effect {
             has_advanced: results.is_empty(),
             room: None,
@@ -211,7 +232,17 @@ impl<Q: Shared> Attempt<'_, Q> {
             let session = pending.ticket().map(|ticket| ticket.session());
             let has_advanced = match result {
                 Ok(applied) => {
+                    let kind = pending.id_kind().map_or(0, |kind: IdKind| kind as u8);
+                    let is_first_try = !pending
+                        .exchange
+                        .as_ref()
+                        .is_some_and(Exchange::has_raised_limit);
                     let has_advanced = pending.note_reply(applied, successors);
+                    match is_first_try && pending.may_have_effect() {
+                        true => *self.proven |= kind,
+                        false => *self.proven &= !kind,
+                    }
+
                     if let Some(session) = session.filter(|_| pending.has_lost_session()) {
                         self.queue.session().forget(session);
                     }
@@ -225,6 +256,9 @@ impl<Q: Shared> Attempt<'_, Q> {
                     }
                     if error.kind == Kind::Busy {
                         effect.room = Some(position);
+                    }
+                    if error.kind == Kind::Lost {
+                        pending.note_loss(is_remote);
                     }
                     pending.note_failure(error, successors)
                 }

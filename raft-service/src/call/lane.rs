@@ -10,7 +10,6 @@ use tokio::time::{Instant, timeout};
 use super::attempt::Effect;
 use super::error::Kind;
 use super::pending::Pending;
-use super::route::Call;
 
 /// The largest number of commands in one attempt, which is that of one message to the leader.
 const COMMANDS_MAX: usize = 1_024;
@@ -18,8 +17,8 @@ const COMMANDS_MAX: usize = 1_024;
 const COMMANDS_MIN: usize = 16;
 /// The largest size of the commands of one attempt, unless there is only one.
 pub(super) const BYTES_MAX: usize = 4 << 20;
-/// The deadlines of the calls of one attempt differ by at most this part of their timeout, because it ends at the earliest one.
-const DEADLINE_PARTS: u32 = 8;
+/// An attempt ends at the earliest deadline of its calls. If that is sooner than this, the others must be about as soon.
+const DEADLINE_SOON: Duration = Duration::from_secs(1);
 
 /// The calls of one task that are not in an attempt, in their order.
 #[derive(Default)]
@@ -120,7 +119,7 @@ impl Lane {
 
             bytes += next.call.command.len();
             let own_deadline = next.has_caller().then(|| next.call.deadline());
-            let is_near = |(own, earliest)| is_near(&next.call, own, earliest);
+            let is_near = |(own, earliest)| may_share_attempt(own, earliest, now);
             let fits = |first: &Pending| {
                 calls.len() < count_max
                     && bytes <= BYTES_MAX
@@ -205,6 +204,7 @@ pub(super) async fn replace_by_fallbacks(calls: &mut Vec<Pending>) {
     }
 }
 
-fn is_near(call: &Call, deadline: Instant, other: Instant) -> bool {
-    deadline.max(other) - deadline.min(other) <= call.timeout / DEADLINE_PARTS
+fn may_share_attempt(deadline: Instant, other: Instant, now: Instant) -> bool {
+    let (earlier, later) = (deadline.min(other) - now, deadline.max(other) - now);
+    earlier >= DEADLINE_SOON.min(later / 2)
 }

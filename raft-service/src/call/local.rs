@@ -15,6 +15,8 @@ use raft_core::node::{Applied, Node, Outcome, ProposeError, ProposeOptions};
 use raft_core::sessions::{Proposer as _, SessionLimits};
 use raft_core::time::ClusterTime;
 use serde::{Deserialize, Serialize};
+use smallvec::{SmallVec, smallvec};
+use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use super::error::{CallError, Kind};
@@ -26,6 +28,8 @@ pub(crate) struct Local {
     /// The term of a leader task. Without one, a follower forwards the commands.
     pub(crate) term: Option<Term>,
     pub(super) sessions: SessionLimits,
+    /// That of the service, or of the code that has made the handle.
+    pub(super) runtime: Option<Handle>,
     /// `None` on a lone node.
     directory: Option<Directory>,
     /// The latest command version that was seen in the node's log.
@@ -60,14 +64,22 @@ pub(super) struct Lineage {
     founding: Option<FoundingId>,
 }
 
-pub(super) type Results = Vec<Result<Applied, CallError>>;
+/// Most attempts have one command, and take no allocation for these.
+pub(super) type Payloads = SmallVec<[Bytes; 1]>;
+pub(super) type Results = SmallVec<[Result<Applied, CallError>; 1]>;
 
 impl Local {
-    pub(crate) fn new(node: Node, sessions: SessionLimits, directory: Option<Directory>) -> Self {
+    pub(crate) fn new(
+        node: Node,
+        sessions: SessionLimits,
+        directory: Option<Directory>,
+        runtime: Option<Handle>,
+    ) -> Self {
         Self {
             node,
             term: None,
             sessions,
+            runtime,
             directory,
             log_version: AtomicU16::default(),
         }
@@ -77,7 +89,12 @@ impl Local {
     pub(crate) fn leading(&self, term: Term) -> Self {
         Self {
             term: Some(term),
-            ..Self::new(self.node.clone(), self.sessions, self.directory.clone())
+            ..Self::new(
+                self.node.clone(),
+                self.sessions,
+                self.directory.clone(),
+                self.runtime.clone(),
+            )
         }
     }
 
@@ -136,7 +153,7 @@ impl Local {
 
     /// Proposes the payloads once, so that the log takes a prefix of them. If the future is dropped, none that still waits before the
     /// log is applied, and none is applied after a later proposal of this replica.
-    pub(super) async fn propose(&self, mut payloads: Vec<Bytes>, within: Duration) -> Results {
+    pub(super) async fn propose(&self, mut payloads: Payloads, within: Duration) -> Results {
         let options = in_batch(ProposeOptions::new().deadline(within));
         let options = match self.term {
             Some(term) => options.expected_term(term),
@@ -145,11 +162,15 @@ impl Local {
 
         if let [payload] = &mut payloads[..] {
             let result = self.node.propose_with(std::mem::take(payload), options);
-            return vec![result.await.map_err(CallError::from)];
+            return smallvec![result.await.map_err(CallError::from)];
         }
         // Boxed, so that it does not enlarge the future of a single command.
-        let results = Box::pin(self.node.propose_many_with(payloads, in_order(options))).await;
-        Vec::from_iter(results.into_iter().map(|result| Ok(result?)))
+        let results = Box::pin(
+            self.node
+                .propose_many_with(payloads.into_vec(), in_order(options)),
+        )
+        .await;
+        Results::from_iter(results.into_iter().map(|result| Ok(result?)))
     }
 
     /// Names the cause, such as a full disk, if the machine cannot prepare commands. Its node answers as if it knew no leader, so that

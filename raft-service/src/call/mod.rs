@@ -22,10 +22,12 @@ mod pending;
 pub(crate) mod previous_release;
 mod queue;
 pub(crate) mod remote;
+mod response;
 mod route;
 mod session;
 
 pub(crate) use error::CallError;
 pub(crate) use local::Local;
-pub(crate) use queue::{Failed, Place, Queue, Queues, Response};
+pub(crate) use queue::{Queue, Queues};
+pub(crate) use response::{Failed, Place, Response};
 pub(crate) use route::{Call, Finder, Route};

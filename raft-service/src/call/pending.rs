@@ -15,7 +15,7 @@ use super::route::Call;
 
 /// The time by which a random name outlasts the deadline of its call.
 pub(super) const NAME_MARGIN: Duration = Duration::from_secs(5);
-/// The longest time for which a lane keeps a lost command without a caller.
+/// The longest time for which a lane keeps a lost command without a caller. TCP gives up earlier, and a session expires then.
 const KEPT_MAX: Duration = Duration::from_secs(600);
 
 pub(super) struct Pending {
@@ -32,9 +32,11 @@ pub(super) struct Pending {
     pub(super) is_opening: bool,
     /// Whether a name with the estimated time has failed, so that the command needs a session or the real time.
     pub(super) has_failed_name: bool,
+    /// Whether a host has got it in the form of 0.1.8, and so has chosen the deadline of its name.
+    pub(super) was_sent_singly: bool,
     pub(super) outcome: Outcome,
-    /// Whether an attempt may still be on its way to the log.
-    is_lost: bool,
+    /// Set if an attempt may still be on its way to the log: the time until which the lane keeps the command without a caller.
+    lost_until: Option<Instant>,
     /// The latest error of a call that goes on.
     pub(super) error: Option<CallError>,
     /// Set when the call is over.
@@ -45,6 +47,14 @@ pub(super) enum Answer {
     Ended(Result<Applied, CallError>),
     /// An older command may succeed, and is safe to submit. The lane waits for it.
     NeedsFallback(CallError, oneshot::Sender<Box<Pending>>),
+}
+
+/// The means by which the group recognises a command. Each can fail for its own reason: a full table, or an expiry.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IdKind {
+    Key = 1,
+    RandomName = 2,
+    Sequence = 4,
 }
 
 /// What the later calls of an attempt have done.
@@ -65,8 +75,9 @@ impl Pending {
             lineage: None,
             is_opening: false,
             has_failed_name: false,
+            was_sent_singly: false,
             outcome: Outcome::NeverApplied,
-            is_lost: false,
+            lost_until: None,
             error: None,
             result: None,
         };
@@ -82,13 +93,13 @@ impl Pending {
     /// Whether its attempt may be dropped. Otherwise `context` is woken when the caller leaves.
     pub(super) fn poll_is_abandoned(&mut self, context: &mut Context<'_>) -> bool {
         let has_left = |caller: &mut oneshot::Sender<_>| caller.poll_closed(context).is_ready();
-        !self.is_lost && self.caller.as_mut().is_none_or(has_left)
+        !self.is_lost() && self.caller.as_mut().is_none_or(has_left)
     }
 
     /// Ends the wait of the caller. Returns the time until which the lane must keep the command, if it must.
     ///
     /// A copy that is on its way could be applied after the task's next command. So it is sent again before that one, and then the
-    /// group recognises the copy. Afterwards the copy's name has expired, or its session has moved on.
+    /// group recognises the copy.
     pub(super) fn give_up(&mut self, now: Instant) -> Option<Instant> {
         if let Some(caller) = self.caller.take() {
             let error = self.error.take().unwrap_or_else(CallError::late);
@@ -98,12 +109,44 @@ impl Pending {
             ticket.settle();
         }
 
-        let kept_until = self.call.began + self.call.timeout.min(KEPT_MAX) + NAME_MARGIN;
-        Some(kept_until).filter(|until| self.is_lost && !self.is_opening && now < *until)
+        self.lost_until.filter(|until| now < *until)
     }
 
     pub(super) fn is_lost(&self) -> bool {
-        self.is_lost
+        self.lost_until.is_some()
+    }
+
+    /// Records that its latest attempt may still be on its way.
+    pub(super) fn note_loss(&mut self, is_remote: bool) {
+        // Nothing recognises the copy of a plain command, and a further session does no harm.
+        if self.is_opening || self.exchange.as_ref().is_none_or(Exchange::is_plain) {
+            return;
+        }
+
+        // The leader rejects a late message of the local replica, but not a late request to a different host. The client of a keyed
+        // call may repeat it at any time.
+        let kept = match is_remote && self.call.name.is_none() {
+            true => KEPT_MAX,
+            false => self.call.timeout.min(KEPT_MAX) + NAME_MARGIN,
+        };
+        self.lost_until = self.lost_until.max(Some(self.call.began + kept));
+    }
+
+    /// `None` if nothing in the log can reject the command.
+    pub(super) fn id_kind(&mut self) -> Option<IdKind> {
+        let exchange = self
+            .exchange
+            .as_mut()
+            .filter(|exchange| !exchange.is_plain())?;
+        Some(match (exchange.ticket(), self.call.name) {
+            (Some(_), _) => IdKind::Sequence,
+            (None, Some(_)) => IdKind::Key,
+            (None, None) => IdKind::RandomName,
+        })
+    }
+
+    pub(super) fn is_in_doubt_singly(&self) -> bool {
+        self.was_sent_singly && self.outcome == Outcome::Unknown
     }
 
     pub(super) fn has_caller(&self) -> bool {
@@ -133,7 +176,7 @@ impl Pending {
             return false;
         };
         // Every other copy is now a repetition, or is rejected like this one.
-        self.is_lost &= exchange.is_asking_for_room();
+        self.lost_until.take_if(|_| !exchange.is_asking_for_room());
 
         let (error, is_due) = match exchange.read(applied) {
             Progress::Continue if exchange.is_lookup() => return true,
@@ -171,7 +214,6 @@ impl Pending {
     /// Records an attempt without a reply. Returns whether the next one needs no pause.
     pub(super) fn note_failure(&mut self, error: CallError, successors: Successors) -> bool {
         let is_in_doubt = error.outcome() == Outcome::Unknown;
-        self.is_lost |= error.kind == Kind::Lost;
         if is_in_doubt {
             self.outcome = Outcome::Unknown;
         }

@@ -73,7 +73,7 @@ async fn submit(remote: &Remote, pending: &mut Pending) -> bool {
     // The command gets a name, because its repetition may reach a different host.
     let name = *call.name.get_or_insert_with(Name::random);
     call.retry_until = call.retry_until.min(call.began + call.limits.lifetime / 2);
-    pending.exchange = None;
+    (pending.exchange, pending.was_sent_singly) = (None, true);
 
     match send(remote, &pending.call, name, now).await {
         Ok(response) => pending.end(Ok(Applied {

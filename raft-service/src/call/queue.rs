@@ -1,30 +1,22 @@
 //! The queue of one group: a lane for each task that has calls under way, and the only loop that retries them.
-//!
-//! The first caller of a lane runs that loop within its own future, so a single call needs no task and no timer. A future may be left
-//! unpolled, so the loop moves to a task if further calls depend on it, or if that caller leaves.
 
 use std::collections::BTreeMap;
 use std::collections::hash_map::Entry;
 use std::fmt;
 use std::future::poll_fn;
-use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll, Waker};
+use std::task::Poll;
 use std::time::Duration;
 
-use axum::http::StatusCode;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raft_admin::http::Retry;
-use raft_admin::server::Problem;
 use raft_core::id::GroupId;
 use raft_core::internal::calls::{Exchange, Origin, Window};
-use raft_core::node::Applied;
 use raft_core::sessions::{SessionError, SessionId};
 use tokio::runtime::{self, Handle};
 use tokio::sync::oneshot;
-use tokio::sync::oneshot::error::TryRecvError;
-use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::attempt::{Attempt, Shared};
 use super::error::CallError;
@@ -32,12 +24,12 @@ use super::lane::{Lane, Pace, Turn, replace_by_fallbacks};
 use super::local::Facts;
 use super::pending::{Answer, Pending};
 use super::remote::Outbox;
+use super::response::{Driver, Response, Timer};
 use super::route::{Call, Route};
 use super::session::{Opener, SharedSession};
-use crate::boxed::Boxed;
 
-/// The time after which a lane with several calls no longer relies on its first caller.
-const HANDED_OVER_AFTER: Duration = Duration::from_millis(1);
+/// The number of lanes that may be kept only for their lost commands.
+const PARKED_MAX: usize = 4_096;
 /// The number of new lanes that let their task begin further calls first, after some task has had several.
 const GATHERINGS: u16 = 256;
 /// The time for which the queue of an idle group is kept. Its session is of no use afterwards.
@@ -59,6 +51,8 @@ pub(crate) struct Queue {
     lanes: Mutex<Lanes>,
     session: SharedSession,
     outbox: OnceLock<Arc<Outbox>>,
+    /// Each parked lane has a clone.
+    parked: OnceLock<Arc<()>>,
 }
 
 #[derive(Default)]
@@ -73,43 +67,12 @@ struct Lanes {
 /// A thread may block on several runtimes, of which only one runs.
 type Task = (Origin, runtime::Id);
 
-/// The loop of a lane while its first caller runs it, and the waker of that caller.
-struct Driver {
-    work: Mutex<Option<(Boxed<'static, ()>, Waker)>>,
-    runtime: Option<Handle>,
-}
-
 /// The loop's hold on its lane. If the runtime ends first, dropping this answers the callers.
 struct Running {
     queue: Arc<Queue>,
     /// `None` for a caller without a runtime, whose lane no other call can join, and when the lane is removed.
     task: Option<Task>,
 }
-
-/// The future of a call.
-pub(crate) struct Response {
-    answer: oneshot::Receiver<Answer>,
-    driver: Option<Arc<Driver>>,
-    /// The deadline of a call behind others, with its place.
-    timer: Option<Timer>,
-}
-
-struct Timer {
-    deadline: Pin<Box<Sleep>>,
-    queue: Arc<Queue>,
-    task: Task,
-    serial: u64,
-}
-
-/// The reason why a call has no response.
-pub(crate) struct Failed {
-    pub(crate) error: CallError,
-    /// Set if an older command may succeed, and is safe to submit.
-    pub(crate) place: Option<Place>,
-}
-
-/// The position of a call in its lane, for the fallback of its command.
-pub(crate) struct Place(oneshot::Sender<Box<Pending>>, CallError);
 
 impl Queues {
     pub(crate) fn submit(&self, group: GroupId, call: Call) -> Response {
@@ -145,10 +108,8 @@ impl Queue {
     }
 
     fn enter(self: Arc<Self>, pending: Pending, answer: oneshot::Receiver<Answer>) -> Response {
-        let runtime = Handle::try_current().ok();
-        let task = runtime
-            .as_ref()
-            .map(|runtime| (Origin::current(), runtime.id()));
+        let (runtime, origin) = (Handle::try_current().ok(), Origin::current());
+        let task = runtime.as_ref().map(|runtime| (origin, runtime.id()));
 
         let mut lanes = self.lanes.lock();
         let gathers = lanes.single_calls < GATHERINGS && task.is_some();
@@ -160,13 +121,16 @@ impl Queue {
                 drop(lanes);
 
                 if let Some(driver) = driver {
-                    tokio::spawn(driver.take_over());
+                    driver.watch();
                 }
+                let expire = move || {
+                    if let Some((lane, _)) = self.lanes.lock().by_task.get_mut(&task) {
+                        lane.expire(serial);
+                    }
+                };
                 let timer = Timer {
                     deadline: Box::pin(sleep_until(deadline)),
-                    queue: self,
-                    task,
-                    serial,
+                    expire: Box::new(expire),
                 };
                 return Response::new(answer, None, Some(timer));
             }
@@ -174,8 +138,7 @@ impl Queue {
             None => None,
         };
 
-        let work = Mutex::default();
-        let driver = Arc::new(Driver { work, runtime });
+        let driver = Arc::new(Driver::new(&pending.call, runtime, origin));
         if let Some(new_lane) = new_lane {
             new_lane.insert((Lane::default(), Some(Arc::clone(&driver))));
         }
@@ -184,7 +147,7 @@ impl Queue {
 
         let first = (pending.call.began, pending.call.deadline());
         let work = Running { queue: self, task }.run(vec![pending], first, gathers);
-        *driver.work.lock() = Some((Box::pin(work), Waker::noop().clone()));
+        driver.set(Box::pin(work));
         Response::new(answer, Some(driver), None)
     }
 }
@@ -221,7 +184,12 @@ impl Shared for Queue {
             Ok::<(), CallError>(())
         };
 
-        if let Ok(runtime) = Handle::try_current() {
+        if let Some(runtime) = wish
+            .call
+            .finder
+            .runtime()
+            .or_else(|| Handle::try_current().ok())
+        {
             runtime.spawn(async move { opener.send_replace(open.await.err()) });
         }
     }
@@ -231,7 +199,7 @@ impl Running {
     /// `calls` has the first call, and `first` its beginning and its deadline. If it `gathers`, the calls that its task begins in the same poll share its attempt.
     async fn run(mut self, mut calls: Vec<Pending>, first: (Instant, Instant), gathers: bool) {
         let mut pace = Pace::FIRST;
-        let mut own = Lane::default();
+        let (mut own, mut proven) = (Lane::default(), 0);
         let mut next = Some(first);
         if gathers {
             poll_again().await;
@@ -256,6 +224,7 @@ impl Running {
                 calls: &mut calls,
                 now,
                 deadline,
+                proven: &mut proven,
             };
             let effect = attempt.make().await;
 
@@ -293,8 +262,12 @@ impl Running {
         loop {
             let (now, mut turn) = (Instant::now(), Turn::End);
             let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+            let parked = Arc::clone(self.queue.parked.get_or_init(Arc::default));
             self.end_unless(own, |lane| {
-                turn = lane.take(calls, pace.commands_max, now);
+                turn = match lane.take(calls, pace.commands_max, now) {
+                    Turn::Park(_) if Arc::strong_count(&parked) > PARKED_MAX => Turn::End,
+                    turn => turn,
+                };
                 lane.parked = matches!(turn, Turn::Park(_)).then_some(waker);
                 !matches!(turn, Turn::End)
             });
@@ -336,114 +309,6 @@ impl Drop for Running {
             let lane = self.queue.lanes.lock().by_task.remove(&task);
             drop(lane);
         }
-    }
-}
-
-impl Driver {
-    /// Returns false if the loop has a task of its own, or had ended before.
-    fn poll(&self, context: &mut Context<'_>) -> bool {
-        let mut slot = self.work.lock();
-        let Some((work, caller)) = &mut *slot else {
-            return false;
-        };
-
-        match work.as_mut().poll(context) {
-            Poll::Ready(()) => *slot = None,
-            Poll::Pending => caller.clone_from(context.waker()),
-        }
-        true
-    }
-
-    async fn take_over(self: Arc<Self>) {
-        sleep(HANDED_OVER_AFTER).await;
-        let taken = self.work.lock().take();
-        if let Some((work, caller)) = taken {
-            // It must now wait for its answer like the others.
-            caller.wake();
-            work.await;
-        }
-    }
-}
-
-impl Response {
-    fn new(
-        answer: oneshot::Receiver<Answer>,
-        driver: Option<Arc<Driver>>,
-        timer: Option<Timer>,
-    ) -> Self {
-        Self {
-            answer,
-            driver,
-            timer,
-        }
-    }
-
-    fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<Option<Answer>> {
-        let is_driving = self
-            .driver
-            .as_ref()
-            .is_some_and(|driver| driver.poll(context));
-        match self.answer.try_recv() {
-            Ok(answer) => return Poll::Ready(Some(answer)),
-            Err(TryRecvError::Closed) => return Poll::Ready(None),
-            // The answer will be sent within a poll of this future, so it need not wake it.
-            Err(TryRecvError::Empty) if is_driving => return Poll::Pending,
-            Err(TryRecvError::Empty) => {}
-        }
-
-        let is_due = |timer: &mut Timer| timer.deadline.as_mut().poll(context).is_ready();
-        if let Some(timer) = self.timer.take_if(is_due)
-            && let Some((lane, _)) = timer.queue.lanes.lock().by_task.get_mut(&timer.task)
-        {
-            lane.expire(timer.serial);
-        }
-        Pin::new(&mut self.answer).poll(context).map(Result::ok)
-    }
-}
-
-impl Future for Response {
-    type Output = Result<Applied, Failed>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let (error, place) = match std::task::ready!(self.poll_answer(context)) {
-            Some(Answer::Ended(Ok(applied))) => return Poll::Ready(Ok(applied)),
-            Some(Answer::Ended(Err(error))) => (error, None),
-            Some(Answer::NeedsFallback(error, place)) => (error.clone(), Some(Place(place, error))),
-            None => {
-                let text = "the runtime of the call has ended: the command may have been applied";
-                let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unknown", &text);
-                (problem.into(), None)
-            }
-        };
-        Poll::Ready(Err(Failed { error, place }))
-    }
-}
-
-impl Drop for Response {
-    fn drop(&mut self) {
-        if let Some(driver) = &self.driver
-            && let Some((work, _)) = { driver.work.lock().take() }
-            && let Some(runtime) = &driver.runtime
-        {
-            self.answer.close();
-            runtime.spawn(work);
-        }
-    }
-}
-
-impl Place {
-    /// Puts the fallback into the place of its command.
-    ///
-    /// # Errors
-    /// That of the command, if the lane has gone on without it.
-    pub(crate) fn submit(self, call: Call) -> Result<Response, Failed> {
-        let Self(lane, error) = self;
-        let (mut pending, answer) = Pending::new(call);
-        pending.outcome = error.outcome();
-
-        lane.send(Box::new(pending))
-            .map_err(|_| Failed { error, place: None })?;
-        Ok(Response::new(answer, None, None))
     }
 }
 

@@ -8,6 +8,7 @@ use raft_admin::http::Retry;
 use raft_core::id::Term;
 use raft_core::internal::program::{HookSlot, hooks_of_node};
 use raft_core::sessions::{NamedLimits, SessionLimits};
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::error::CallError;
@@ -37,6 +38,9 @@ pub(crate) trait Finder: Send + Sync {
 
     /// Whether a further attempt may find a replica that takes the command.
     fn may_retry(&self) -> bool;
+
+    /// A runtime that keeps running, for the work that outlasts a caller.
+    fn runtime(&self) -> Option<Handle>;
 
     /// The term of the leader task that has the handle.
     fn term(&self) -> Option<Term>;
@@ -82,6 +86,10 @@ impl Finder for Local {
 
     fn may_retry(&self) -> bool {
         self.may_recover()
+    }
+
+    fn runtime(&self) -> Option<Handle> {
+        self.runtime.clone()
     }
 
     fn term(&self) -> Option<Term> {

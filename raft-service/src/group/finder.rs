@@ -5,6 +5,7 @@ use std::sync::Arc;
 use raft_admin::server::Problem;
 use raft_core::id::{GroupId, Term};
 use raft_core::sessions::Proposer as _;
+use tokio::runtime::Handle;
 
 use super::link::{Link, Stage};
 use crate::call::{CallError, Finder, Local, Route};
@@ -37,7 +38,7 @@ impl GroupFinder {
                 let running = replicas.running(self.group);
                 let Some(replica) = running.filter(|replica| replica.node().is_fit_to_serve())
                 else {
-                    let remote = replicas.remote(self.group, self.link.runtime());
+                    let remote = replicas.remote(self.group);
                     return Ok(Route::Remote(Box::new(remote)));
                 };
                 Arc::clone(replica.local())
@@ -68,6 +69,10 @@ impl Finder for GroupFinder {
         let is_open =
             |stage: &Stage| !matches!(stage, Stage::Ended) && self.check_fence(stage).is_ok();
         self.link.with_stage(is_open) && self.pinned.as_deref().is_none_or(Local::may_recover)
+    }
+
+    fn runtime(&self) -> Option<Handle> {
+        self.link.runtime()
     }
 
     fn term(&self) -> Option<Term> {

@@ -108,7 +108,7 @@ impl ProgramHooks for OddNumbersWait {
         _: &dyn Fn() -> Option<u16>,
         _: Option<Duration>,
     ) -> Option<Admission> {
-        let is_odd = machine_command(payload).ok()??[0] % 2 == 1;
+        let is_odd = machine_command(payload).ok()??.first()? % 2 == 1;
         is_odd.then(|| Box::pin(async { Err(TOO_NEW) }) as Admission)
     }
 

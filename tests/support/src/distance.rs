@@ -102,7 +102,7 @@ impl Transport for DistantTransport {
         };
         let to = to.clone();
         self.later(detour, move |transport| {
-            transport.send_envelope(&to, envelope)
+            transport.send_envelope(&to, envelope);
         });
     }
 

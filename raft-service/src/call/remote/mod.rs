@@ -18,7 +18,7 @@ use raft_cluster::internal::previous_release;
 use raft_core::host::Host;
 use raft_core::id::GroupId;
 use raft_core::internal::program::{HookSlot, hooks_of_host};
-use raft_core::node::{Outcome, ProposeError};
+use raft_core::node::{Applied, Outcome, ProposeError};
 use raft_core::sessions::SessionLimits;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
@@ -29,7 +29,9 @@ use tokio::time::{Instant, timeout};
 pub(crate) use self::serve::serve;
 use self::wire::{ADDRESS, Address, Declined, PATH, Parcel, Question, Rejection, Verdict, encode};
 use super::error::{CallError, Kind};
-use super::local::{Facts, Lineage, Needs, Results};
+use super::local::{Facts, Lineage, Needs};
+
+type Results = Vec<Result<Applied, CallError>>;
 
 /// The size up to which attempts share a request. A request may exceed the largest entry by twice as much.
 pub(crate) const SHARED_BYTES_MAX: usize = 4 << 20;
@@ -51,7 +53,7 @@ pub(crate) struct Remote {
     pub(crate) group: GroupId,
     pub(crate) sessions: SessionLimits,
     /// That of the service, which outlasts those of the callers.
-    pub(crate) runtime: Option<Handle>,
+    pub(crate) runtime: Handle,
 }
 
 /// The attempts that wait for the next request, and what the members have told.
@@ -170,16 +172,15 @@ impl Remote {
         let sizes = parcel.payloads.iter().map(Bytes::len);
         let bytes: usize = sizes.map(|size| size + OVERHEAD_BYTES).sum();
         let mut waiting = outbox.0.lock();
-        let has_room = waiting.bytes + bytes <= SHARED_BYTES_MAX;
-        let Some(runtime) = self.runtime.as_ref().filter(|_| has_room) else {
+        if waiting.bytes + bytes > SHARED_BYTES_MAX {
             return Err(parcel);
-        };
+        }
 
         let (reply, answer) = oneshot::channel();
         waiting.bytes += bytes;
         waiting.parcels.push((parcel, reply));
         if waiting.parcels.len() == 1 {
-            runtime.spawn(self.clone().flush(Arc::clone(outbox)));
+            self.runtime.spawn(self.clone().flush(Arc::clone(outbox)));
         }
         Ok(answer)
     }

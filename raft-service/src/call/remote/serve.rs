@@ -5,6 +5,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use raft_admin::http::Retry;
 use raft_admin::server::Problem;
+use smallvec::smallvec;
 use tokio::time::Instant;
 
 use super::wire::{Parcel, Question, Rejection, Verdict, encode};
@@ -49,9 +50,9 @@ pub(crate) async fn serve(local: &Local, body: &[u8]) -> Result<Bytes, Rejection
 async fn propose(local: &Local, parcel: Parcel) -> Results {
     if !parcel.lineage.matches(&local.lineage()) {
         let problem = Problem::unavailable(&"the group has been recovered: try again");
-        return vec![Err(problem.into()); parcel.payloads.len()];
+        return smallvec![Err(problem.into()); parcel.payloads.len()];
     }
 
     let within = parcel.within.min(Retry::TIMEOUT_MAX);
-    local.propose(parcel.payloads, within).await
+    local.propose(parcel.payloads.into(), within).await
 }

@@ -11,11 +11,12 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
+use raft_core::sessions::NamedLimits;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use super::application::Counter;
-use super::{Cluster, DEADLINE};
+use super::{Cluster, DEADLINE, until};
 use crate::{Embedded, Group, Groups, IdempotencyKey, Outcome, Problem, Service};
 
 /// The treatment of the next requests to `/raft/commands`.
@@ -28,6 +29,8 @@ enum Fault {
     Delay,
     /// The host knows only single commands.
     PreviousRelease,
+    /// Such a host loses its answer to one command, and is then upgraded.
+    LoseAnswerAndUpgrade,
 }
 
 #[derive(Default)]
@@ -93,17 +96,18 @@ async fn pass(way: Arc<Mutex<Way>>, request: Request, next: Next) -> Response {
     let (head, body) = request.into_parts();
     let request = Request::from_parts(head, Body::from(to_bytes(body, usize::MAX).await.unwrap()));
 
+    let is_single = request.headers().contains_key("raft-command");
     way.lock().requests += 1;
     let fault = way.lock().fault;
     match fault {
-        Fault::LoseOneAnswer => {
+        Fault::PreviousRelease | Fault::LoseAnswerAndUpgrade if !is_single => {
+            return Problem::new(StatusCode::BAD_REQUEST, "refused", &"no header").into_response();
+        }
+        Fault::LoseOneAnswer | Fault::LoseAnswerAndUpgrade => {
             way.lock().fault = Fault::None;
             next.run(request).await;
         }
         Fault::Delay => way.lock().delayed.push(Box::pin(next.run(request))),
-        Fault::PreviousRelease if !request.headers().contains_key("raft-command") => {
-            return Problem::new(StatusCode::BAD_REQUEST, "refused", &"no header").into_response();
-        }
         Fault::None | Fault::PreviousRelease => return next.run(request).await,
     }
     StatusCode::BAD_GATEWAY.into_response()
@@ -169,4 +173,33 @@ async fn a_host_of_the_previous_release_gets_each_command_by_itself() {
         assert_eq!(group.execute_keyed(key, 2).await, Ok(42));
         assert_eq!(group.execute_keyed(key, 3).await.unwrap_err().status(), 422);
     }
+}
+
+#[tokio::test]
+async fn a_command_in_doubt_at_the_previous_release_is_not_repeated_after_its_name_has_expired() {
+    let hosts = Hosts::start().await;
+    let mut limits = NamedLimits::default();
+    limits.lifetime = Duration::from_millis(20);
+    let forgetful = hosts.outsider.with_named_limits(limits);
+
+    hosts.cause(Fault::LoseAnswerAndUpgrade);
+    drop(forgetful.execute(1).await);
+    until(async || {
+        let usage = hosts
+            .member
+            .node()
+            .await
+            .unwrap()
+            .status()
+            .await
+            .unwrap()
+            .sessions;
+        // Only the first commands of the two hosts, and the keyed one, are left.
+        let key = IdempotencyKey::new("the time goes on");
+        hosts.member.execute_keyed(key, 0).await.unwrap();
+        usage.unwrap().named_requests <= 3
+    })
+    .await;
+
+    assert_eq!(forgetful.execute(10).await, Ok(11));
 }

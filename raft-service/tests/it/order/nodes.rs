@@ -10,9 +10,9 @@ use futures_util::poll;
 use parking_lot::Mutex;
 use raft_core::consensus::TransferTarget;
 use raft_core::message::{Body, Message};
-use raft_core::sessions::Sessions;
+use raft_core::sessions::{NamedLimits, Sessions};
 use raft_core::{Node, Outcome, TypedAdapter};
-use raft_service::{Group, InMemory};
+use raft_service::{Group, IdempotencyKey, InMemory};
 use raft_test_support::{
     Cluster, DistantTransport, cluster_test, fails, known_leader, round_trips, sampled, soon,
     succeeds,
@@ -52,7 +52,7 @@ impl Members {
 
         // The first leader may still hand over to a preferred one.
         sleep(Duration::from_secs(11)).await;
-        let leader = usize::try_from(known_leader(&nodes[0]).await.get()).unwrap() - 1;
+        let leader = usize::try_from(known_leader(nodes.first().unwrap()).await.get()).unwrap() - 1;
         nodes.swap(0, leader);
         groups.swap(0, leader);
         Self {
@@ -63,7 +63,8 @@ impl Members {
     }
 
     async fn journal(&self) -> Journal {
-        succeeds(self.groups[0].with_timeout(PATIENCE).read(Journal::clone)).await
+        let group = self.groups.first().unwrap().with_timeout(PATIENCE);
+        succeeds(group.read(Journal::clone)).await
     }
 
     /// Waits until no message is on a detour.
@@ -196,4 +197,41 @@ async fn a_group_without_calls_has_no_task() {
     members.cluster.network.heal();
     assert_eq!(members.final_numbers().await, Vec::from_iter(0..100));
     assert_eq!(tasks(), before);
+}
+
+#[cluster_test(start_paused = true)]
+async fn calls_with_different_timeouts_share_their_round_trips() {
+    let members = Members::start(|_| None).await;
+    let groups =
+        [8, 10].map(|seconds| members.groups[0].with_timeout(Duration::from_secs(seconds)));
+
+    let calls = (0..10).zip(groups.iter().cycle());
+    let calls = join_all(calls.map(|(number, group)| group.execute((0, number))));
+    assert_eq!(round_trips(calls).await.1, 1);
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_keyed_call_that_must_ask_for_room_is_not_overtaken_and_so_does_not_fail() {
+    let members = Members::start(|_| None).await;
+    // A first request finds room beside 167 others.
+    let mut limits = NamedLimits::default();
+    limits.table_bytes_max = 400 * (200 + u64::from(limits.response_bytes_max));
+    let group = members.groups[0]
+        .with_named_limits(limits)
+        .with_timeout(PATIENCE);
+    let call = |number: u64, is_keyed: bool| {
+        let key = is_keyed.then(|| IdempotencyKey::new(number.to_string()));
+        group.execute_keyed(key.unwrap_or_default(), (0, number))
+    };
+
+    for number in 0..200 {
+        succeeds(call(number, true)).await;
+    }
+    let results = soon(join_all(
+        (200..220).map(|number| call(number, number % 2 == 0)),
+    ))
+    .await;
+
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    assert_eq!(members.final_numbers().await, Vec::from_iter(0..220));
 }

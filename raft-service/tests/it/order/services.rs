@@ -1,10 +1,16 @@
 //! Whole services, whose nodes restart and whose replicas move.
 
+use std::pin::pin;
+
 use axum::Router;
+use futures_util::future::join_all;
+use futures_util::poll;
 use raft_core::consensus::TransferTarget;
 use raft_service::testing::{Build, TestCluster};
 use raft_service::{Group, Groups, Service};
 use raft_test_support::{sampled, until};
+use tokio::runtime::Builder;
+use tokio::task::spawn_blocking;
 
 use super::writers::{Chance, Journal, PATIENCE, Writers};
 
@@ -24,12 +30,8 @@ async fn generated_calls_keep_their_order_through_transfers_and_restarts() {
             match chance.below(3) {
                 0 => cluster.restart(3).await.unwrap(),
                 _ => {
-                    transfer(
-                        &cluster
-                            .group(1 + usize::try_from(chance.below(3)).unwrap())
-                            .unwrap(),
-                    )
-                    .await
+                    let node = 1 + usize::try_from(chance.below(3)).unwrap();
+                    transfer(&cluster.group(node).unwrap()).await;
                 }
             }
             writers.succeed(300).await;
@@ -91,6 +93,38 @@ async fn generated_calls_keep_their_order_while_replicas_move_and_restart() {
             .await;
         cluster.shutdown().await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_that_is_dropped_on_an_idle_runtime_does_not_hold_the_session_up() {
+    let service =
+        || Service::one_group("journal", Group::in_memory(Journal::default), Router::new());
+    let cluster = TestCluster::start(3, &Build::new(service)).await.unwrap();
+    let group = cluster.group::<Journal>(1).unwrap().with_timeout(PATIENCE);
+    let burst = async |count| {
+        let results = join_all((0..count).map(|number| group.execute((0, number)))).await;
+        assert!(results.iter().all(Result::is_ok));
+    };
+    burst(100).await;
+
+    let own = group.clone();
+    let drop_call = move || {
+        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let mut call = pin!(own.execute((1, 0)));
+            // The second poll sends it.
+            if poll!(&mut call).is_pending() {
+                drop(poll!(&mut call));
+            }
+        });
+        runtime
+    };
+    let idle = spawn_blocking(drop_call).await.unwrap();
+
+    // These are more than the window of the session.
+    burst(5_000).await;
+    idle.shutdown_background();
+    cluster.shutdown().await.unwrap();
 }
 
 async fn transfer(group: &Group<Journal>) {

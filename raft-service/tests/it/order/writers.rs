@@ -99,7 +99,10 @@ impl Writers {
         for (writer, reports) in reports {
             let case = format!("seed {}, writer {writer}", self.seed);
             let applied = journal.0.get(&writer).cloned().unwrap_or_default();
-            let wrong = applied.windows(2).find(|pair| pair[0] >= pair[1]);
+            let wrong = applied
+                .iter()
+                .zip(applied.iter().skip(1))
+                .find(|(earlier, later)| earlier >= later);
             assert_eq!(wrong, None, "{case}: applied twice or out of order");
 
             for (number, is_applied) in reports {

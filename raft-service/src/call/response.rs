@@ -1,0 +1,192 @@
+//! The future of a call.
+//!
+//! The first caller of a lane runs the lane's loop within this future, so a single call needs no task and no timer. A future may be
+//! left unpolled, so the loop moves to a task if further calls depend on it, or if that caller leaves.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use parking_lot::Mutex;
+use raft_admin::server::Problem;
+use raft_core::internal::calls::Origin;
+use raft_core::node::Applied;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::time::{Sleep, sleep};
+
+use super::error::CallError;
+use super::pending::{Answer, Pending};
+use super::route::Call;
+use crate::boxed::Boxed;
+
+/// The time after which a lane with several calls no longer relies on its first caller.
+const HANDED_OVER_AFTER: Duration = Duration::from_millis(1);
+
+/// The future of a call.
+pub(crate) struct Response {
+    answer: oneshot::Receiver<Answer>,
+    driver: Option<Arc<Driver>>,
+    timer: Option<Timer>,
+}
+
+/// Ends the wait of a call behind others.
+pub(super) struct Timer {
+    pub(super) deadline: Pin<Box<Sleep>>,
+    pub(super) expire: Box<dyn FnOnce() + Send + Sync>,
+}
+
+/// The reason why a call has no response.
+pub(crate) struct Failed {
+    pub(crate) error: CallError,
+    /// Set if an older command may succeed, and is safe to submit.
+    pub(crate) place: Option<Place>,
+}
+
+/// The position of a call in its lane, for the fallback of its command.
+pub(crate) struct Place(oneshot::Sender<Box<Pending>>, CallError);
+
+/// The loop of a lane while its first caller runs it, and the waker of that caller.
+pub(super) struct Driver {
+    work: Mutex<Option<(Boxed<'static, ()>, Waker)>>,
+    runtime: Option<Handle>,
+    /// Whether the timers of the loop must not belong to the runtime of the caller.
+    enters_runtime: bool,
+}
+
+impl Driver {
+    /// A runtime of one thread runs only while its thread blocks on it, so a caller there relies on that of its handle.
+    pub(super) fn new(call: &Call, own: Option<Handle>, origin: Origin) -> Self {
+        let keeps_running = |own: &Handle| own.runtime_flavor() != RuntimeFlavor::CurrentThread;
+        let lent = match own.as_ref().is_some_and(keeps_running) {
+            true => None,
+            false => call.finder.runtime(),
+        };
+
+        Self {
+            work: Mutex::default(),
+            enters_runtime: lent.is_some() && !matches!(origin, Origin::Task(_)),
+            runtime: lent.or(own),
+        }
+    }
+
+    pub(super) fn set(&self, work: Boxed<'static, ()>) {
+        *self.work.lock() = Some((work, Waker::noop().clone()));
+    }
+
+    /// Moves the loop to a task unless it ends soon.
+    pub(super) fn watch(self: Arc<Self>) {
+        if let Some(runtime) = self.runtime.clone() {
+            runtime.spawn(self.take_over());
+        }
+    }
+
+    /// Returns false if the loop has a task of its own, or had ended before.
+    fn poll(&self, context: &mut Context<'_>) -> bool {
+        let mut slot = self.work.lock();
+        let Some((work, caller)) = &mut *slot else {
+            return false;
+        };
+
+        let runtime = self.runtime.as_ref().filter(|_| self.enters_runtime);
+        let _timers = runtime.map(Handle::enter);
+        match work.as_mut().poll(context) {
+            Poll::Ready(()) => *slot = None,
+            Poll::Pending => caller.clone_from(context.waker()),
+        }
+        true
+    }
+
+    async fn take_over(self: Arc<Self>) {
+        sleep(HANDED_OVER_AFTER).await;
+        let taken = self.work.lock().take();
+        if let Some((work, caller)) = taken {
+            // It must now wait for its answer like the others.
+            caller.wake();
+            work.await;
+        }
+    }
+}
+
+impl Response {
+    pub(super) fn new(
+        answer: oneshot::Receiver<Answer>,
+        driver: Option<Arc<Driver>>,
+        timer: Option<Timer>,
+    ) -> Self {
+        Self {
+            answer,
+            driver,
+            timer,
+        }
+    }
+
+    fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<Option<Answer>> {
+        let is_driving = self
+            .driver
+            .as_ref()
+            .is_some_and(|driver| driver.poll(context));
+        match self.answer.try_recv() {
+            Ok(answer) => return Poll::Ready(Some(answer)),
+            Err(TryRecvError::Closed) => return Poll::Ready(None),
+            // The answer will be sent within a poll of this future, so it need not wake it.
+            Err(TryRecvError::Empty) if is_driving => return Poll::Pending,
+            Err(TryRecvError::Empty) => {}
+        }
+
+        let is_due = |timer: &mut Timer| timer.deadline.as_mut().poll(context).is_ready();
+        if let Some(timer) = self.timer.take_if(is_due) {
+            (timer.expire)();
+        }
+        Pin::new(&mut self.answer).poll(context).map(Result::ok)
+    }
+}
+
+impl Future for Response {
+    type Output = Result<Applied, Failed>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let (error, place) = match std::task::ready!(self.poll_answer(context)) {
+            Some(Answer::Ended(Ok(applied))) => return Poll::Ready(Ok(applied)),
+            Some(Answer::Ended(Err(error))) => (error, None),
+            Some(Answer::NeedsFallback(error, place)) => (error.clone(), Some(Place(place, error))),
+            None => {
+                let text = "the runtime of the call has ended: the command may have been applied";
+                let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unknown", &text);
+                (problem.into(), None)
+            }
+        };
+        Poll::Ready(Err(Failed { error, place }))
+    }
+}
+
+impl Drop for Response {
+    fn drop(&mut self) {
+        if let Some(driver) = &self.driver
+            && let Some((work, _)) = { driver.work.lock().take() }
+            && let Some(runtime) = &driver.runtime
+        {
+            self.answer.close();
+            runtime.spawn(work);
+        }
+    }
+}
+
+impl Place {
+    /// Puts the fallback into the place of its command.
+    ///
+    /// # Errors
+    /// That of the command, if the lane has gone on without it.
+    pub(crate) fn submit(self, call: Call) -> Result<Response, Failed> {
+        let Self(lane, error) = self;
+        let (mut pending, answer) = Pending::new(call);
+        pending.outcome = error.outcome();
+
+        lane.send(Box::new(pending))
+            .map_err(|_| Failed { error, place: None })?;
+        Ok(Response::new(answer, None, None))
+    }
+}
