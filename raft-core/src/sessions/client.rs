@@ -41,7 +41,7 @@ impl<P: Proposer> SessionClient<P> {
         limits: SessionLimits,
         within: Duration,
     ) -> Result<Self, SessionError> {
-        let opened = ask(&proposer, Exchange::open(limits)?, within).await?;
+        let opened = ask(&proposer, Exchange::open(limits)?, Bytes::new(), within).await?;
         let window = Window::new(SessionId::new(opened.id.index), limits.window_max);
         Ok(Self { proposer, window })
     }
@@ -72,8 +72,10 @@ impl<P: Proposer> SessionClient<P> {
             Some(ticket) => (ticket, within),
             None => self.await_room(within).await?,
         };
-        let exchange = Exchange::in_session(ticket, command);
-        Ok(ask(&self.proposer, exchange, within).await?.response)
+        let exchange = Exchange::in_session(ticket);
+        Ok(ask(&self.proposer, exchange, command, within)
+            .await?
+            .response)
     }
 
     /// Keeps the session open for another lifetime. Call it well before the lifetime ends if there are no
@@ -107,7 +109,9 @@ impl<P: Proposer> SessionClient<P> {
 
     async fn ask_done(&self, request: Request, within: Duration) -> Result<(), SessionError> {
         let exchange = Exchange::upkeep(request);
-        ask(&self.proposer, exchange, within).await.map(drop)
+        ask(&self.proposer, exchange, Bytes::new(), within)
+            .await
+            .map(drop)
     }
 }
 
@@ -115,6 +119,7 @@ impl<P: Proposer> SessionClient<P> {
 pub(super) async fn ask<P: Proposer>(
     proposer: &P,
     mut exchange: Exchange,
+    command: Bytes,
     within: Duration,
 ) -> Result<Applied, SessionError> {
     let deadline = Instant::now() + within;
@@ -126,7 +131,7 @@ pub(super) async fn ask<P: Proposer>(
     loop {
         let left = at_first.take();
         let left = left.unwrap_or_else(|| deadline.saturating_duration_since(Instant::now()));
-        let cause = match proposer.propose(exchange.payload(), left).await {
+        let cause = match proposer.propose(exchange.payload(&command), left).await {
             Ok(applied) => match exchange.read(applied) {
                 Progress::Done(result) => return result,
                 Progress::Continue => continue,

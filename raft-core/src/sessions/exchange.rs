@@ -15,7 +15,7 @@ use super::window::Ticket;
 use crate::node::{Applied, Outcome};
 use crate::time::ClusterTime;
 
-/// One command on its way, with what its attempts have shown.
+/// What the attempts of one command have shown. The client keeps the command, because sharing it would take an allocation.
 #[derive(Debug)]
 pub struct Exchange {
     goal: Goal,
@@ -39,18 +39,17 @@ pub enum Progress {
 
 #[derive(Debug)]
 enum Goal {
-    Plain(Bytes),
+    Plain,
     Open(SessionLimits),
     /// Renews or closes a session.
     Upkeep(Request),
-    Execute(Ticket, Bytes),
+    Execute(Ticket),
     Named(NamedRequest),
 }
 
 #[derive(Debug)]
 struct NamedRequest {
     name: u128,
-    command: Bytes,
     limits: NamedLimits,
     /// All attempts have the same deadline, so none is applied after the group has forgotten an earlier one.
     until: ClusterTime,
@@ -69,8 +68,8 @@ enum Step {
 
 impl Exchange {
     /// A command that is applied as often as it is in the log.
-    pub fn plain(command: Bytes) -> Self {
-        Self::of(Goal::Plain(plain(command)))
+    pub fn plain() -> Self {
+        Self::of(Goal::Plain)
     }
 
     /// Opens a session, whose id is the index of the entry in the result.
@@ -87,8 +86,8 @@ impl Exchange {
     }
 
     /// A command in the session of `ticket`.
-    pub fn in_session(ticket: Ticket, command: Bytes) -> Self {
-        Self::of(Goal::Execute(ticket, command))
+    pub fn in_session(ticket: Ticket) -> Self {
+        Self::of(Goal::Execute(ticket))
     }
 
     /// A named request, which the group remembers for its lifetime from `now` on. It stores the first of the `request_hashes`, and a
@@ -99,7 +98,6 @@ impl Exchange {
     pub fn named(
         name: u128,
         request_hashes: [Option<u64>; 2],
-        command: Bytes,
         limits: NamedLimits,
         now: ClusterTime,
     ) -> Result<Self, InvalidLimits> {
@@ -109,7 +107,6 @@ impl Exchange {
         let earliest = now.plus(limits.lifetime);
         Ok(Self::of(Goal::Named(NamedRequest {
             name,
-            command,
             limits,
             until: origins[0].map_or(earliest, |origin| origin.deadline(earliest)),
             origins,
@@ -126,36 +123,35 @@ impl Exchange {
         }
     }
 
-    /// The bytes to propose next.
-    pub fn payload(&self) -> Bytes {
-        let request = match (&self.goal, self.step) {
-            (_, Step::Usage) => Request::KeepAlive(USAGE),
-            (Goal::Plain(payload), _) => return payload.clone(),
+    /// The bytes to propose next. `command` must be the same each time, and is empty unless the exchange is for one.
+    pub fn payload(&self, command: &Bytes) -> Bytes {
+        let once = |once| Request::Once {
+            once,
+            command: Bytes::new(),
+        };
+
+        let header = match (&self.goal, self.step) {
+            (_, Step::Usage) => return Request::KeepAlive(USAGE).encode(),
+            (Goal::Plain, _) => return plain(command.clone()),
             (Goal::Upkeep(request), _) => request.clone(),
             (Goal::Open(limits), _) => Request::Open(SessionLimits {
                 sessions_max: self.limit,
                 ..*limits
             }),
-            (Goal::Execute(ticket, own), _) => {
-                let (call, command) = (ticket.call(), Bytes::new());
-                return Request::Execute { call, command }.encode_with(own);
-            }
+            (Goal::Execute(ticket), _) => Request::Execute {
+                call: ticket.call(),
+                command: Bytes::new(),
+            },
             // The lookup carries the command, because a leader rejects an entry that its machine cannot decode.
-            (Goal::Named(named), Step::Lookup(origin)) => Request::Once {
-                once: origin.lookup(named.name),
-                command: named.command.clone(),
-            },
-            (Goal::Named(named), Step::Request) => Request::Once {
-                once: Once {
-                    token: named.name,
-                    until: named.until,
-                    sessions_max: self.limit,
-                    response_bytes_max: named.limits.response_bytes_max,
-                },
-                command: named.command.clone(),
-            },
+            (Goal::Named(named), Step::Lookup(origin)) => once(origin.lookup(named.name)),
+            (Goal::Named(named), Step::Request) => once(Once {
+                token: named.name,
+                until: named.until,
+                sessions_max: self.limit,
+                response_bytes_max: named.limits.response_bytes_max,
+            }),
         };
-        request.encode()
+        header.encode_with(command)
     }
 
     /// Records an attempt without a reply.
@@ -180,7 +176,7 @@ impl Exchange {
         let error = match (&mut self.goal, reply) {
             (Goal::Open(_) | Goal::Upkeep(_), Some(Reply::Done)) => return done(Bytes::new()),
             (Goal::Named(_), Some(Reply::Applied(response))) => return done(response),
-            (Goal::Execute(ticket, _), Some(Reply::Applied(response))) => {
+            (Goal::Execute(ticket), Some(Reply::Applied(response))) => {
                 ticket.note_answer();
                 return done(response);
             }
@@ -239,7 +235,7 @@ impl Exchange {
 
     /// Whether the group applies each copy of the payload.
     pub fn is_plain(&self) -> bool {
-        matches!(self.goal, Goal::Plain(_))
+        matches!(self.goal, Goal::Plain)
     }
 
     /// Whether the payload only asks for room, so that the command itself follows later.
@@ -260,7 +256,7 @@ impl Exchange {
     /// The command's place in the window of its session, if it has one.
     pub fn ticket(&mut self) -> Option<&mut Ticket> {
         match &mut self.goal {
-            Goal::Execute(ticket, _) => Some(ticket),
+            Goal::Execute(ticket) => Some(ticket),
             _ => None,
         }
     }
@@ -271,7 +267,7 @@ impl Goal {
         match self {
             Self::Open(limits) => Some(Room::Session(limits.sessions_max)),
             Self::Named(named) => Some(Room::Named(named.limits)),
-            Self::Plain(_) | Self::Upkeep(_) | Self::Execute(..) => None,
+            Self::Plain | Self::Upkeep(_) | Self::Execute(_) => None,
         }
     }
 }

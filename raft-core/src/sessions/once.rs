@@ -80,8 +80,10 @@ pub async fn execute_named_with<P: Proposer>(
     now: ClusterTime,
     within: Duration,
 ) -> Result<Bytes, SessionError> {
-    let exchange = Exchange::named(name, [None; 2], command.into(), limits, now)?;
-    Ok(ask(proposer, exchange, within).await?.response)
+    let exchange = Exchange::named(name, [None; 2], limits, now)?;
+    Ok(ask(proposer, exchange, command.into(), within)
+        .await?
+        .response)
 }
 
 /// As [`execute_named_with`], for a command whose bytes may differ in a retry, because it has a `HashMap`, a timestamp or a random
@@ -103,6 +105,8 @@ pub async fn execute_named_from<P: Proposer>(
     within: Duration,
 ) -> Result<Bytes, SessionError> {
     let hashes = [Some(request_hash), None];
-    let exchange = Exchange::named(name, hashes, command.into(), limits, now)?;
-    Ok(ask(proposer, exchange, within).await?.response)
+    let exchange = Exchange::named(name, hashes, limits, now)?;
+    Ok(ask(proposer, exchange, command.into(), within)
+        .await?
+        .response)
 }

@@ -191,7 +191,7 @@ impl<Q: Shared> Attempt<'_, Q> {
             };
             is_asking_for_room = exchange.is_asking_for_room();
             unproven = kind.filter(|kind| *self.proven & *kind as u8 == 0);
-            payloads.push(exchange.payload());
+            payloads.push(exchange.payload(&pending.call.command));
         }
         Ok(payloads)
     }
@@ -213,7 +213,7 @@ impl<Q: Shared> Attempt<'_, Q> {
         self.now = Instant::now();
 
         if let Some((ticket, first)) = ticket.zip(self.calls.first_mut()) {
-            first.exchange = Some(Exchange::in_session(ticket, first.call.command.clone()));
+            first.exchange = Some(Exchange::in_session(ticket));
             first.lineage = Some(facts.lineage);
         }
         Ok(())

@@ -64,7 +64,7 @@ impl SharedSession {
         let call = &pending.call;
         let has_sessions = |since| since <= facts.log_version;
         if !call.sessions_since.is_some_and(has_sessions) {
-            pending.exchange = Some(Exchange::plain(call.command.clone()));
+            pending.exchange = Some(Exchange::plain());
             return (None, None);
         }
 
@@ -89,7 +89,7 @@ impl SharedSession {
             let Some(ticket) = open.window.try_enter() else {
                 return (Some(Wait::Window(Arc::clone(&open.window))), None);
             };
-            pending.exchange = Some(Exchange::in_session(ticket, call.command.clone()));
+            pending.exchange = Some(Exchange::in_session(ticket));
             pending.lineage = Some(open.lineage);
             return (None, None);
         }
@@ -149,7 +149,7 @@ impl Slot {
 fn give_name(pending: &mut Pending, name: Name, limits: NamedLimits, now: ClusterTime) {
     // A node that was asked at its own address has stored the anonymous hash.
     let hashes = [name.request_hash, name.anonymous_hash];
-    match Exchange::named(name.key, hashes, pending.call.command.clone(), limits, now) {
+    match Exchange::named(name.key, hashes, limits, now) {
         Ok(mut exchange) => {
             exchange.note_failure(pending.outcome);
             (pending.exchange, pending.lineage) = (Some(exchange), None);

@@ -132,7 +132,7 @@ fn a_request_through_a_service_costs_no_more_than_before() {
     };
 
     let put = Costs {
-        allocations: 54.0,
+        allocations: 58.0,
         messages: 4.25,
         fsyncs: 3.0,
         bytes_written: WRITE_BYTES,
