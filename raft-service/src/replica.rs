@@ -14,7 +14,6 @@ use raft_core::internal::batches::read_point_in_batch;
 use raft_core::internal::program::decode_response;
 use raft_core::node::{Node, ReadError, ReadMode, ReadPoint};
 use raft_core::sessions::{NamedLimits, SessionError, SessionLimits};
-use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 
 use crate::call::{Call, Local, Queue, Response};
@@ -44,7 +43,7 @@ impl Replica {
 
     /// As [`Replica::new`], with different limits for the session of its commands.
     pub fn with_limits(node: Node, limits: SessionLimits) -> Self {
-        Self::of(Local::new(node, limits, None, Handle::try_current().ok()))
+        Self::of(Local::new(node, limits, None, None))
     }
 
     pub(crate) fn of(local: Local) -> Self {

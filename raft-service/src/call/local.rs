@@ -28,7 +28,7 @@ pub(crate) struct Local {
     /// The term of a leader task. Without one, a follower forwards the commands.
     pub(crate) term: Option<Term>,
     pub(super) sessions: SessionLimits,
-    /// That of the service, or of the code that has made the handle.
+    /// That of the service. `None` for a node that no service runs.
     pub(super) runtime: Option<Handle>,
     /// `None` on a lone node.
     directory: Option<Directory>,

@@ -251,7 +251,9 @@ impl Pending {
         if falls_back {
             return self.end(Err(error.with_outcome(self.outcome)));
         }
-        if !error.kind.may_pass() || !self.call.finder.may_retry() {
+        // A command that is sent again only for the sake of the order must not keep the later ones waiting for an upgrade.
+        let is_obstacle = error.kind == Kind::HeldBack && !self.has_caller();
+        if is_obstacle || !error.kind.may_pass() || !self.call.finder.may_retry() {
             return self.fail(error);
         }
 

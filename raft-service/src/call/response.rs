@@ -53,22 +53,20 @@ pub(crate) struct Place(oneshot::Sender<Box<Pending>>, CallError);
 pub(super) struct Driver {
     work: Mutex<Option<(Boxed<'static, ()>, Waker)>>,
     runtime: Option<Handle>,
-    /// Whether the timers of the loop must not belong to the runtime of the caller.
-    enters_runtime: bool,
+    /// Whether the caller's own runtime may fall idle while the loop goes on.
+    may_fall_idle: bool,
 }
 
 impl Driver {
     /// A runtime of one thread runs only while its thread blocks on it, so a caller there relies on that of its handle.
     pub(super) fn new(call: &Call, own: Option<Handle>, origin: Origin) -> Self {
         let keeps_running = |own: &Handle| own.runtime_flavor() != RuntimeFlavor::CurrentThread;
-        let lent = match own.as_ref().is_some_and(keeps_running) {
-            true => None,
-            false => call.finder.runtime(),
-        };
+        let keeps_running = own.as_ref().is_some_and(keeps_running);
+        let lent = (!keeps_running).then(|| call.finder.runtime()).flatten();
 
         Self {
             work: Mutex::default(),
-            enters_runtime: lent.is_some() && !matches!(origin, Origin::Task(_)),
+            may_fall_idle: !keeps_running && !matches!(origin, Origin::Task(_)),
             runtime: lent.or(own),
         }
     }
@@ -91,7 +89,7 @@ impl Driver {
             return false;
         };
 
-        let runtime = self.runtime.as_ref().filter(|_| self.enters_runtime);
+        let runtime = self.runtime.as_ref().filter(|_| self.may_fall_idle);
         let _timers = runtime.map(Handle::enter);
         match work.as_mut().poll(context) {
             Poll::Ready(()) => *slot = None,
@@ -165,11 +163,16 @@ impl Future for Response {
 
 impl Drop for Response {
     fn drop(&mut self) {
-        if let Some(driver) = &self.driver
-            && let Some((work, _)) = { driver.work.lock().take() }
-            && let Some(runtime) = &driver.runtime
-        {
-            self.answer.close();
+        let Some(driver) = &self.driver else { return };
+        self.answer.close();
+
+        // A task might never run, and the command's sequence would hold the session up.
+        if driver.may_fall_idle && Handle::try_current().is_ok() && !std::thread::panicking() {
+            driver.poll(&mut Context::from_waker(Waker::noop()));
+        }
+
+        let work = driver.work.lock().take();
+        if let Some(((work, _), runtime)) = work.zip(driver.runtime.as_ref()) {
             runtime.spawn(work);
         }
     }

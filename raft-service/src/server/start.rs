@@ -22,6 +22,7 @@ use super::stored_states;
 use super::transport::{Opened, SharedPort};
 use super::tuning::Tuning;
 use crate::app::App;
+use crate::call::Local;
 use crate::config::{ServiceConfig, Source};
 use crate::group::{Attachment, Link, set_aside_outlived};
 use crate::host_app::HostApp;
@@ -218,7 +219,8 @@ impl Start<'_> {
             tracing::warn!("node {}: {difference}", config.id);
         }
 
-        let replica = Replica::with_limits(node.clone(), self.parts.sessions);
+        let runtime = Some(tokio::runtime::Handle::current());
+        let replica = Replica::of(Local::new(node.clone(), self.parts.sessions, None, runtime));
         let routes = (app.routes)(replica.clone());
         let routes = self
             .api
