@@ -198,12 +198,17 @@ impl<Q: Shared> Attempt<'_, Q> {
 
     /// Waits until the first call can get its exchange.
     async fn wait(&mut self, wait: Wait, facts: &Facts) -> Result<(), Stop> {
+        let has_failed_name = self
+            .calls
+            .first()
+            .is_some_and(|first| first.has_failed_name);
+        let needs_session = facts.time.is_none() || has_failed_name;
         let waited = async {
             match wait {
                 Wait::Window(window) => Ok(Some(window.enter().await)),
                 Wait::Opening(mut opening) => match opening.wait_for(Option::is_some).await {
-                    Ok(error) => error.clone().map_or(Ok(None), Err),
-                    Err(_) => Ok(None),
+                    Ok(error) if needs_session => error.clone().map_or(Ok(None), Err),
+                    Ok(_) | Err(_) => Ok(None),
                 },
             }
         };

@@ -94,7 +94,9 @@ impl SharedSession {
             return (None, None);
         }
 
-        let Some(time) = facts.time.filter(|_| !pending.has_failed_name) else {
+        // Further names would go before the opening in an overload, and fill the table.
+        let may_take_name = !pending.has_failed_name && slot.opening_under_way().is_none();
+        let Some(time) = facts.time.filter(|_| may_take_name) else {
             let (opening, opener) = slot.begin_opening();
             return (Some(Wait::Opening(opening)), opener);
         };
@@ -135,14 +137,18 @@ impl Slot {
         self.counted.is_none()
     }
 
+    fn opening_under_way(&self) -> Option<&Opening> {
+        let has_no_result =
+            |opening: &&Opening| opening.has_changed().is_ok() && opening.borrow().is_none();
+        self.opening.as_ref().filter(has_no_result)
+    }
+
     fn begin_opening(&mut self) -> (Opening, Option<Opener>) {
-        match &self.opening {
-            Some(opening) if opening.has_changed().is_ok() => (opening.clone(), None),
-            Some(_) | None => {
-                let (opener, opening) = watch::channel(None);
-                (self.opening.insert(opening).clone(), Some(opener))
-            }
+        if let Some(opening) = self.opening_under_way() {
+            return (opening.clone(), None);
         }
+        let (opener, opening) = watch::channel(None);
+        (self.opening.insert(opening).clone(), Some(opener))
     }
 }
 

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 
 use crate::entry::{Entries, Entry};
 use crate::id::LogIndex;
+use crate::node::workers::log_reader::PART_BYTES_MAX;
 use crate::queue::pop_front_if;
 
 /// The applied entries that a subscription has not taken yet, up to a limit.
@@ -63,9 +64,6 @@ struct Part {
     last: LogIndex,
     bytes: usize,
 }
-
-/// A subscription gets this much at a time. That bounds its own memory, and the time for which followers wait behind its read.
-pub(crate) const PART_BYTES_MAX: usize = 256 << 10;
 
 /// The feed's limit grows by this much with each reader, so that a host's many groups with one stalled subscriber each stay small.
 const BYTES_PER_READER: usize = 1 << 20;

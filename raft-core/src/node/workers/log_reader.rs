@@ -9,8 +9,10 @@ use crate::consensus::{IndexRange, Reader};
 use crate::entry::Entries;
 use crate::id::LogIndex;
 use crate::node::error::StopReason;
-use crate::node::requests::feed::PART_BYTES_MAX;
 use crate::store::{LogReader, StoreError};
+
+/// A subscription gets this much at a time. That bounds its own memory, and the time for which followers wait behind its read.
+pub(crate) const PART_BYTES_MAX: usize = 256 << 10;
 
 /// One read.
 #[derive(Debug)]
