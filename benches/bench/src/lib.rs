@@ -32,6 +32,7 @@ mod setting;
 mod side_load;
 mod sink;
 mod snapshot;
+mod survey;
 #[cfg(feature = "sqlite")]
 mod tenants;
 mod thread;
@@ -47,6 +48,7 @@ pub use placement::PlacementOptions;
 pub use rows::WriteRows;
 pub use service::ServiceOptions;
 pub use setting::Setting;
+pub use survey::SurveyOptions;
 #[cfg(feature = "sqlite")]
 pub use tenants::TenantsOptions;
 
@@ -171,6 +173,11 @@ pub fn run_tenants(options: &TenantsOptions) -> ExitCode {
     let measured = in_runtime(options.measure(&mut report));
     report.note("tenants", measured);
     exit_code(publish(&report, &general))
+}
+
+/// Measures many kinds of work, each beside a reference, and prints the ratios.
+pub fn run_survey(options: &SurveyOptions) -> ExitCode {
+    exit_code(options.survey())
 }
 
 /// Runs this program and that of a different build in turn, and prints their figures side by side.

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand, value_parser};
 use raft_bench::{
     BenchOptions, CompareOptions, GroupsOptions, OverloadOptions, PlacementOptions, ServiceOptions,
-    WriteRows, run_compare, run_groups, run_overload, run_pauses, run_placement, run_restore,
-    run_service, run_with_rows,
+    SurveyOptions, WriteRows, run_compare, run_groups, run_overload, run_pauses, run_placement,
+    run_restore, run_service, run_survey, run_with_rows,
 };
 
 #[derive(Parser)]
@@ -44,6 +44,7 @@ enum Command {
     Overload(OverloadOptions),
     #[cfg(feature = "sqlite")]
     Tenants(raft_bench::TenantsOptions),
+    Survey(SurveyOptions),
     Compare(CompareOptions),
 }
 
@@ -74,6 +75,7 @@ fn main() -> ExitCode {
         Some(Command::Overload(options)) => return run_overload(&options),
         #[cfg(feature = "sqlite")]
         Some(Command::Tenants(options)) => return raft_bench::run_tenants(&options),
+        Some(Command::Survey(options)) => return run_survey(&options),
         Some(Command::Compare(options)) => return run_compare(&options),
         None => {}
     }

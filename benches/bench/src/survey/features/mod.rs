@@ -1,0 +1,5 @@
+//! The finished features, each through the interface that users call.
+
+use super::kind::Kind;
+
+pub(super) const KINDS: &[Kind] = &[];
