@@ -1,6 +1,6 @@
 //! Access control of the admin API.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -266,12 +266,15 @@ struct Grant {
 }
 
 /// The parts of a request that a rule judges.
+///
+/// It shares no header with the request. That would keep a whole read buffer in memory until the response has ended.
 #[derive(Clone)]
 struct Proof {
     from: Option<SocketAddr>,
     /// `None` with a server of a different kind.
     to: Option<SocketAddr>,
-    host: Option<HeaderValue>,
+    /// Whether the URL has an IP address or `localhost`. Set only over loopback.
+    has_local_name: bool,
     is_proxied: bool,
     /// Whether the client has the local token, or needs none.
     is_local_operator: bool,
@@ -288,17 +291,22 @@ impl Proof {
             matches!(name, "forwarded" | "via" | "x-real-ip") || name.starts_with("x-forwarded-")
         };
         let authorizations = || headers.get_all(AUTHORIZATION).iter();
-        Self {
+        let authorization = authorizations().find(|line| !is_local_token(line));
+
+        let mut proof = Self {
             from: extensions.get().map(|ConnectInfo(from)| *from),
             to: extensions.get().map(|ServerAddress(to)| *to),
-            host: host_of(request),
+            has_local_name: false,
             is_proxied: headers.keys().map(HeaderName::as_str).any(is_forwarding),
             is_local_operator: authorizations().any(is_local_token)
                 || extensions.get::<KnownLocalOperator>().is_some(),
-            authorization: authorizations().find(|line| !is_local_token(line)).cloned(),
+            authorization: authorization.and_then(|line| line.as_bytes().try_into().ok()),
             certificate: extensions.get().cloned(),
             server_takes_secret: extensions.get::<TakesSecret>().is_some(),
-        }
+        };
+        proof.has_local_name =
+            proof.is_over_loopback() && host_of(request).is_some_and(|host| is_local_name(&host));
+        proof
     }
 
     /// The client's address alone proves nothing, because a sidecar connects from a loopback address to that of its pod.
@@ -431,10 +439,7 @@ fn bearer(authorization: Option<&HeaderValue>) -> Option<&[u8]> {
 
 fn check_loopback(right: Right, proof: &Proof) -> Result<(), Problem> {
     // A browser on this machine may have a page open whose site gives this machine's address as its own.
-    let url = url(proof.host.as_ref());
-    let host = url.as_ref().and_then(Uri::host).unwrap_or_default();
-    let has_local_name = is_address(host) || host.eq_ignore_ascii_case("localhost");
-    let text = match (proof.is_over_loopback(), has_local_name) {
+    let text = match (proof.is_over_loopback(), proof.has_local_name) {
         (true, _) if proof.is_proxied => "a request through a proxy needs a token or a certificate",
         (true, true) if right < Right::Operate || proof.is_local_operator => return Ok(()),
         (true, true) => {
@@ -454,6 +459,19 @@ fn check_loopback(right: Right, proof: &Proof) -> Result<(), Problem> {
         }
     };
     Err(Problem::new(StatusCode::FORBIDDEN, "not_local", &text))
+}
+
+/// Whether a `Host` header has an IP address or `localhost`.
+fn is_local_name(header: &HeaderValue) -> bool {
+    // The usual ones need no URL, whose parser allocates.
+    let text = header.to_str().unwrap_or_default();
+    if text.parse::<SocketAddrV4>().is_ok() || text.parse::<Ipv4Addr>().is_ok() {
+        return true;
+    }
+
+    let url = url(Some(header));
+    let host = url.as_ref().and_then(Uri::host).unwrap_or_default();
+    is_address(host) || host.eq_ignore_ascii_case("localhost")
 }
 
 fn is_address(host: &str) -> bool {
@@ -1094,5 +1112,22 @@ mod tests {
         }
         let empty = Access::Tokens(Tokens::default());
         assert_eq!(code(&empty, Right::Read, &with_token("")), UNAUTHORIZED);
+    }
+
+    #[test]
+    fn an_admission_does_not_keep_the_buffer_of_the_headers() {
+        let buffer = Bytes::from(b"127.0.0.1:9001Bearer token".to_vec());
+        let shared = |part| HeaderValue::from_maybe_shared(buffer.slice(part)).unwrap();
+        let mut request = Request::get("/")
+            .header(HOST, shared(0..14))
+            .header(AUTHORIZATION, shared(14..26))
+            .extension(ConnectInfo(SocketAddr::from((Ipv4Addr::LOCALHOST, 1))))
+            .body(Body::empty())
+            .unwrap();
+
+        let access = Access::Loopback;
+        let _admission = access.admission(Right::Read, &mut request).unwrap();
+        drop(request);
+        assert!(buffer.is_unique());
     }
 }

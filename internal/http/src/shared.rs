@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 
 use axum::Router;
 use axum::extract::{ConnectInfo, FromRequestParts, Request};
+use axum::http::Extensions;
 use axum::http::request::Parts;
 use futures_util::FutureExt as _;
 use raft_transport_stream::CredentialExpiry;
@@ -49,6 +50,8 @@ pub(crate) struct Shared {
     /// Aborts the requests that have not finished within `stop_timeout`.
     pub(crate) overdue: CancellationToken,
     streams: Streams,
+    /// Empty. Each request begins with a clone.
+    extensions: Extensions,
 }
 
 #[derive(Debug)]
@@ -120,6 +123,7 @@ impl Shared {
             #[cfg(feature = "http2")]
             backlog_permits: Arc::new(Semaphore::new(1)),
             streams: Streams::new(stopping.subscribe(), limits.clone()),
+            extensions: roomy_extensions(),
             stopping,
             overdue: CancellationToken::new(),
             limits,
@@ -129,6 +133,9 @@ impl Shared {
     /// Adds the extensions that handlers find in each request.
     pub(crate) fn describe<B>(self: &Arc<Self>, request: &mut Request<B>, client: &Client) {
         let extensions = request.extensions_mut();
+        let of_protocol = std::mem::replace(extensions, self.extensions.clone());
+        extensions.extend(of_protocol);
+
         extensions.insert(OpenConnections(Arc::downgrade(self)));
         extensions.insert(self.streams.clone());
         extensions.insert(ConnectInfo(client.address));
@@ -159,6 +166,22 @@ impl Shared {
             () = sleep(idle_timeout) => {}
         }
     }
+}
+
+/// An empty map with room for the extensions of the server, of axum and of the guard. A new one would grow twice in each request.
+fn roomy_extensions() -> Extensions {
+    // It has no `with_capacity`, but it keeps the room that it once needed, and so do its clones. The eighth type makes room for 14.
+    let mut extensions = Extensions::new();
+    extensions.insert([(); 1]);
+    extensions.insert([(); 2]);
+    extensions.insert([(); 3]);
+    extensions.insert([(); 4]);
+    extensions.insert([(); 5]);
+    extensions.insert([(); 6]);
+    extensions.insert([(); 7]);
+    extensions.insert([(); 8]);
+    extensions.clear();
+    extensions
 }
 
 /// Counts the open connections of the server. A handler gets this as an argument.

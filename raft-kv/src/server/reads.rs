@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName, HeaderValue};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
+use bytes::Bytes;
 use raft_admin::http::{Buffers, Streams};
 use raft_admin::server::Problem;
 use raft_core::node::ReadMode;
@@ -29,7 +31,7 @@ pub(super) async fn get(
         let headers = ([(ETAG, etag(stored.changed_by))], REVALIDATE);
         return Ok(match preconditions.is_cached(&key, stored.changed_by)? {
             true => (StatusCode::NOT_MODIFIED, headers, ()).into_response(),
-            false => (headers, stored.value).into_response(),
+            false => (headers, value_response(stored.value)).into_response(),
         });
     }
     if options.read == Freshness::Local {
@@ -38,6 +40,16 @@ pub(super) async fn get(
     let text = format!("there is no key {key:?}");
     let missing = Problem::new(StatusCode::NOT_FOUND, "no_key", &text);
     Ok((REVALIDATE, missing).into_response())
+}
+
+/// A response with room for the headers that the handler, the guard and the server add. Otherwise the last one would move them all.
+fn value_response(value: Bytes) -> Response {
+    const HEADERS: usize = 7;
+    let mut response = Response::new(Body::from(value));
+    let headers = response.headers_mut();
+    headers.reserve(HEADERS);
+    headers.insert(CONTENT_TYPE, BINARY);
+    response
 }
 
 pub(super) async fn list(
@@ -140,6 +152,7 @@ impl Service {
 /// A cache that answered by itself would break the read's consistency.
 const REVALIDATE: [(HeaderName, HeaderValue); 1] =
     [(CACHE_CONTROL, HeaderValue::from_static("no-cache"))];
+const BINARY: HeaderValue = HeaderValue::from_static("application/octet-stream");
 const PAGE_KEYS_MAX: usize = 1000;
 /// A page ends after the value that exceeds this size.
 const PAGE_BYTES: usize = 1 << 20;

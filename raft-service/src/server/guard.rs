@@ -2,20 +2,26 @@
 //!
 //! They are the steps of one middleware, because each layer of axum clones all layers below it for every request.
 
+use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::body::HttpBody as _;
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
+use axum::routing::Route;
 use raft_admin::http::Retry;
 use raft_admin::server::{Access, Fence, Problem, Right};
 use raft_core::Node;
 use raft_core::consensus::Leadership;
 use tokio::sync::watch;
+use tower::layer::layer_fn;
+use tower::service_fn;
+use tower_service::Service as _;
 
 use super::errors;
 use super::tuning::Tuning;
@@ -44,18 +50,22 @@ impl Replica {
         permission: Permission,
         hashing: Hashing,
     ) -> Router {
-        let target = Target::Lone(Lone {
+        let lone = Arc::new(Lone {
+            guard: Guard {
+                access,
+                permission,
+                hashing,
+            },
             node: self.node().clone(),
             fence: self.fence(),
             state: NodeState::of(self.node()),
         });
-        Guard {
-            access,
-            permission,
-            hashing,
-            target,
-        }
-        .around(routes)
+
+        // Not `from_fn`, whose `Next` costs four more allocations for each request.
+        routes.layer(layer_fn(move |route: Route| {
+            let guarded = Arc::new((Arc::clone(&lone), route));
+            service_fn(move |request| answer_at_node(Arc::clone(&guarded), request))
+        }))
     }
 }
 
@@ -67,26 +77,23 @@ pub(super) fn guard_host(
     parts: &Parts,
     hashing: Hashing,
 ) -> Router {
-    let permission = Arc::clone(&parts.permission);
-    let target = Target::Host(Hosted {
+    let host = Arc::new(Hosted {
+        guard: Guard {
+            access,
+            permission: Arc::clone(&parts.permission),
+            hashing,
+        },
         replicas: replicas.clone(),
         tuning,
         routing: parts.routing.clone(),
     });
-    Guard {
-        access,
-        permission,
-        hashing,
-        target,
-    }
-    .around(routes)
+    routes.layer(from_fn_with_state(host, answer_at_host))
 }
 
 struct Guard {
     access: Option<Access>,
     permission: Permission,
     hashing: Hashing,
-    target: Target,
 }
 
 /// Whether a request gets the hash by which its retry is recognised.
@@ -98,13 +105,14 @@ pub(super) enum Hashing {
     },
 }
 
-/// The node or host on which the routes work.
-enum Target {
-    Lone(Lone),
-    Host(Hosted),
+/// The node or host on which a request works, and the route that has its handler.
+enum Target<'a> {
+    Lone(&'a Lone, &'a Route),
+    Host(&'a Hosted, Next),
 }
 
 struct Lone {
+    guard: Guard,
     node: Node,
     fence: Fence,
     state: NodeState,
@@ -112,6 +120,7 @@ struct Lone {
 
 /// A host deletes a removed replica, so no step has to reject the requests to one.
 struct Hosted {
+    guard: Guard,
     replicas: Replicas,
     tuning: Arc<Tuning>,
     routing: Option<Routing>,
@@ -130,35 +139,18 @@ struct BodyLimit {
     declared: Option<u64>,
 }
 
-async fn guarded(State(guard): State<Arc<Guard>>, mut request: Request, next: Next) -> Response {
-    let mut forwarded_within = None;
-    if let Target::Host(host) = &guard.target {
-        forwarded_within = request.headers().contains_key(HOPS).then_some(host);
-        host.replicas.admin().receive(&mut request);
-    }
-    #[cfg(feature = "grpc")]
-    copy_address_for_tonic(&mut request);
+async fn answer_at_node(
+    guarded: Arc<(Arc<Lone>, Route)>,
+    request: Request,
+) -> Result<Response, Infallible> {
+    let (lone, route) = &*guarded;
+    let mut answer = lone.guard.answer(Target::Lone(lone, route), request).await;
+    lone.state.add_to(&mut answer);
+    Ok(answer)
+}
 
-    let record = match &guard.hashing {
-        Hashing::Off => RequestRecord::default(),
-        Hashing::On { node_names } => RequestRecord::new(&mut request, |name| {
-            node_names.iter().any(|it| it.eq_ignore_ascii_case(name))
-                || forwarded_within.is_some_and(|host| host.has_peer_named(name))
-        }),
-    };
-    #[cfg(feature = "grpc")]
-    let is_call = raft_admin::http::grpc::is_call(&request);
-    let (answer, record) = record.during(pin!(guard.run(request, next))).await;
-
-    let mut answer = match answer.into_response() {
-        #[cfg(feature = "grpc")]
-        answer if is_call => Box::pin(errors::complete_call(answer, &record)).await,
-        answer => errors::complete(answer, &record).await,
-    };
-    if let Target::Lone(lone) = &guard.target {
-        lone.state.add_to(&mut answer);
-    }
-    answer
+async fn answer_at_host(State(host): State<Arc<Hosted>>, request: Request, next: Next) -> Response {
+    host.guard.answer(Target::Host(&host, next), request).await
 }
 
 /// tonic's handlers read the client's address from a type of their own. That of a forwarded call is known only once it is received.
@@ -178,27 +170,54 @@ fn copy_address_for_tonic(request: &mut Request) {
 }
 
 impl Guard {
-    fn around(self, routes: Router) -> Router {
-        routes.layer(from_fn_with_state(Arc::new(self), guarded))
+    async fn answer(&self, target: Target<'_>, mut request: Request) -> Response {
+        let mut forwarded_within = None;
+        if let Target::Host(host, _) = target {
+            forwarded_within = request.headers().contains_key(HOPS).then_some(host);
+            host.replicas.admin().receive(&mut request);
+        }
+        #[cfg(feature = "grpc")]
+        copy_address_for_tonic(&mut request);
+
+        let record = match &self.hashing {
+            Hashing::Off => RequestRecord::default(),
+            Hashing::On { node_names } => RequestRecord::new(&mut request, |name| {
+                node_names
+                    .iter()
+                    .any(|node| node.eq_ignore_ascii_case(name))
+                    || forwarded_within.is_some_and(|host| host.has_peer_named(name))
+            }),
+        };
+        #[cfg(feature = "grpc")]
+        let is_call = raft_admin::http::grpc::is_call(&request);
+        let (answer, record) = record.during(pin!(self.run(target, request))).await;
+
+        match answer.into_response() {
+            #[cfg(feature = "grpc")]
+            answer if is_call => Box::pin(errors::complete_call(answer, &record)).await,
+            answer => errors::complete(answer, &record).await,
+        }
     }
 
     /// Checks the permission first, so that a client without it learns nothing from the other checks.
-    async fn run(&self, mut request: Request, next: Next) -> Result<Response, Problem> {
+    async fn run(&self, target: Target<'_>, mut request: Request) -> Result<Response, Problem> {
         let right = (self.permission)(&request);
         let admission = match self.access.as_ref().zip(right) {
             Some((access, right)) => Some(access.admission(right, &mut request)?),
             None => None,
         };
-        let limit = BodyLimit::apply(self.target.entry_bytes_max(), &mut request)?;
+        let limit = BodyLimit::apply(target.entry_bytes_max(), &mut request)?;
         // Only its method tells whether a request that needs no permission writes.
         let is_write = right.or_else(|| permission_by_method(&request)) > Some(Right::Read);
         let preferred = Retry::preferred_by(request.headers());
-        let answer = match &self.target {
-            Target::Lone(lone) => {
+        let answer = match target {
+            Target::Lone(lone, route) => {
                 lone.check(is_write).await?;
-                Retry::scope(preferred, next.run(request)).await
+                let called = route.clone().call(request);
+                let Ok(answer) = Retry::scope(preferred, called).await;
+                answer
             }
-            Target::Host(host) => {
+            Target::Host(host, next) => {
                 // Keeps forwarding from repeating a `GET` that writes.
                 if is_write && request.method().is_safe() {
                     request.extensions_mut().insert(Right::Write);
@@ -222,12 +241,12 @@ impl Guard {
     }
 }
 
-impl Target {
+impl Target<'_> {
     /// The current size of the largest command, in bytes.
     fn entry_bytes_max(&self) -> usize {
         match self {
-            Self::Lone(lone) => lone.node.config().entry_bytes_max,
-            Self::Host(host) => host.tuning.entry_bytes_max(),
+            Self::Lone(lone, _) => lone.node.config().entry_bytes_max,
+            Self::Host(host, _) => host.tuning.entry_bytes_max(),
         }
     }
 }
@@ -317,7 +336,9 @@ impl BodyLimit {
         if limit.declared > Some(limit.bytes_max as u64) {
             return Err(limit.exceeded());
         }
-        DefaultBodyLimit::max(limit.bytes_max).apply(request);
+        if !request.body().is_end_stream() {
+            DefaultBodyLimit::max(limit.bytes_max).apply(request);
+        }
         Ok(limit)
     }
 
@@ -353,7 +374,6 @@ mod tests {
     use raft_admin::server::{AdminOptions, Tokens, router};
     use raft_core::{EntryMeta, MemoryStores, Network, TypedAdapter};
     use serde_json::json;
-    use tower_service::Service as _;
 
     use super::*;
     use crate::replicated::{InMemory, Replicated};
