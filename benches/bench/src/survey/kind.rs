@@ -114,6 +114,14 @@ impl Unmeasured {
     pub(super) fn without_feature(feature: &str) -> Self {
         Self::Skipped(format!("build this program with `--features {feature}`"))
     }
+
+    /// Skips a kind that reads its costs from `/proc`, on other systems.
+    pub(super) fn unless_linux() -> Result<(), Self> {
+        if !cfg!(target_os = "linux") {
+            return Err(Self::Skipped("only Linux counts this cost".to_owned()));
+        }
+        Ok(())
+    }
 }
 
 impl From<Failure> for Unmeasured {

@@ -3,6 +3,7 @@
 mod cost;
 mod features;
 mod kind;
+mod layers;
 mod ratios;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -151,7 +152,7 @@ impl SurveyOptions {
 }
 
 fn kinds() -> impl Iterator<Item = &'static Kind> {
-    [features::KINDS].into_iter().flatten()
+    layers::KINDS.iter().chain(features::kinds())
 }
 
 #[expect(
