@@ -195,6 +195,14 @@ fn sessions_and_a_large_state_have_rows_of_their_own() {
 
 #[test]
 #[ignore = "takes long; scripts/long.sh runs it"]
+fn batches_of_empty_commands_have_a_row_of_their_own_without_the_baseline() {
+    let lines = writes("0", &["--batch", "4", "--payload", "0"]);
+    let kinds: Vec<&Value> = lines.iter().map(|line| &line["kind"]).collect();
+    assert_eq!(kinds, ["", "", "batches of 4"]);
+}
+
+#[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
 fn a_registered_store_has_a_row_of_its_own() {
     let lines = writes("0", &["--beside-store", "file"]);
     let kinds: Vec<&Value> = lines.iter().map(|line| &line["kind"]).collect();
@@ -230,6 +238,12 @@ fn servers_are_measured_and_a_missing_one_is_skipped() {
     let lines = report["lines"].as_array().unwrap();
     let calls: Vec<&Value> = lines.iter().map(|line| &line["calls"]).collect();
     let mut expected = vec!["puts", "linearizable gets"];
+    assert_eq!(lines[0]["kind"], "a connection each");
+    // Without HTTP/2 these rows are skipped.
+    if cfg!(feature = "grpc") {
+        expected.extend(["puts", "linearizable gets"]);
+        assert_eq!(lines[2]["kind"], "one shared connection");
+    }
     if cfg!(feature = "sqlite") {
         expected.extend(["SQL writes", "linearizable SQL reads"]);
     }
@@ -251,6 +265,7 @@ fn kv_is_measured_on_one_port_with_http2() {
     let lines = report["lines"].as_array().unwrap();
     let calls: Vec<&Value> = lines.iter().map(|line| &line["calls"]).collect();
     assert_eq!(calls, ["puts", "linearizable gets"]);
+    assert_eq!(lines[0]["kind"], "one shared connection");
 }
 
 /// Runs `bench overload` with the shortest steps, and returns the figures of its subjects.
@@ -317,6 +332,19 @@ fn every_subject_is_overloaded_and_a_missing_one_is_skipped() {
     );
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn the_clients_of_go_are_not_measured_without_a_peak() {
+    let output = Command::new(env!("CARGO_BIN_EXE_bench"))
+        .args("overload --go-clients --multiples 0.5".split(' '))
+        .output()
+        .unwrap();
+
+    let advice = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success(), "{output:?}");
+    assert!(advice.contains("add one to --multiples"), "{advice}");
+}
+
 #[cfg(all(target_os = "linux", feature = "sqlite"))]
 #[test]
 fn more_tenants_than_can_be_open_are_measured_and_survive_a_kill() {
@@ -356,4 +384,51 @@ fn two_builds_are_compared() {
     let is_number = |cell: &&str| cell.starts_with(|first: char| first.is_ascii_digit());
     let numbers = cells.split_whitespace().filter(is_number);
     assert_eq!(numbers.count(), 3, "both figures and their ratio: {text}");
+}
+
+#[cfg(all(target_os = "linux", feature = "wal", feature = "tcp"))]
+#[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
+fn every_kind_of_the_survey_runs_and_one_that_cannot_leaves_the_others_going() {
+    let survey = |arguments: &[&str]| {
+        let output = Command::new(env!("CARGO_BIN_EXE_bench"))
+            .args(["survey", "--quick", "--json"])
+            .args(arguments)
+            .output()
+            .unwrap();
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        (output.status.code(), report)
+    };
+    let kinds = |list: &Value| {
+        let entries = list.as_array().unwrap().iter();
+        Vec::from_iter(entries.map(|entry| entry["kind"].as_str().unwrap().to_owned()))
+    };
+
+    let (code, report) = survey(&[]);
+    assert_eq!(code, Some(0), "{}", report["failures"]);
+    let measured = kinds(&report["rows"]);
+    for (kind, is_built) in [
+        ("kv-idle-watchers", true),
+        ("sqlite-add-column", cfg!(feature = "sqlite")),
+        ("redb-large-entries", cfg!(feature = "redb")),
+    ] {
+        assert_eq!(measured.contains(&kind.to_owned()), is_built, "{kind}");
+    }
+    let rows = report["rows"].as_array().unwrap().iter();
+    let ratios = rows.map(|row| row["ratio"]["median"].as_f64().unwrap());
+    assert!(ratios.rev().is_sorted(), "{report}");
+
+    // This `kv` cannot be started, and there is no `raftctl`.
+    let programs = tempfile::tempdir().unwrap();
+    std::fs::write(programs.path().join("kv"), "").unwrap();
+    let (code, report) = survey(&[
+        "--only",
+        "kv-idle-watchers,migrate-groups-to-wal,async-machine-with-task",
+        "--programs",
+        programs.path().to_str().unwrap(),
+    ]);
+    assert_eq!(code, Some(1), "{report}");
+    assert_eq!(kinds(&report["failures"]), ["kv-idle-watchers"]);
+    assert_eq!(kinds(&report["skipped"]), ["migrate-groups-to-wal"]);
+    assert_eq!(kinds(&report["rows"]), ["async-machine-with-task"]);
 }

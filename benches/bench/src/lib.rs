@@ -255,14 +255,14 @@ fn measure_in_turn(
         let measured = in_runtime(measure_writes(subject, row, options, rows))?;
         report.add(subject, OURS, measured);
         // The baseline has no delay.
-        if !row.is_compared() || !rows.delay().is_zero() {
+        if !rows.delay().is_zero() {
             continue;
         }
-        if subject.setting.is_durable() && !subject.processes {
+        if row.is_compared() && subject.setting.is_durable() && !subject.processes {
             let measured = in_runtime(measure_floor(subject, options.time()))?;
             report.add(subject, FLOOR, measured);
         }
-        for (peer, measured) in peers.measure(subject, options.time()) {
+        for (peer, measured) in peers.measure(subject, row, options.time()) {
             let added = measured.map(|measured| report.add(subject, peer, measured));
             report.note(&subject.to_string(), added);
         }

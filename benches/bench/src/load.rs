@@ -21,6 +21,11 @@ pub(crate) trait Operation: Send + Sync + 'static {
     /// Does it once, and waits for the answer.
     fn call(&self) -> impl Future<Output = Result<(), CallError>> + Send;
 
+    /// The number of commands in a call. Each counts as a call in the throughput and the costs.
+    fn batch(&self) -> u16 {
+        1
+    }
+
     /// The counters of the nodes, if they have any.
     fn counts(&self) -> impl Future<Output = Result<Counts, String>> + Send {
         async { Ok(Counts::default()) }
@@ -97,7 +102,9 @@ pub(crate) async fn measure(
     load: Load,
     time: Duration,
 ) -> Result<Measured, String> {
-    let (measured, ()) = measure_during(operation, load, time / 2, sleep(time)).await?;
+    // A `Sleep` counts from its creation, so it must not exist during the warm-up.
+    let measuring = async move { sleep(time).await };
+    let (measured, ()) = measure_during(operation, load, time / 2, measuring).await?;
     Ok(measured)
 }
 
@@ -166,13 +173,13 @@ pub(crate) async fn measure_during<T>(
     Ok((measured, done))
 }
 
-impl<O> Shared<O> {
+impl<O: Operation> Shared<O> {
     fn measured(&self, took: Duration, usage: Usage, counts: Counts) -> Measured {
         let latency = self.latency.lock();
         let at = |quantile| Duration::from_nanos(latency.value_at_quantile(quantile));
         Measured {
             took,
-            calls: self.answered.load(Ordering::Relaxed),
+            calls: self.answered.load(Ordering::Relaxed) * u64::from(self.operation.batch()),
             failed: self.failed.load(Ordering::Relaxed),
             p50: at(0.5),
             p99: at(0.99),
@@ -186,9 +193,7 @@ impl<O> Shared<O> {
     fn is_done(&self) -> bool {
         self.phase.load(Ordering::Relaxed) == DONE
     }
-}
 
-impl<O: Operation> Shared<O> {
     /// Calls once. The latency counts from `due`. It is recorded if the call begins during the measurement, so that
     /// calls which a pause delays until after its end are not left out. The throughput counts the calls that end in time.
     async fn call(&self, due: Instant) -> Result<(), CallError> {
@@ -326,6 +331,37 @@ mod tests {
             sleep(self.0).await;
             Ok(())
         }
+    }
+
+    /// Four commands in each call.
+    struct Batch(Slow);
+
+    impl Operation for Batch {
+        async fn call(&self) -> Result<(), CallError> {
+            self.0.call().await
+        }
+
+        fn batch(&self) -> u16 {
+            4
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_command_of_a_batch_counts_and_the_latency_is_that_of_the_call() {
+        let slow = || Slow(Duration::from_millis(70));
+        let time = Duration::from_secs(1);
+        let single = measure(slow(), Load::Callers(1), time).await.unwrap();
+        let batch = measure(Batch(slow()), Load::Callers(1), time)
+            .await
+            .unwrap();
+        assert_eq!((batch.calls, batch.p50), (4 * single.calls, single.p50));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_warm_up_does_not_shorten_the_measurement() {
+        let time = Duration::from_secs(1);
+        let measured = measure(Slow(time / 10), Load::Callers(1), time).await;
+        assert!(measured.unwrap().took >= time);
     }
 
     #[tokio::test(start_paused = true)]

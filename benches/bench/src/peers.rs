@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 
 use super::load::{Load, Measured};
 use super::report::Subject;
+use super::rows::Row;
 use super::setting::Setting;
 use super::usage::Usage;
 
@@ -23,6 +24,8 @@ pub(super) struct Peers {
 
 /// openraft has no store and no transport of its own, so it is measured only where none is needed.
 const RUST_PEERS: [&str; 2] = ["openraft-0.9", "openraft-0.10"];
+/// The second has the settings and the threads of openraft's own benchmark.
+const BATCH_PEERS: [&str; 2] = ["openraft-0.10", "openraft-0.10-own-setup"];
 /// These are measured on their own TCP transports.
 const GO_PEERS: [&str; 2] = ["hashicorp-raft", "dragonboat"];
 
@@ -32,47 +35,32 @@ fn suits_rust(subject: &Subject) -> bool {
 
 fn suits_go(subject: &Subject) -> bool {
     let is_closed_loop = matches!(subject.load, Load::Callers(_));
-    matches!(subject.setting, Setting::Tcp | Setting::Wal) && is_closed_loop && !subject.processes
+    matches!(subject.setting, Setting::Tcp | Setting::Wal) && is_closed_loop
 }
 
 impl Peers {
     /// Builds the programs that `subjects` need, which downloads the peers the first time.
     pub(super) fn build(subjects: &[Subject]) -> Result<Self, Failure> {
-        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("../peers");
-        let this = std::env::current_exe().or_fail(|| "cannot find this program".into())?;
-        // `target/release/bench` gives `target/peers`, wherever the target directory is.
-        let target = this.ancestors().nth(2).unwrap_or(Path::new("target"));
-        let target = target.join("peers");
-
         let mut peers = Self::default();
         if subjects.iter().any(suits_rust) {
             let (profile, folder) = match cfg!(debug_assertions) {
                 true => ("dev", "debug"),
                 false => ("release", "release"),
             };
+            let target = target()?;
             let mut cargo = Command::new("cargo");
             cargo.args(["build", "--quiet", "--locked", "--profile", profile]);
-            compile(cargo.arg("--target-dir").arg(&target), &sources)?;
+            compile(cargo.arg("--target-dir").arg(&target), &sources())?;
             peers.rust = Some(target.join(folder).join("raft-bench-peers"));
         }
 
         if subjects.iter().any(suits_go) {
-            if Command::new("go").arg("version").output().is_err() {
+            peers.go = build_go()?;
+            if peers.go.is_none() {
                 complain(format_args!(
                     "skipping hashicorp/raft and dragonboat: install Go to measure them"
                 ));
-                return Ok(peers);
             }
-            let (mut go, program) = (Command::new("go"), target.join("go-peers"));
-            go.args([
-                "build",
-                "-buildvcs=false",
-                "-tags",
-                "hashicorpmetrics",
-                "-o",
-            ]);
-            compile(go.arg(&program), &sources.join("go"))?;
-            peers.go = Some(program);
         }
 
         Ok(peers)
@@ -87,18 +75,45 @@ impl Peers {
     pub(super) fn measure(
         &self,
         subject: &Subject,
+        row: Row,
         time: Duration,
     ) -> Vec<(&'static str, Result<Measured, Failure>)> {
         let rust = self.rust.as_ref().filter(|_| suits_rust(subject));
         let go = self.go.as_ref().filter(|_| suits_go(subject));
-        let programs = rust
-            .map(|it| (it, RUST_PEERS))
-            .or(go.map(|it| (it, GO_PEERS)));
-        let each = programs.map(|(program, peers)| {
-            peers.map(|peer| (peer, measure(program, peer, subject, time)))
-        });
-        each.into_iter().flatten().collect()
+        let (program, peers) = match (rust, go, row) {
+            (Some(rust), _, Row::Batch(_)) => (rust, BATCH_PEERS),
+            (Some(rust), _, _) if row.is_compared() => (rust, RUST_PEERS),
+            (_, Some(go), _) if row.is_compared() => (go, GO_PEERS),
+            _ => return Vec::new(),
+        };
+        peers
+            .map(|peer| (peer, measure(program, peer, subject, row, time)))
+            .into()
     }
+}
+
+/// Builds the Go program, which downloads its libraries the first time. `None` if Go is not installed.
+pub(super) fn build_go() -> Result<Option<PathBuf>, Failure> {
+    if Command::new("go").arg("version").output().is_err() {
+        return Ok(None);
+    }
+
+    let program = target()?.join("go-peers");
+    let mut go = Command::new("go");
+    go.args(["build", "-buildvcs=false", "-tags", "hashicorpmetrics"]);
+    compile(go.arg("-o").arg(&program), &sources().join("go"))?;
+    Ok(Some(program))
+}
+
+fn sources() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../peers")
+}
+
+/// `target/release/bench` gives `target/peers`, wherever the target directory is.
+fn target() -> Result<PathBuf, Failure> {
+    let this = std::env::current_exe().or_fail(|| "cannot find this program".into())?;
+    let target = this.ancestors().nth(2).unwrap_or(Path::new("target"));
+    Ok(target.join("peers"))
 }
 
 fn compile(command: &mut Command, sources: &Path) -> Result<(), Failure> {
@@ -114,6 +129,7 @@ fn measure(
     program: &Path,
     peer: &str,
     subject: &Subject,
+    row: Row,
     time: Duration,
 ) -> Result<Measured, Failure> {
     let cannot = || format!("cannot run {}", program.display());
@@ -125,6 +141,7 @@ fn measure(
     if let (Load::Callers(writers), true) = (subject.load, suits_go(subject)) {
         command.args(["--writers", &writers.to_string()]);
         command.args(subject.setting.is_durable().then_some("--durable"));
+        command.args(subject.processes.then_some("--processes"));
         command.arg("--directory").arg(directory.path());
     } else {
         command.args([
@@ -133,20 +150,37 @@ fn measure(
         ]);
         command.args((subject.setting == Setting::MemoryTwoThreads).then_some("--two-threads"));
     }
+    if let Row::Batch(commands) = row {
+        command.args(["--batch", &commands.to_string()]);
+    }
     figures_of(command, peer, |measured| measured)
 }
 
 /// Runs a program that measures `library`, and parses its last line. `calls` finds the measurement of the calls there.
 pub(super) fn figures_of<T: DeserializeOwned>(
-    mut command: Command,
+    command: Command,
     library: &str,
     calls: impl FnOnce(&mut T) -> &mut Measured,
 ) -> Result<T, Failure> {
+    let (mut figures, machine) = output_of(command, library)?;
+    if let Some(machine) = machine {
+        let measured = calls(&mut figures);
+        measured.usage = machine.with(measured.usage);
+    }
+    Ok(figures)
+}
+
+/// Runs a program that measures `library`. Returns its last line, and the costs of the machine if it has marked a
+/// measurement.
+pub(super) fn output_of<T: DeserializeOwned>(
+    mut command: Command,
+    library: &str,
+) -> Result<(T, Option<Usage>), Failure> {
     let program = PathBuf::from(command.get_program());
     let cannot = || format!("cannot run {}", program.display());
     let mut child = command.stdout(Stdio::piped()).spawn().or_fail(cannot)?;
 
-    // The Go program counts only its own costs, and says when to sample those of the whole machine.
+    // The Go program counts only the costs of its processes, and says when to sample those of the whole machine.
     let (mut begin, mut machine, mut json) = (Usage::default(), None, String::new());
     let output = child.stdout.take().map(BufReader::new);
     for line in output
@@ -166,10 +200,6 @@ pub(super) fn figures_of<T: DeserializeOwned>(
     }
 
     let figures = serde_json::from_str::<T>(&json);
-    let mut figures = figures.or_fail(|| format!("cannot parse the figures of {library}"))?;
-    if let Some(machine) = machine {
-        let measured = calls(&mut figures);
-        measured.usage = machine.with(measured.usage);
-    }
-    Ok(figures)
+    let figures = figures.or_fail(|| format!("cannot parse the figures of {library}"))?;
+    Ok((figures, machine))
 }

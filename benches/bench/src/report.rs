@@ -307,29 +307,33 @@ impl Report {
                 setting,
                 nodes,
                 payload,
+                processes,
                 ..
             } = line.subject;
             if let Load::Callers(writers) = load {
                 let median = |figure| line.spread(figure).median;
                 let (rate, p99) = (median(Figure::Rate), median(Figure::P99) / 1e3);
-                let rows = tables.entry((calls, nodes, payload)).or_default();
+                let rows = tables
+                    .entry((calls, nodes, processes, payload))
+                    .or_default();
                 let row = (setting.name(), line.subject.kind.as_str(), line.name());
                 let cells = rows.entry(row).or_default();
                 cells.insert(writers, format!("{} ({})", short(rate), short(p99)));
             }
         }
 
-        for ((calls, nodes, payload), rows) in tables {
+        for ((calls, nodes, processes, payload), rows) in tables {
             let caller = if calls == "writes" {
                 "writer"
             } else {
                 "client"
             };
             let columns: BTreeSet<&u16> = rows.values().flat_map(BTreeMap::keys).collect();
+            let place = if processes { " as processes" } else { "" };
 
             writeln!(
                 f,
-                "\nThe {calls} of {payload} bytes per second on {nodes} nodes (p99 latency in ms):\n"
+                "\nThe {calls} of {payload} bytes per second on {nodes} nodes{place} (p99 latency in ms):\n"
             )?;
             write!(f, "| setting | library |")?;
             for writers in &columns {
@@ -484,6 +488,20 @@ mod tests {
             let report = report(&runs[..count]);
             assert_eq!(report.advantage(&report.lines[0]), Some(ratio));
         }
+    }
+
+    #[test]
+    fn nodes_as_processes_are_compared_in_a_table_of_their_own() {
+        let runs = [(OURS, 1, 600), ("a", 1, 700)];
+        let mut both = report(&runs);
+        for mut line in report(&runs).lines {
+            line.subject.processes = true;
+            both.lines.push(line);
+        }
+
+        let text = both.to_string();
+        assert!(text.contains("on 3 nodes as processes (p99"), "{text}");
+        assert_eq!(text.matches("| `wal` | a | 700").count(), 2, "{text}");
     }
 
     #[test]

@@ -23,6 +23,10 @@ pub struct WriteRows {
     /// Adds a row for each of these transports to each setting with a network. `grpc` needs the feature of that name.
     #[arg(long, value_name = "TRANSPORTS", value_delimiter = ',')]
     beside_transport: Vec<TransportName>,
+    /// Adds a row in which each call proposes this many commands with `Node::propose_many`. Its throughput and costs count
+    /// commands, and its latencies are those of whole calls. Of the other libraries, only openraft 0.10 takes part.
+    #[arg(long, value_name = "COMMANDS", value_parser = value_parser!(u16).range(1..=1_024))]
+    batch: Option<u16>,
     /// Add this many milliseconds to each round trip between the members, for `writes` and `reads`.
     #[arg(long, value_name = "MS", value_parser = value_parser!(u16).range(..=1_000))]
     delay_ms: Option<u16>,
@@ -49,6 +53,9 @@ pub(super) enum Row {
     /// Over a transport of `--beside-transport`.
     #[value(skip)]
     OtherTransport(TransportName),
+    /// This many commands in each call.
+    #[value(skip)]
+    Batch(u16),
 }
 
 const STATE_MIB: u32 = 100;
@@ -77,6 +84,10 @@ impl WriteRows {
             .map(Row::OtherTransport)
     }
 
+    pub(super) fn batch(&self) -> Option<Row> {
+        self.batch.map(Row::Batch)
+    }
+
     pub(super) fn state_mib(&self) -> u64 {
         self.state_mib.unwrap_or(STATE_MIB).into()
     }
@@ -97,12 +108,13 @@ impl WriteRows {
             Row::SharedRuntime => "nodes on the caller's runtime".to_owned(),
             Row::OtherStore => format!("store {}", self.other_store().unwrap_or_default()),
             Row::OtherTransport(name) => format!("transport {name}"),
+            Row::Batch(commands) => format!("batches of {commands}"),
         }
     }
 }
 
 impl Row {
-    /// Whether the baseline and the other libraries do the same work.
+    /// Whether the baseline and all other libraries do the same work.
     pub(super) fn is_compared(self) -> bool {
         matches!(self, Self::Plain | Self::Aged | Self::SharedRuntime)
     }

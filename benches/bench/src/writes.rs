@@ -33,6 +33,7 @@ pub(super) struct Write {
 /// The API that a write takes.
 enum Through {
     Node,
+    Batch(u16),
     Session(SessionClient<Node>),
     Replica(Replica),
 }
@@ -91,10 +92,12 @@ pub(super) fn rows_of(subject: &Subject, options: &BenchOptions, rows: &WriteRow
     let other_transports = rows
         .other_transports()
         .filter(|_| subject.setting.has_network());
+    let batch = rows.batch();
     let mut rows = rows.of(subject.setting);
     rows.extend(has_other_store.then_some(Row::OtherStore));
     rows.extend(other_transports);
-    // The Go libraries run all nodes and the writer on one scheduler. That matters most to a single writer.
+    rows.extend(batch);
+    // Without `--processes`, the Go libraries run all nodes and the writer on one scheduler. That matters most to a single writer.
     let is_single = subject.load == Load::Callers(1);
     if options.peers && is_single && subject.setting.has_network() && !subject.processes {
         rows.push(Row::SharedRuntime);
@@ -118,7 +121,8 @@ pub(super) async fn measure_writes(
             | Row::Aged
             | Row::SharedRuntime
             | Row::OtherStore
-            | Row::OtherTransport(_) => Machine::Sink,
+            | Row::OtherTransport(_)
+            | Row::Batch(_) => Machine::Sink,
         },
         ..Shape::new(subject.setting, subject.nodes, options).with_delay(rows.delay())
     };
@@ -208,6 +212,7 @@ impl Through {
                 Self::Session(opened.await.or_fail(|| "cannot open a session".into())?)
             }
             Row::Execute => Self::Replica(Replica::new(leader)),
+            Row::Batch(commands) => Self::Batch(commands),
             Row::Plain
             | Row::Aged
             | Row::State
@@ -233,6 +238,12 @@ impl Operation for Write {
                 let proposed = self.leader.propose(command).await;
                 return proposed.map(drop).map_err(|error| call_error(&error));
             }
+            Through::Batch(commands) => {
+                let commands = vec![command; (*commands).into()];
+                let results = self.leader.propose_many(commands).await;
+                let error = results.iter().find_map(|result| result.as_ref().err());
+                return error.map_or(Ok(()), |error| Err(call_error(error)));
+            }
             Through::Session(session) => session.execute(command, SESSION_TIMEOUT).await,
             Through::Replica(replica) => replica.execute(command).await,
         };
@@ -240,6 +251,13 @@ impl Operation for Write {
             Ok(_) => Ok(()),
             Err(SessionError::Unanswered { cause, .. }) => Err(call_error(&cause)),
             Err(error) => Err(CallError::Final(error.to_string())),
+        }
+    }
+
+    fn batch(&self) -> u16 {
+        match self.through {
+            Through::Batch(commands) => commands,
+            Through::Node | Through::Session(_) | Through::Replica(_) => 1,
         }
     }
 

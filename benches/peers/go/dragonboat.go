@@ -7,6 +7,7 @@ import (
 	"log"
 	"path/filepath"
 	"strconv"
+	"time"
 
 	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/client"
@@ -17,21 +18,29 @@ import (
 )
 
 // startDragonboat runs one shard.
-func startDragonboat(o options) (writeFunc, error) {
-	const shard = 1
-	hosts, members, err := startHosts(o, func(c *config.NodeHostConfig) { c.RTTMillisecond = 50 })
+func startDragonboat(o options) (awaitFunc, error) {
+	const shard, tick = 1, 50 * time.Millisecond
+	hosts, members, err := startHosts(o, func(c *config.NodeHostConfig) { c.RTTMillisecond = uint64(tick.Milliseconds()) })
 	if err != nil {
 		return nil, err
 	}
-	if err := startShard(hosts, members, shard, 20); err != nil {
+
+	electionTimeout := time.Second
+	if o.firstNode > 0 {
+		electionTimeout = followerElectionTimeout
+	}
+	if err := startShard(hosts, o.firstNode, members, shard, uint64(electionTimeout/tick)); err != nil {
 		return nil, err
 	}
-	leader, err := awaitLeaders(hosts, shard, noHost)
-	if err != nil {
-		return nil, err
-	}
-	session := hosts[leader].GetNoOPSession(shard)
-	return func(command []byte) error { return propose(hosts[leader], session, command) }, nil
+
+	return func() (writeFunc, error) {
+		leader, err := awaitLeaders(hosts, shard, noHost)
+		if err != nil {
+			return nil, err
+		}
+		session := hosts[leader].GetNoOPSession(shard)
+		return func(command []byte) error { return propose(hosts[leader], session, command) }, nil
+	}, nil
 }
 
 // addresses has the address of each host, by the id of its replicas. That is the host's position plus one.
@@ -43,31 +52,36 @@ func startHosts(o options, adjust func(*config.NodeHostConfig)) ([]*dragonboat.N
 	for _, name := range []string{"config", "dragonboat", "logdb", "raft", "rsm", "transport"} {
 		logger.GetLogger(name).SetLevel(logger.CRITICAL)
 	}
-	free, err := freeAddresses(o.nodes)
-	if err != nil {
-		return nil, nil, err
-	}
-	hosts, members := make([]*dragonboat.NodeHost, o.nodes), addresses{}
-	for i, address := range free {
+
+	members := addresses{}
+	for i, address := range o.addresses {
 		members[uint64(i+1)] = address
-		hostConfig := config.NodeHostConfig{NodeHostDir: filepath.Join(o.directory, strconv.Itoa(i+1)), RaftAddress: address}
+	}
+
+	var hosts []*dragonboat.NodeHost
+	for i, address := range o.localAddresses() {
+		directory := filepath.Join(o.directory, strconv.Itoa(o.firstNode+i+1))
+		hostConfig := config.NodeHostConfig{NodeHostDir: directory, RaftAddress: address}
 		if !o.durable {
 			hostConfig.Expert.FS = vfs.NewMem()
 			log.SetOutput(io.Discard) // Pebble keeps reporting that this file system has no disk usage.
 		}
 		adjust(&hostConfig)
-		if hosts[i], err = dragonboat.NewNodeHost(hostConfig); err != nil {
+		host, err := dragonboat.NewNodeHost(hostConfig)
+		if err != nil {
 			return nil, nil, err
 		}
+		hosts = append(hosts, host)
 	}
 	return hosts, members, nil
 }
 
-func startShard(hosts []*dragonboat.NodeHost, members addresses, shard, electionTicks uint64) error {
+// startShard starts a replica on each of the hosts, whose positions begin at `first`.
+func startShard(hosts []*dragonboat.NodeHost, first int, members addresses, shard, electionTicks uint64) error {
 	machine := func(uint64, uint64) statemachine.IStateMachine { return &dragonboatCounter{} }
 	for i, host := range hosts {
 		replicaConfig := config.Config{
-			ShardID: shard, ReplicaID: uint64(i + 1), HeartbeatRTT: 1, ElectionRTT: electionTicks, CheckQuorum: true, PreVote: true,
+			ShardID: shard, ReplicaID: uint64(first + i + 1), HeartbeatRTT: 1, ElectionRTT: electionTicks, CheckQuorum: true, PreVote: true,
 		}
 		if err := host.StartReplica(members, false, machine, replicaConfig); err != nil {
 			return err

@@ -28,6 +28,9 @@ const (
 
 // measureGroups creates many shards, lets them idle, writes to them and closes a host.
 func measureGroups(o options) (run groupsRun, err error) {
+	if o.addresses, err = freeAddresses(o.nodes); err != nil {
+		return run, err
+	}
 	hosts, members, err := startHosts(o, func(c *config.NodeHostConfig) {
 		c.RTTMillisecond = uint64(o.electionTimeout.Milliseconds()) / ticksToElection
 		// The default of 16 workers and logs is slower on few cores.
@@ -40,7 +43,7 @@ func measureGroups(o options) (run groupsRun, err error) {
 	}
 	empty, began := footprint(), time.Now()
 	for shard := uint64(1); shard <= o.groups; shard++ {
-		if err := startShard(hosts, members, shard, ticksToElection); err != nil {
+		if err := startShard(hosts, o.firstNode, members, shard, ticksToElection); err != nil {
 			return run, err
 		}
 	}

@@ -12,24 +12,25 @@ import (
 // From this many writers on, the library's optional batching makes it faster. With fewer it has its defaults.
 const manyWriters = 64
 
-func startHashicorp(o options) (writeFunc, error) {
+func startHashicorp(o options) (awaitFunc, error) {
 	quiet := hclog.NewNullLogger()
 	var members raft.Configuration
-	transports := make([]raft.Transport, o.nodes)
-	for i := range transports {
-		transport, err := raft.NewTCPTransportWithLogger("127.0.0.1:0", nil, 3, writeDeadline, quiet)
+	for _, address := range o.addresses {
+		members.Servers = append(members.Servers, raft.Server{ID: raft.ServerID(address), Address: raft.ServerAddress(address)})
+	}
+
+	nodes := make([]*raft.Raft, len(o.localAddresses()))
+	for i, address := range o.localAddresses() {
+		transport, err := raft.NewTCPTransportWithLogger(address, nil, 3, writeDeadline, quiet)
 		if err != nil {
 			return nil, err
 		}
-		address := transport.LocalAddr()
-		transports[i] = transport
-		members.Servers = append(members.Servers, raft.Server{ID: raft.ServerID(address), Address: address})
-	}
 
-	nodes := make([]*raft.Raft, o.nodes)
-	for i, transport := range transports {
 		config := raft.DefaultConfig()
-		config.LocalID, config.Logger, config.NoLegacyTelemetry = members.Servers[i].ID, quiet, true
+		config.LocalID, config.Logger, config.NoLegacyTelemetry = raft.ServerID(address), quiet, true
+		if o.firstNode > 0 {
+			config.HeartbeatTimeout, config.ElectionTimeout = followerElectionTimeout, followerElectionTimeout
+		}
 		var machine raft.FSM = &hashicorpCounter{}
 		if o.writers >= manyWriters {
 			machine = &hashicorpBatchCounter{}
@@ -52,12 +53,14 @@ func startHashicorp(o options) (writeFunc, error) {
 		}
 	}
 
-	leader, err := awaitLeader(nodes, func(node *raft.Raft) bool { return node.State() == raft.Leader })
-	if err != nil {
-		return nil, err
-	}
-	write := func(command []byte) error { return leader.Apply(command, 0).Error() }
-	return write, leader.Barrier(writeDeadline).Error()
+	return func() (writeFunc, error) {
+		leader, err := awaitLeader(nodes, func(node *raft.Raft) bool { return node.State() == raft.Leader })
+		if err != nil {
+			return nil, err
+		}
+		write := func(command []byte) error { return leader.Apply(command, 0).Error() }
+		return write, leader.Barrier(writeDeadline).Error()
+	}, nil
 }
 
 // hashicorpStores opens raft-wal behind a cache of recent entries, or the library's store in memory.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -22,7 +23,7 @@ type measured struct {
 	Usage  usage    `json:"usage"`
 }
 
-// usage is the cost of this process.
+// usage is the cost of processes.
 type usage struct {
 	CPU      duration `json:"cpu"`
 	Switches int64    `json:"switches"`
@@ -63,13 +64,18 @@ func measure(write writeFunc, o options) (measured, error) {
 
 	time.Sleep(o.time / 2)
 	fmt.Println("begin")
-	began, before := time.Now(), usageSoFar()
+	before, errBefore := usageWithFollowers()
+	began := time.Now()
 	phase.Store(measuring)
 	time.Sleep(o.time)
 	phase.Store(done)
-	took, after := time.Since(began), usageSoFar()
+	took := time.Since(began)
+	after, errAfter := usageWithFollowers()
 	fmt.Println("end")
 	writers.Wait()
+	if err := cmp.Or(errBefore, errAfter); err != nil {
+		return measured{}, err
+	}
 
 	result := measured{
 		Took:  duration(took),
@@ -117,7 +123,7 @@ func keepWriting(write writeFunc, payload []byte, phase *atomic.Int32) (t tally)
 	return t
 }
 
-// usageSoFar leaves at zero what the system does not count.
+// usageSoFar is the cost of this process. It leaves at zero what the system does not count.
 func usageSoFar() (u usage) {
 	var r syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &r) == nil {

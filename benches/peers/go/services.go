@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -29,44 +28,52 @@ type argumentsFunc func(o options, own member, all []member) ([]string, error)
 const keyCount = 1000
 
 var (
-	servers      []*exec.Cmd
 	keysWritten  atomic.Uint64
 	leaderMetric = regexp.MustCompile(`(?m)^(raft|etcd_server)_is_leader(\{.*\})? 1$`)
 )
 
-// startKV calls the service `kv` through net/http. With HTTP/1.1, each writer has its own connection.
+// startKV calls the service `kv` through net/http.
 func startKV(o options) (writeFunc, error) {
-	leader, err := startServers(o, kvArguments, "/raft/metrics")
+	leader, err := kvLeader(o)
 	if err != nil {
 		return nil, err
 	}
 
-	transport := &http.Transport{MaxIdleConnsPerHost: o.writers}
-	if o.http2 {
-		transport.Protocols = new(http.Protocols)
-		transport.Protocols.SetUnencryptedHTTP2(true)
-	}
-	client := http.Client{Transport: transport, Timeout: writeDeadline}
-
+	client := kvClient(o)
 	put := func(value []byte) error {
-		_, err := call(&client, http.MethodPut, "http://"+leader.client+"/kv/"+nextKey(), value)
+		_, err := client.call(context.Background(), http.MethodPut, leader+"/kv/"+nextKey(), value)
 		return err
 	}
 	get := func([]byte) error {
-		_, err := call(&client, http.MethodGet, "http://"+leader.client+"/kv/"+nextKey(), nil)
+		_, err := client.call(context.Background(), http.MethodGet, leader+"/kv/"+nextKey(), nil)
 		return err
 	}
 	return prepare(o, put, get)
 }
 
+// kvLeader returns the URL of the leader. It starts a cluster, unless the options name one.
+func kvLeader(o options) (leader string, err error) {
+	urls := o.urls
+	if urls == nil {
+		if urls, err = startServers(o, kvArguments); err != nil {
+			return "", err
+		}
+	}
+	return awaitLeadingServer(o, urls, "/raft/metrics")
+}
+
 // startEtcd calls etcd through its own client library, whose writers share one connection.
 func startEtcd(o options) (writeFunc, error) {
-	leader, err := startServers(o, etcdArguments, "/metrics")
+	urls, err := startServers(o, etcdArguments)
+	if err != nil {
+		return nil, err
+	}
+	leader, err := awaitLeadingServer(o, urls, "/metrics")
 	if err != nil {
 		return nil, err
 	}
 
-	client, err := etcd.NewFromURL(leader.client)
+	client, err := etcd.NewFromURL(leader)
 	if err != nil {
 		return nil, err
 	}
@@ -134,11 +141,11 @@ func etcdArguments(o options, own member, all []member) ([]string, error) {
 	}, nil
 }
 
-// startServers runs a process for each node, until stopServers, and returns the leader.
-func startServers(o options, arguments argumentsFunc, metricsPath string) (member, error) {
+// startServers runs a process for each node, until stopChildren, and returns their URLs for clients.
+func startServers(o options, arguments argumentsFunc) (urls []string, err error) {
 	addresses, err := freeAddresses(2 * o.nodes)
 	if err != nil {
-		return member{}, err
+		return nil, err
 	}
 	members := make([]member, o.nodes)
 	for i := range members {
@@ -148,50 +155,27 @@ func startServers(o options, arguments argumentsFunc, metricsPath string) (membe
 	for _, own := range members {
 		line, err := arguments(o, own, members)
 		if err != nil {
-			return member{}, err
+			return nil, err
 		}
 
 		server := exec.Command(o.program, line...)
 		// Variables that configure the user's own cluster must not reach this one.
 		server.Env = []string{"LD_LIBRARY_PATH=" + os.Getenv("LD_LIBRARY_PATH")}
-		if err := server.Start(); err != nil {
-			return member{}, fmt.Errorf("%w: name the server with -program", err)
+		if err := startChild(server); err != nil {
+			return nil, fmt.Errorf("%w: name the server with -program", err)
 		}
-		servers = append(servers, server)
+		urls = append(urls, "http://"+own.client)
 	}
+	return urls, nil
+}
 
-	client := http.Client{Timeout: writeDeadline}
-	return awaitLeader(members, func(m member) bool {
-		metrics, err := call(&client, http.MethodGet, "http://"+m.client+metricsPath, nil)
+// awaitLeadingServer returns the first of the URLs whose metrics show a leader.
+func awaitLeadingServer(o options, urls []string, metricsPath string) (string, error) {
+	client := probeClient(o)
+	return awaitLeader(urls, func(url string) bool {
+		metrics, err := client.call(context.Background(), http.MethodGet, url+metricsPath, nil)
 		return err == nil && leaderMetric.Match(metrics)
 	})
-}
-
-func stopServers() {
-	for _, server := range servers {
-		// Both report only that the process has ended.
-		_ = server.Process.Kill()
-		_ = server.Wait()
-	}
-}
-
-// call returns the body of a successful response.
-func call(client *http.Client, method, url string, body []byte) ([]byte, error) {
-	request, err := http.NewRequest(method, url, bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-
-	response, err := client.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-
-	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s %s: %s", method, url, response.Status)
-	}
-	return io.ReadAll(response.Body)
 }
 
 func nextKey() string {

@@ -45,13 +45,13 @@ impl<N> Link<N> {
     }
 }
 
-/// Defines `start` and `Write` for the `openraft`, `Node`, `Store` and `Machine` of the calling module. The versions have
+/// Defines `config`, `start` and `Write` for the `openraft`, `Node`, `Store` and `Machine` of the calling module. The versions have
 /// the same names for this, and share no type. `$command` makes a command of a payload.
 macro_rules! start_and_write {
     ($command:expr) => {
-        /// Starts the nodes on this runtime, and returns the write of `payload` at their leader.
-        pub(crate) async fn start(nodes: u64, payload: Bytes) -> Result<Write, String> {
-            let config = openraft::Config {
+        /// The settings of the nodes.
+        pub(crate) fn config() -> openraft::Config {
+            openraft::Config {
                 // Longer than the defaults: a busy machine must not cause elections.
                 heartbeat_interval: 500,
                 election_timeout_min: 2_000,
@@ -62,7 +62,15 @@ macro_rules! start_and_write {
                 // For followers that are behind.
                 max_in_snapshot_log_to_keep: 10_000,
                 ..Default::default()
-            };
+            }
+        }
+
+        /// Starts the nodes on this runtime, and returns the write of `payload` at their leader.
+        pub(crate) async fn start(
+            config: openraft::Config,
+            nodes: u64,
+            payload: Bytes,
+        ) -> Result<Write, String> {
             let config = std::sync::Arc::new(config.validate().map_err(|it| it.to_string())?);
             let (network, mut members) = (Network::new(), std::collections::BTreeMap::new());
             for id in 0..nodes {

@@ -14,8 +14,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Parser, ValueEnum};
+use tokio::runtime::{Builder, Handle};
 
 use self::group::NODES_MAX;
+use self::openraft_0_10::Batch;
 use self::shared::load::{Load, Measured, measure};
 use self::shared::thread::RuntimeThread;
 
@@ -34,6 +36,9 @@ struct Options {
     /// The bytes of each write.
     #[arg(long, default_value_t = 256)]
     payload: usize,
+    /// Write this many commands in each call.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    batch: Option<u16>,
     /// The load, as JSON.
     #[arg(long, value_parser = load)]
     load: Load,
@@ -48,7 +53,16 @@ enum Peer {
     Openraft09,
     #[value(name = "openraft-0.10")]
     Openraft010,
+    /// With the settings and the threads of its own benchmark.
+    #[value(name = "openraft-0.10-own-setup")]
+    Openraft010OwnSetup,
 }
+
+/// The threads of the nodes' runtime in openraft's own benchmark.
+const OWN_SETUP_THREADS: usize = 16;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let measured = run(&Options::parse());
@@ -67,44 +81,59 @@ fn main() -> ExitCode {
 }
 
 fn run(options: &Options) -> Result<Measured, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let runtime = runtime.map_err(|error| error.to_string())?;
-    let time = Duration::from_millis(options.millis);
-    let payload = Bytes::from(vec![0x5a; options.payload]);
-    let thread = options.two_threads.then(|| RuntimeThread::start("nodes"));
-    let thread = thread.transpose().map_err(|error| error.to_string())?;
-    let measured = runtime.block_on(async {
-        match options.peer {
-            Peer::Openraft09 => {
-                let start = openraft_0_9::start(options.nodes, payload);
-                measure(spawned(thread.as_ref(), start).await?, options.load, time).await
-            }
-            Peer::Openraft010 => {
-                let start = openraft_0_10::start(options.nodes, payload);
-                measure(spawned(thread.as_ref(), start).await?, options.load, time).await
-            }
-        }
-    });
-    if let Some(thread) = thread {
-        thread.stop();
+    let writers = Builder::new_current_thread().enable_all().build();
+    let writers = writers.map_err(|error| error.to_string())?;
+
+    if matches!(options.peer, Peer::Openraft010OwnSetup) {
+        let nodes = Builder::new_multi_thread()
+            .worker_threads(OWN_SETUP_THREADS)
+            .enable_all()
+            .build();
+        let nodes = nodes.map_err(|error| error.to_string())?;
+        return writers.block_on(measure_on(nodes.handle(), options));
     }
+    if !options.two_threads {
+        return writers.block_on(measure_on(writers.handle(), options));
+    }
+
+    let thread = RuntimeThread::start("nodes").map_err(|error| error.to_string())?;
+    let measured = writers.block_on(measure_on(&thread.handle(), options));
+    thread.stop();
     measured
 }
 
-/// Starts the nodes on `thread`, or else on this one: the library's tasks run where they are spawned.
+/// The writers run here, and the nodes on `runtime`.
+async fn measure_on(runtime: &Handle, options: &Options) -> Result<Measured, String> {
+    let time = Duration::from_millis(options.millis);
+    let payload = Bytes::from(vec![0x5a; options.payload]);
+
+    let config = match options.peer {
+        Peer::Openraft09 if options.batch.is_some() => {
+            return Err("openraft 0.9 cannot write in batches: leave out --batch".into());
+        }
+        Peer::Openraft09 => {
+            let start = openraft_0_9::start(openraft_0_9::config(), options.nodes, payload);
+            return measure(spawned(runtime, start).await?, options.load, time).await;
+        }
+        Peer::Openraft010 => openraft_0_10::config(),
+        Peer::Openraft010OwnSetup => openraft_0_10::config_of_own_benchmark(),
+    };
+
+    let start = openraft_0_10::start(config, options.nodes, payload);
+    let write = spawned(runtime, start).await?;
+    match options.batch {
+        Some(commands) => measure(Batch { write, commands }, options.load, time).await,
+        None => measure(write, options.load, time).await,
+    }
+}
+
+/// Starts the nodes on `runtime`: the library's tasks run where they are spawned.
 async fn spawned<T: Send + 'static>(
-    thread: Option<&RuntimeThread>,
+    runtime: &Handle,
     start: impl Future<Output = Result<T, String>> + Send + 'static,
 ) -> Result<T, String> {
-    match thread {
-        None => start.await,
-        Some(thread) => {
-            let started = thread.handle().spawn(start).await;
-            started.map_err(|error| error.to_string())?
-        }
-    }
+    let started = runtime.spawn(start).await;
+    started.map_err(|error| error.to_string())?
 }
 
 fn load(text: &str) -> Result<Load, String> {

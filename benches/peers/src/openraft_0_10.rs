@@ -1,17 +1,19 @@
-//! A pre-release of openraft 0.10.
+//! openraft 0.10, which can also write in batches.
 
 use std::fmt::{self, Debug};
 use std::io;
+use std::iter::repeat_n;
 use std::ops::RangeBounds;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use openraft::base::{BoxFuture, BoxStream};
-use openraft::errors::{RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::errors::{
+    Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
+};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, VoteRequest,
-    VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse, WriteOption,
 };
 use openraft::storage::{EntryResponder, IOFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::type_config::alias::{
@@ -50,6 +52,44 @@ impl fmt::Display for Command {
 
 start_and_write!(Command);
 
+/// The settings of openraft's own benchmark, `benchmarks/minimal`. Its shorter timeouts would only risk elections.
+pub(crate) fn config_of_own_benchmark() -> openraft::Config {
+    let defaults = openraft::Config::default();
+    openraft::Config {
+        max_payload_entries: 1024,
+        purge_batch_size: 1024,
+        snapshot_policy: defaults.snapshot_policy,
+        max_in_snapshot_log_to_keep: defaults.max_in_snapshot_log_to_keep,
+        ..config()
+    }
+}
+
+/// Several writes in one call.
+pub(crate) struct Batch {
+    pub(crate) write: Write,
+    pub(crate) commands: u16,
+}
+
+impl Operation for Batch {
+    async fn call(&self) -> Result<(), CallError> {
+        let fatal = |error: Fatal<Types>| CallError::Final(error.to_string());
+        let Write { leader, payload } = &self.write;
+        let commands = repeat_n(Command(payload.clone()), self.commands.into());
+
+        let results = leader.client_write_many(commands, WriteOption::default());
+        let mut results = results.await.map_err(fatal)?;
+        while let Some(result) = results.next().await {
+            let written = result.map_err(fatal)?;
+            written.map_err(|error| CallError::Retryable(error.to_string()))?;
+        }
+        Ok(())
+    }
+
+    fn batch(&self) -> u16 {
+        self.commands
+    }
+}
+
 impl Link<Node> {
     fn target(&self) -> Result<&Node, Unreachable<Types>> {
         self.node().map_err(|absent| Unreachable::new(&absent))
@@ -76,7 +116,7 @@ impl RaftNetworkV2<Types> for Link<Node> {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let answer = self.target()?.append_entries(request).await;
         answer.map_err(stopped)
     }
@@ -88,7 +128,7 @@ impl RaftNetworkV2<Types> for Link<Node> {
         _: RPCOption,
     ) -> BoxFuture<
         's,
-        Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
+        Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,

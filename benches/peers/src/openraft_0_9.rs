@@ -1,4 +1,4 @@
-//! openraft 0.9: the newest stable release.
+//! openraft 0.9.
 
 use std::fmt::Debug;
 use std::io::Cursor;

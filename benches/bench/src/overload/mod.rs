@@ -8,6 +8,8 @@ mod cluster;
 mod cpu_limit;
 mod figures;
 mod generator;
+mod go_clients;
+mod go_table;
 mod page;
 mod pools;
 mod report;
@@ -27,6 +29,7 @@ use raft_core::units::HumanDuration;
 
 use self::cluster::{Cluster, Setup};
 use self::cpu_limit::CpuLimit;
+use self::go_clients::{GoClient, GoPeaks};
 use self::report::Report;
 use self::subject::Subject;
 use crate::service::servers::Plan;
@@ -56,6 +59,13 @@ pub struct OverloadOptions {
     /// Speak HTTP/1.1 also with servers that have HTTP/2, except with etcd.
     #[arg(long)]
     http1: bool,
+    /// Instead, offer `kv` peaks from four configurations of Go's `net/http`. Each of the `--multiples` after the first is a
+    /// peak of its own, on a new cluster. Needs Go, and the feature `grpc`.
+    #[arg(long, conflicts_with_all = ["only", "http1", "html"])]
+    go_clients: bool,
+    /// How many runs each peak of `--go-clients` has.
+    #[arg(long, default_value_t = 3, requires = "go_clients", value_parser = value_parser!(u16).range(1..=100))]
+    runs: u16,
     /// Run the slow machine and `kv` on one port, with the transport `grpc`. They need the feature of that name.
     #[arg(long)]
     one_port: bool,
@@ -109,14 +119,50 @@ impl OverloadOptions {
         }
 
         let mut report = Report::begin(self.seconds);
+        if self.go_clients {
+            self.measure_go_clients(&mut report)?;
+            return self.publish(&report);
+        }
+
         for setup in self.setups()? {
             if let Err(failure) = Box::pin(self.measure_one(&setup, &mut report)).await {
-                let failure = format!("{}: {failure}", setup.subject.name());
-                complain(format_args!("{failure}"));
-                report.failures.push(failure);
+                report.note(setup.subject.name(), &failure);
             }
         }
         self.publish(&report)
+    }
+
+    /// Measures every peak in each run, so that a noisy minute meets all of them.
+    fn measure_go_clients(&self, report: &mut Report) -> Result<(), Failure> {
+        let (calm, multiples) = match self.multiples.as_slice() {
+            [calm, multiples @ ..] if !multiples.is_empty() => (*calm, multiples),
+            _ => {
+                let advice = "--go-clients needs a peak: add one to --multiples, as in 0.5,4";
+                return Err(Failure::new(advice));
+            }
+        };
+        let kv = Subject::Kv.program(self.programs.as_deref(), &self.etcd)?;
+        let peaks = GoPeaks {
+            plan: self.setup(Subject::Kv, kv).plan,
+            cpu_percent: self.cpu_percent,
+            calm,
+            seconds: self.seconds,
+            go: go_clients::build()?,
+        };
+
+        for run in 1..=self.runs {
+            for client in GoClient::ALL {
+                for &multiple in multiples {
+                    let about = format!("{}, at {multiple} times", client.title());
+                    complain(format_args!("{about}: run {run} of {} ...", self.runs));
+                    match peaks.measure(client, multiple) {
+                        Ok(peak) => report.go_peaks.push(peak),
+                        Err(failure) => report.note(&about, &failure),
+                    }
+                }
+            }
+        }
+        Ok(())
     }
 
     /// A subject that cannot run is an error only if `--only` names it.

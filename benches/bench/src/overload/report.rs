@@ -2,10 +2,13 @@
 
 use std::fmt;
 
-use raft_admin::terminal::{Table, thousands};
+use raft_admin::failure::Failure;
+use raft_admin::terminal::{Table, complain, thousands};
 use serde::Serialize;
 
 use super::figures::StepFigures;
+use super::go_clients::Peak;
+use super::go_table;
 use super::run::Run;
 use super::schedule::DEADLINE;
 use super::subject::Subject;
@@ -25,6 +28,8 @@ pub(super) struct Report {
     pub(super) subjects: Vec<Run>,
     /// Empty unless both were measured.
     kv_against_etcd: Vec<Comparison>,
+    /// Empty without `--go-clients`.
+    pub(super) go_peaks: Vec<Peak>,
     /// The subjects whose measurement has failed, with the reasons.
     pub(super) failures: Vec<String>,
 }
@@ -61,6 +66,7 @@ impl Report {
             deadline_seconds: DEADLINE.as_secs(),
             subjects: Vec::new(),
             kv_against_etcd: Vec::new(),
+            go_peaks: Vec::new(),
             failures: Vec::new(),
         }
     }
@@ -72,6 +78,12 @@ impl Report {
             let steps = kv.steps.iter().zip(&etcd.steps);
             self.kv_against_etcd = steps.map(|(kv, etcd)| Comparison::of(kv, etcd)).collect();
         }
+    }
+
+    /// Notes the failure of a measurement. The others go on.
+    pub(super) fn note(&mut self, about: &str, failure: &Failure) {
+        complain(format_args!("{about}: {failure}"));
+        self.failures.push(format!("{about}: {failure}"));
     }
 
     pub(super) fn of(&self, subject: Subject) -> Option<&Run> {
@@ -154,10 +166,17 @@ impl fmt::Display for Report {
             writeln!(f, "\n{COMPARISON}\n{}", table(rows))?;
         }
 
+        let mut columns = COLUMNS;
+        if !self.go_peaks.is_empty() {
+            let peaks = table(go_table::rows(&self.go_peaks));
+            writeln!(f, "\n{}\n{peaks}", go_table::TITLE)?;
+            columns = go_table::COLUMNS;
+        }
+
         for failure in &self.failures {
             writeln!(f, "\nFAILED: {failure}")?;
         }
-        write!(f, "\n{COLUMNS}")
+        write!(f, "\n{columns}")
     }
 }
 

@@ -1,4 +1,4 @@
-//! etcd with its default settings, over gRPC. All clients share one connection, as those of its own library do.
+//! etcd with its default settings, over gRPC.
 //!
 //! Its gateway for HTTP and JSON would be simpler to call, and unfair: it translates each request to gRPC.
 
@@ -10,46 +10,68 @@ use bytes::{BufMut as _, Bytes};
 use hyper::header::{CONTENT_TYPE, HeaderValue, TE};
 use hyper::http::request::Builder;
 use hyper::{Request, Uri};
+use parking_lot::Mutex;
 use raft_admin::failure::{Failure, OrFail};
 
 use super::http::{get, metric};
 use super::http2::Connection;
-use super::servers::{Call, Member, Plan, Servers, Store, in_time, key_name};
+use super::servers::{Call, Connections, Member, Plan, Servers, Store, in_time, key_name};
 use crate::load::Counts;
 
 pub(super) struct Etcd {
     servers: Servers,
-    connection: Connection,
+    leader: SocketAddr,
     value: String,
+    idle: Mutex<Vec<Connection>>,
+    /// Carries all requests, as with etcd's own client library.
+    shared: Option<Connection>,
 }
 
 impl Etcd {
-    pub(super) async fn start(plan: &Plan) -> Result<Self, Failure> {
+    pub(super) async fn start(plan: &Plan, connections: Connections) -> Result<Self, Failure> {
         let (servers, leader) = start_servers(plan).await?;
+        let shared = match connections {
+            Connections::OnePerClient => None,
+            Connections::Shared => Some(Connection::open(leader).await?),
+        };
+
         Ok(Self {
-            connection: Connection::open(leader).await?,
             servers,
+            leader,
             value: plan.value.clone(),
+            idle: Mutex::default(),
+            shared,
         })
     }
 
     /// Calls a method, and returns the size of its response in bytes.
     async fn send(&self, method: &'static str, message: Bytes) -> Result<usize, Failure> {
-        let failed = || format!("{method} failed");
-        let request = request(Uri::from_static(method)).body(()).or_fail(failed)?;
-        let reply = self.connection.send(request, message).await;
-        let reply = reply.or_fail(failed)?;
-
-        let outcome = reply.last_headers;
-        match outcome.get("grpc-status") {
-            Some(status) if status == "0" => Ok(reply.body_bytes),
-            _ => Err(Failure::new(format!("{}: {outcome:?}", failed()))),
+        if let Some(shared) = &self.shared {
+            return send_on(shared, method, message).await;
         }
+
+        let idle = self.idle.lock().pop();
+        let connection = match idle {
+            Some(connection) => connection,
+            None => Connection::open(self.leader).await?,
+        };
+        let bytes = send_on(&connection, method, message).await?;
+        self.idle.lock().push(connection);
+        Ok(bytes)
     }
 }
 
 impl Store for Etcd {
-    async fn connect(&self, _: u16) -> Result<(), Failure> {
+    async fn connect(&self, clients: u16) -> Result<(), Failure> {
+        if self.shared.is_some() {
+            return Ok(());
+        }
+
+        self.idle.lock().clear();
+        for _ in 0..clients {
+            let connection = Connection::open(self.leader).await?;
+            self.idle.lock().push(connection);
+        }
         Ok(())
     }
 
@@ -89,6 +111,22 @@ pub(crate) async fn start_servers(plan: &Plan) -> Result<(Servers, SocketAddr), 
 
     let leader = servers.leader(leads).await?;
     Ok((servers, leader))
+}
+
+async fn send_on(
+    connection: &Connection,
+    method: &'static str,
+    message: Bytes,
+) -> Result<usize, Failure> {
+    let failed = || format!("{method} failed");
+    let request = request(Uri::from_static(method)).body(()).or_fail(failed)?;
+    let reply = connection.send(request, message).await.or_fail(failed)?;
+
+    let outcome = reply.last_headers;
+    match outcome.get("grpc-status") {
+        Some(status) if status == "0" => Ok(reply.body_bytes),
+        _ => Err(Failure::new(format!("{}: {outcome:?}", failed()))),
+    }
 }
 
 /// The head of a gRPC call.

@@ -21,13 +21,15 @@ use raft_core::units::HumanDuration;
 
 use self::etcd::Etcd;
 use self::own::{Api, Own};
-use self::servers::{Call, MEMBERS, Plan, Store};
+use self::servers::{Call, Connections, MEMBERS, Plan, Store};
 use super::load::{CallError, Counts, Load, Measured, Operation, measure};
 use super::options::BenchOptions;
 use super::report::{OURS, Report, Subject};
 use super::setting::Setting;
 
 /// Measures `kv`, etcd, `sqlite` and `counter` in turn: each as three processes on loopback, with clients at the leader.
+///
+/// `kv` and etcd are measured twice: with a connection for each client, and with one that all clients share.
 #[derive(Clone, Debug, Args)]
 pub struct ServiceOptions {
     /// The servers to measure. Default: all whose programs exist.
@@ -51,7 +53,7 @@ pub struct ServiceOptions {
     /// Run all servers but etcd on one port, with the transport `grpc`. They need the feature of that name.
     #[arg(long)]
     one_port: bool,
-    /// Let the clients of each server share one HTTP/2 connection. The servers need the feature `grpc`.
+    /// Measure all servers only with one HTTP/2 connection that their clients share. The servers need the feature `grpc`.
     #[arg(long)]
     http2: bool,
     /// The election timeout of all servers.
@@ -114,13 +116,14 @@ impl ServiceOptions {
         let plans = self.plans()?;
         let mut cpu_micros: IndexMap<String, Vec<f64>> = IndexMap::new();
         for run in 1..=self.runs {
-            for (server, plan) in &plans {
+            for &(server, connections, ref plan) in &plans {
                 let name = server.name();
-                complain(format_args!("{name}: run {run} of {} ...", self.runs));
-                let added = self.run(*server, plan).await.map(|rows| {
+                let title = format!("{name}, {}", connections.title());
+                complain(format_args!("{title}: run {run} of {} ...", self.runs));
+                let added = self.run(server, connections, plan).await.map(|rows| {
                     for row in rows {
-                        let subject = self.subject(*server, &row);
-                        let about = format!("{}, {}, {name}", subject.calls, subject.load);
+                        let subject = self.subject(server, connections, &row);
+                        let about = format!("{}, {}, {name}", subject.calls, subject.label());
                         cpu_micros
                             .entry(about)
                             .or_default()
@@ -128,7 +131,7 @@ impl ServiceOptions {
                         report.add(&subject, server.library(), row.measured);
                     }
                 });
-                report.note(name, added);
+                report.note(&title, added);
             }
         }
 
@@ -140,7 +143,7 @@ impl ServiceOptions {
     }
 
     /// The servers whose programs run. A missing one is an error only if `--only` names it, or if all are missing.
-    fn plans(&self) -> Result<Vec<(Server, Plan)>, Failure> {
+    fn plans(&self) -> Result<Vec<(Server, Connections, Plan)>, Failure> {
         let mut plans = Vec::new();
         for &server in Server::value_variants() {
             let is_named = self.only.contains(&server);
@@ -157,13 +160,15 @@ impl ServiceOptions {
                 }
             };
 
-            let plan = Plan {
-                program,
-                election_timeout: self.election_timeout.0,
-                has_one_port: self.one_port,
-                value: "v".repeat(self.payload as usize),
-            };
-            plans.push((server, plan));
+            for &connections in self.connections(server) {
+                let plan = Plan {
+                    program: program.clone(),
+                    election_timeout: self.election_timeout.0,
+                    has_one_port: self.one_port,
+                    value: "v".repeat(self.payload as usize),
+                };
+                plans.push((server, connections, plan));
+            }
         }
 
         if plans.is_empty() {
@@ -172,22 +177,42 @@ impl ServiceOptions {
         Ok(plans)
     }
 
-    async fn run(&self, server: Server, plan: &Plan) -> Result<Vec<Row>, Failure> {
+    /// Each way gets a new cluster, so that none meets the history of the other.
+    fn connections(&self, server: Server) -> &'static [Connections] {
         match server {
-            Server::Kv => {
-                self.load(Own::start(Api::Kv, plan, self.http2).await?)
-                    .await
-            }
-            Server::Sqlite => {
-                self.load(Own::start(Api::Sql, plan, self.http2).await?)
-                    .await
-            }
-            Server::Counter => {
-                self.load(Own::start(Api::Counter, plan, self.http2).await?)
-                    .await
-            }
-            Server::Etcd => self.load(Etcd::start(plan).await?).await,
+            _ if self.http2 => &[Connections::Shared],
+            Server::Kv | Server::Etcd => &[Connections::OnePerClient, Connections::Shared],
+            Server::Sqlite | Server::Counter => &[Connections::OnePerClient],
         }
+    }
+
+    /// A server without HTTP/2 has no rows with a shared connection. That is an error only with `--http2`.
+    async fn run(
+        &self,
+        server: Server,
+        connections: Connections,
+        plan: &Plan,
+    ) -> Result<Vec<Row>, Failure> {
+        let api = match server {
+            Server::Kv => Api::Kv,
+            Server::Sqlite => Api::Sql,
+            Server::Counter => Api::Counter,
+            Server::Etcd => return self.load(Etcd::start(plan, connections).await?).await,
+        };
+
+        let own = Own::start(api, plan, connections).await?;
+        let is_optional = connections == Connections::Shared && !self.http2;
+        if is_optional && let Err(failure) = own.check_protocol().await {
+            let name = server.name();
+            complain(format_args!(
+                "skipping {name}, {}: {failure}",
+                connections.title()
+            ));
+            return Ok(Vec::new());
+        }
+
+        own.prepare().await?;
+        self.load(own).await
     }
 
     async fn load(&self, store: impl Store) -> Result<Vec<Row>, Failure> {
@@ -217,7 +242,7 @@ impl ServiceOptions {
         Ok(rows)
     }
 
-    fn subject(&self, server: Server, row: &Row) -> Subject {
+    fn subject(&self, server: Server, connections: Connections, row: &Row) -> Subject {
         Subject {
             calls: match (server, row.call) {
                 (Server::Kv | Server::Etcd, Call::Put) => "puts",
@@ -227,7 +252,7 @@ impl ServiceOptions {
                 (Server::Counter, Call::Put) => "additions",
                 (Server::Counter, Call::Get) => "linearizable reads of a counter",
             },
-            kind: String::new(),
+            kind: connections.title().to_owned(),
             setting: Setting::Wal,
             nodes: MEMBERS,
             payload: self.payload as usize,
@@ -277,7 +302,7 @@ impl Server {
     fn advice(self) -> &'static str {
         match self {
             Self::Kv | Self::Sqlite | Self::Counter => {
-                "run `cargo build --release -p raft-examples --features sqlite`"
+                "run `cargo build --release -p raft-examples --features sqlite,grpc`"
             }
             Self::Etcd => {
                 "install it (conda-forge: etcd; Debian: etcd-server), or name it with --etcd"

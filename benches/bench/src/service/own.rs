@@ -8,8 +8,9 @@ use hyper::Request;
 use parking_lot::Mutex;
 use raft_admin::failure::{Failure, OrFail};
 
+use super::config::Scheme;
 use super::http::{Connection, get, metric};
-use super::servers::{Call, Member, Plan, Servers, Store, in_time, key_name};
+use super::servers::{Call, Connections, Member, Plan, Servers, Store, in_time, key_name};
 use super::{config, http2};
 use crate::load::Counts;
 
@@ -31,27 +32,39 @@ pub(super) struct Own {
 }
 
 impl Own {
-    pub(super) async fn start(api: Api, plan: &Plan, is_http2: bool) -> Result<Self, Failure> {
+    pub(super) async fn start(
+        api: Api,
+        plan: &Plan,
+        connections: Connections,
+    ) -> Result<Self, Failure> {
         let (servers, leader) = start_servers(plan).await?;
-        let shared = if is_http2 {
-            Some(http2::Connection::open(leader).await?)
-        } else {
-            None
+        let shared = match connections {
+            Connections::OnePerClient => None,
+            Connections::Shared => Some(http2::Connection::open(leader).await?),
         };
 
-        let own = Self {
+        Ok(Self {
             api,
             servers,
             leader,
             value: plan.value.clone(),
             idle: Mutex::default(),
             shared,
-        };
-        if api == Api::Sql {
+        })
+    }
+
+    /// Fails if the leader does not speak the clients' version of HTTP.
+    pub(super) async fn check_protocol(&self) -> Result<(), Failure> {
+        self.send("GET", METRICS, String::new()).await.map(drop)
+    }
+
+    /// Creates what the requests need.
+    pub(super) async fn prepare(&self) -> Result<(), Failure> {
+        if self.api == Api::Sql {
             let table = r#"[["CREATE TABLE t(k INTEGER PRIMARY KEY, v TEXT)"]]"#;
-            own.send("POST", "/execute", table.to_owned()).await?;
+            self.send("POST", "/execute", table.to_owned()).await?;
         }
-        Ok(own)
+        Ok(())
     }
 
     /// Returns the size of a successful response's body in bytes.
@@ -130,7 +143,8 @@ pub(crate) const METRICS: &str = "/raft/metrics";
 
 /// Starts a cluster, and returns it with its leader's address for clients.
 pub(crate) async fn start_servers(plan: &Plan) -> Result<(Servers, SocketAddr), Failure> {
-    let mut servers = Servers::start(|own, all, directory| command(plan, own, all, directory))?;
+    let mut servers =
+        Servers::start(|own, all, directory| command(plan, Scheme::Http, own, all, directory))?;
     let leader = servers
         .leader(async |address| leads(address, METRICS).await)
         .await?;
@@ -143,8 +157,15 @@ pub(crate) async fn leads(address: SocketAddr, path: &str) -> Result<bool, Failu
     Ok(metric(page.body(), "raft_is_leader")? == 1)
 }
 
-fn command(plan: &Plan, own: Member, all: &[Member], directory: &Path) -> Result<Command, Failure> {
-    let file = config::write(plan, own, all, directory)?;
+/// The command that runs one member.
+pub(crate) fn command(
+    plan: &Plan,
+    scheme: Scheme,
+    own: Member,
+    all: &[Member],
+    directory: &Path,
+) -> Result<Command, Failure> {
+    let file = config::write_for(plan, scheme, own, all, directory)?;
     let mut command = Command::new(&plan.program);
     command.args(["serve", "--config"]).arg(file);
     Ok(command)

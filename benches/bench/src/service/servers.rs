@@ -31,6 +31,14 @@ pub(super) enum Call {
     Get,
 }
 
+/// How the clients reach the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Connections {
+    OnePerClient,
+    /// One HTTP/2 connection carries all requests.
+    Shared,
+}
+
 /// A running cluster, with a client of its leader.
 pub(super) trait Store: Send + Sync + 'static {
     /// Opens the connections for this many concurrent calls, so that the measurement does not include that.
@@ -182,6 +190,16 @@ impl Drop for Servers {
             // Fails if the process has ended by itself. Waiting then removes its entry.
             let _ = child.kill();
             let _ = child.wait();
+        }
+    }
+}
+
+impl Connections {
+    /// The name in the report.
+    pub(super) fn title(self) -> &'static str {
+        match self {
+            Self::OnePerClient => "a connection each",
+            Self::Shared => "one shared connection",
         }
     }
 }
