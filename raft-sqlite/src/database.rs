@@ -49,7 +49,7 @@ const NO_NODE: &str = "no node proposes the migrations of this database: set `Op
 /// For a snapshot or a backup, a read transaction freezes the state. It must pass `PRAGMA integrity_check`, and is then streamed from the
 /// main file and the WAL, without a temporary file. A backup or an import must pass the same check on each member, while
 /// commands continue. A restore then writes the new file, runs only `PRAGMA quick_check`, adds the library's records, and renames it.
-/// Running reads finish on the old file. A state machine that wraps this one must forward `restore_check`.
+/// Running reads finish on the old file. Within a state machine that does not forward `restore_check`, each restore runs the whole check.
 ///
 /// The digest runs the integrity check, and hashes the schema and each row with its rowid. The page layout does not count. SQLite has
 /// no checksums, so the integrity check finds corrupt pages and indexes, but only the digest finds a changed value.
@@ -76,6 +76,8 @@ pub struct Database<C> {
     pub(crate) proposer: Arc<Proposer>,
     /// Whether the proposer was asked for. A node does that before it applies a command.
     has_node: AtomicBool,
+    /// Whether the node has the check of backups and imports. A machine that wraps this one may not pass it on.
+    is_tried_out: AtomicBool,
     /// Whether the file may keep its free pages, and no attempt to convert it has failed.
     may_need_compaction: bool,
     commands: PhantomData<fn(C)>,
@@ -113,6 +115,7 @@ impl<C: Command> Database<C> {
                 reader.clone(),
             )),
             has_node: AtomicBool::new(false),
+            is_tried_out: AtomicBool::new(false),
             may_need_compaction: true,
             reader,
             slot,
@@ -222,6 +225,8 @@ impl<C: Command> DurableStateMachine for Database<C> {
     }
 
     fn restore_check(&self) -> Option<RestoreCheck> {
+        self.is_tried_out.store(true, Ordering::Relaxed);
+
         let slot = Arc::clone(&self.slot);
         let check = RestoreCheck::new(move |_, from| {
             let tried = slot.stage(|scratch| staged::try_out(scratch, &slot.options, from));
@@ -244,9 +249,9 @@ impl<C: Command> DurableStateMachine for Database<C> {
         from: &mut dyn Read,
         records: Records,
     ) -> Result<(), DurableError> {
-        let slot = &self.slot;
+        let (slot, is_checked) = (&self.slot, self.is_tried_out.load(Ordering::Relaxed));
         let restored = slot.stage(|scratch| {
-            let staged = staged::prepare(scratch, &slot.options, from, records)
+            let staged = staged::prepare(scratch, &slot.options, from, records, is_checked)
                 .map_err(|error| extensions::of_other_program(error.context(CANNOT_LOAD)))?;
             slot.switch_to(&staged)
                 .map_err(|error| slot.files.blame(error))

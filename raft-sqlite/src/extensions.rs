@@ -82,6 +82,13 @@ impl Extensions {
             .or_insert_with(|| Box::leak(Box::new(found))))
     }
 
+    /// Whether one of them can run SQL of its own, and so change any table.
+    pub(crate) fn may_write(&self) -> bool {
+        self.all
+            .iter()
+            .any(|extension| extension.kind != Kind::Collation)
+    }
+
     fn find(options: &Options) -> Result<Self, Error> {
         let of_library = list(&Options::new(""))?;
         let is_added = |extension: &Extension| {

@@ -69,15 +69,20 @@ pub(crate) fn try_out(
     Ok(())
 }
 
-/// Makes a database file with the state of `from`, and these records.
+/// Makes a database file with the state of `from`, and these records. `is_checked` tells whether a backup or an import has had its trial.
 pub(crate) fn prepare(
     scratch: &ScratchDirectory,
     options: &Options,
     from: &mut dyn Read,
     records: Records,
+    is_checked: bool,
 ) -> Result<ScratchFile, Error> {
     let staged = copy(scratch, from)?;
-    let Loaded { sql, is_import } = load(&staged, options, check::structure)?;
+    let check = match is_checked {
+        true => check::structure,
+        false => check::integrity,
+    };
+    let Loaded { sql, is_import } = load(&staged, options, check)?;
     sql.execute_batch("BEGIN")?;
     records::write(&sql, records)?;
     sql.execute_batch("COMMIT")?;

@@ -228,6 +228,7 @@ pub(crate) fn restart(member: Member, options: Options) -> Member {
 /// A database rejects commands until a node has asked for its stamper.
 fn with_node(member: Member) -> Member {
     member.machine.command_versions();
+    member.machine.restore_check();
     member
 }
 

@@ -13,6 +13,7 @@ use crate::log::{Log, program, start};
 
 /// An integrity check calls `counted` once for each row.
 const COUNTED: &str = "CREATE TABLE t(n, padding); CREATE INDEX i ON t(counted(n))";
+const WRONG_INDEX: &str = "PRAGMA writable_schema = ON; UPDATE sqlite_schema SET sql = 'CREATE INDEX i ON t(-counted(n))' WHERE name = 'i'";
 const ROWS: u32 = 100;
 
 thread_local!(static CALLS: Cell<u32> = const { Cell::new(0) });
@@ -87,12 +88,23 @@ fn an_import_a_restore_and_a_new_member_each_take_one_integrity_check() {
 
 #[test]
 fn that_check_rejects_an_import_whose_index_does_not_match_its_table() {
-    let file = counted_file(
-        "PRAGMA writable_schema = ON; UPDATE sqlite_schema SET sql = 'CREATE INDEX i ON t(-counted(n))' WHERE name = 'i'",
-    );
+    let file = counted_file(WRONG_INDEX);
 
     let error = Log::new().import(&counting_member(), file).unwrap_err();
 
+    assert!(error.contains("missing from index"), "{error}");
+}
+
+#[test]
+fn a_database_whose_node_lacks_that_check_makes_it_in_the_restore() {
+    let mut options = program(&[]);
+    options.on_connect = register_counted;
+    let mut wrapped = Member::open(directory(), options);
+    let file = counted_file(WRONG_INDEX);
+
+    let restored = wrapped.machine.restore(&meta(&file), &mut file.as_slice());
+
+    let error = restored.unwrap_err().to_string();
     assert!(error.contains("missing from index"), "{error}");
 }
 
@@ -138,6 +150,8 @@ fn a_migration_reads_only_the_tables_that_it_affects() {
     let file_bytes = file.len() as u64;
 
     for (script, passes) in [
+        // With this function, the program may write to any table.
+        ("SELECT counted(1)", 2),
         ("ALTER TABLE settings ADD COLUMN note TEXT", 0),
         ("ALTER TABLE orders ADD COLUMN paid DEFAULT 0", 0),
         ("ALTER TABLE customers ADD COLUMN city", 0),
@@ -158,7 +172,11 @@ fn a_migration_reads_only_the_tables_that_it_affects() {
         let mut member = start(program(&[]));
         log.import(&member, file.clone()).unwrap();
         log.catch_up(&mut member).unwrap();
-        let mut member = restart(member, program(&[script]));
+        let mut options = program(&[script]);
+        if script.contains("counted") {
+            options.on_connect = register_counted;
+        }
+        let mut member = restart(member, options);
 
         let before = bytes_read();
         log.propose(&mut member, "SELECT 1").unwrap();

@@ -17,6 +17,7 @@ use self::children::Children;
 use self::violations::Violations;
 use super::runner::Runner;
 use crate::error::Error;
+use crate::extensions::Extensions;
 use crate::guard::Guard;
 use crate::guard::changes::{Changes, Index};
 
@@ -26,6 +27,8 @@ pub(super) struct KeyCheck {
     before: Violations,
     /// The tables that have the same violations as at the beginning, and have not been counted.
     unaffected: Children,
+    /// The guard sees what a function or a module writes only while the statement runs, which is too late.
+    has_hidden_writes: bool,
 }
 
 /// The tables whose violations a statement may change.
@@ -45,6 +48,7 @@ impl KeyCheck {
             guard: runner.guard.clone(),
             before: Violations::count(&runner.sql, &|table| unaffected.contains_key(table))?,
             unaffected,
+            has_hidden_writes: Extensions::of(&runner.options)?.may_write(),
         })
     }
 
@@ -53,8 +57,12 @@ impl KeyCheck {
         self.guard.pause(|changes| {
             let affected = match reach {
                 Reach::NoTable => Vec::new(),
-                Reach::ObservedTables => affected_by(sql, changes, &self.unaffected)?,
-                Reach::AnyTable => self.unaffected.keys().cloned().collect(),
+                Reach::ObservedTables if !self.has_hidden_writes => {
+                    affected_by(sql, changes, &self.unaffected)?
+                }
+                Reach::ObservedTables | Reach::AnyTable => {
+                    self.unaffected.keys().cloned().collect()
+                }
             };
 
             for child in affected {
