@@ -18,6 +18,9 @@ use super::state_type::{Decoded, Encoding, Paths, State, StateType, Stored, inpu
 use super::trials::Decoder;
 use crate::message_pack::{Marks, is_empty, take_value};
 
+/// A trial keeps the encoding of a state up to this size while it decodes it.
+const REREAD_BYTES_MAX: usize = 8 << 20;
+
 impl StateType {
     /// Fails if a stored value would be dropped without [permission](super::permission). A replica that has received such a
     /// state, or one that it cannot decode, waits for an upgrade. `group` is `None` if the state is only tried.
@@ -45,9 +48,12 @@ impl StateType {
             return Ok(state);
         }
 
-        // These bytes cannot be read twice. This build has loaded a group's snapshot before, but perhaps not a backup.
-        let paths = group.map_or(Paths::Tracked, |_| Paths::Untracked);
-        Ok(self.read(paths, &mut Draining::new(stored))?.0)
+        // The path of an error takes a second reading. A build has loaded what it has written, so for that a large state is not kept.
+        let (state, _) = match group {
+            None if stored.len() <= REREAD_BYTES_MAX => self.load_unchecked(&stored)?,
+            None | Some(_) => self.read(Paths::Untracked, &mut Draining::new(stored))?,
+        };
+        Ok(state)
     }
 
     /// Returns the state too, if the check still has it.

@@ -552,6 +552,12 @@ mod tests {
             let mut bytes = Vec::new();
             machine.snapshot().unwrap().write(&mut bytes).unwrap();
             machine.restore(&mut bytes.as_slice()).unwrap();
+            let tried = state_type_of::<State<Vec<std::ops::Range<u16>>>>().load(
+                &machine.loading,
+                None,
+                &mut bytes.as_slice(),
+            );
+            assert!(tried.is_ok());
 
             machine.loading.begin(BuildId::of(b"next"), None);
             machine.restore(&mut bytes.as_slice()).unwrap();

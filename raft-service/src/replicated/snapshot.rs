@@ -14,14 +14,14 @@ use std::thread;
 use raft_core::internal::states::{Detail, Outline, Spellings};
 use raft_core::{SnapshotView, StateMachineError};
 
-use super::draining::Draining;
+use super::draining::Pieces;
 use super::format::{decode, encode, trailer};
 use super::loading::Loading;
 use super::state_type::{Decoded, Encoding, Paths, State, StateType, input};
 
 /// A state without its trailer.
 pub(crate) struct Encoded {
-    bytes: Vec<u8>,
+    bytes: Pieces,
     outline: Outline,
 }
 
@@ -45,7 +45,7 @@ impl StateType {
     ) -> Result<Encoded, StateMachineError> {
         let (outline, spellings) = self.prepare(state, loading);
 
-        let mut bytes = Vec::new();
+        let mut bytes = Pieces::default();
         encode(state, self.encoding, &spellings, &mut bytes)?;
         Ok(Encoded { bytes, outline })
     }
@@ -72,9 +72,9 @@ impl StateType {
     }
 
     fn reloaded_plainly(self, state: &dyn State) -> Decoded {
-        let mut bytes = Vec::new();
+        let mut bytes = Pieces::default();
         encode(state, self.encoding, &Spellings::default(), &mut bytes)?;
-        self.load_without_panic(Paths::Untracked, &mut Draining::new(bytes))
+        self.load_without_panic(Paths::Untracked, &mut bytes)
     }
 
     /// All members take snapshots of the same state, so a panic must not stop them.
@@ -93,15 +93,15 @@ pub(crate) fn encoded_view(
     loading: Arc<Loading>,
 ) -> SnapshotView {
     SnapshotView::new(move |out| {
-        out.write_all(&encoded.bytes)?;
+        encoded.bytes.copy_to(out)?;
 
-        let check = |Encoded { bytes, outline }| {
+        let check = |Encoded { mut bytes, outline }| {
             let check = Check {
                 state_type,
                 loading: &loading,
                 saved: &outline,
             };
-            check.run(&mut Draining::new(bytes))
+            check.run(&mut bytes)
         };
         let paths = paths_of(&encoded.outline);
         check(encoded)
