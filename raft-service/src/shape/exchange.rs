@@ -205,11 +205,7 @@ impl Exchange {
         tokio::select! {
             Some(heard) = self.inbox.announcements.recv() => self.hear(everybody, heard).await?,
             Some(first_use) = self.inbox.first_uses.recv() => {
-                if !first_use.reply.is_closed() {
-                    let decision = self.decide(everybody, &first_use).await?;
-                    // Fails if the caller has given up.
-                    drop(first_use.reply.send(decision));
-                }
+                self.answer_first_uses(everybody, first_use).await?;
             }
             Ok(()) = self.samples.changed() => {
                 let samples = self.samples.borrow_and_update().clone();
@@ -316,6 +312,30 @@ impl Exchange {
             self.round.repeats_at.get_or_insert(next_look);
         }
         self.record.peers.insert(from, peer.program);
+        Ok(())
+    }
+
+    /// Answers this command and those that wait behind it. A decision takes turns of the event loop, so those with the same question
+    /// share one.
+    async fn answer_first_uses(
+        &mut self,
+        everybody: &Everybody,
+        first: FirstUse,
+    ) -> Result<(), Failure> {
+        let queue = &mut self.inbox.first_uses;
+        let mut waiting = vec![first];
+        waiting.extend((0..queue.len()).map_while(|_| queue.try_recv().ok()));
+        waiting.retain(|command| !command.reply.is_closed());
+
+        while !waiting.is_empty() {
+            let oldest = waiting.remove(0);
+            let decision = self.decide(everybody, &oldest).await?;
+            for alike in waiting.extract_if(.., |other| other.asks_as(&oldest)) {
+                // Fails if the caller has given up.
+                drop(alike.reply.send(decision.clone()));
+            }
+            drop(oldest.reply.send(decision));
+        }
         Ok(())
     }
 

@@ -169,6 +169,15 @@ impl Known {
     }
 }
 
+impl FirstUse {
+    /// Whether one decision holds for both commands.
+    pub(super) fn asks_as(&self, other: &Self) -> bool {
+        (self.group, self.version) == (other.group, other.version)
+            && (&self.variants, &self.contained) == (&other.variants, &other.contained)
+            && self.shape == other.shape
+    }
+}
+
 impl Held {
     /// All variants of the command.
     pub(super) fn contained(&self) -> Variants {

@@ -92,6 +92,31 @@ async fn a_fallback_takes_the_place_of_a_new_variant_until_the_rollout_ends() {
 }
 
 #[tokio::test]
+async fn concurrent_commands_with_a_new_variant_share_the_decision_on_it() {
+    const CALLS: u64 = 250;
+    let (mut fleet, _old) = Fleet::of::<Tally<First>>(false).await;
+    let new = fleet.start::<Sum>(1).await.group().await;
+    let node = new.node().await.unwrap();
+    let turns = async || node.status().await.unwrap().counters.wake_ups;
+
+    // A decision of its own would take two turns for each. Heartbeats add some, so one good round is enough.
+    until(async || {
+        let before = turns().await;
+        let call = |_| {
+            let new = new.clone();
+            async move { new.execute(Second::AddTen).await.unwrap() }
+        };
+        (0..CALLS)
+            .map(call)
+            .collect::<JoinSet<_>>()
+            .join_all()
+            .await;
+        turns().await - before < CALLS
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_new_command_that_is_not_deterministic_is_healed() {
     let (mut fleet, old) = Fleet::of::<Tally<First>>(false).await;
     old[0].execute(First::Add).await.unwrap();
