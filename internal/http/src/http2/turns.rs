@@ -5,9 +5,12 @@
 
 use parking_lot::Mutex;
 
-/// A turn ends with the read that passes this many bytes or frames. A tiny frame can cost as much time as a whole request.
+/// A turn ends with the read that passes this many bytes or tiny frames. One of those can cost as much time as a whole request.
 const TURN_BYTES: usize = 64 << 10;
 const TURN_FRAMES: usize = 100;
+/// Frames of this average size do not count. Short turns would keep a peak of ordinary writes in the socket, where it grows stale
+/// without filling the server.
+const ORDINARY_FRAME_BYTES: usize = 128;
 /// The bytes that one read takes beyond the frame that has begun. They may be all tiny frames.
 const READ_BYTES: usize = 2 << 10;
 /// The frames that are read while output waits. Frames count and not bytes, so that an upload goes on beside a slow download.
@@ -87,7 +90,8 @@ impl Turns {
         let mut state = self.0.lock();
         let frames = state.count_frames(bytes);
         state.bytes_left = state.bytes_left.saturating_sub(bytes.len());
-        state.frames_left = state.frames_left.saturating_sub(frames);
+        let tiny = frames.saturating_sub(bytes.len() / ORDINARY_FRAME_BYTES);
+        state.frames_left = state.frames_left.saturating_sub(tiny);
         state.read_ahead += frames;
     }
 
@@ -159,5 +163,23 @@ mod tests {
             bytes.chunks(size).for_each(|part| turns.note_read(part));
             assert_eq!(turns.0.lock().read_ahead, 5);
         }
+    }
+
+    #[test]
+    fn only_tiny_frames_end_a_turn_before_its_bytes() {
+        let frames_of_a_turn = |length: u8| {
+            let mut frame = vec![0, 0, length];
+            frame.extend(vec![7; FIELD_BYTES + usize::from(length)]);
+
+            let turns = Turns::new();
+            turns.note_read(&[7; PREFACE_BYTES]);
+            while turns.room().is_some() {
+                turns.note_read(&frame);
+            }
+            turns.0.lock().read_ahead
+        };
+
+        assert_eq!(frames_of_a_turn(4), TURN_FRAMES);
+        assert_eq!(frames_of_a_turn(247), TURN_BYTES / 256);
     }
 }
