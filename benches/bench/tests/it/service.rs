@@ -132,18 +132,18 @@ fn a_request_through_a_service_costs_no_more_than_before() {
     };
 
     let put = Costs {
-        allocations: 58.0,
+        allocations: 51.0,
         messages: 4.25,
         fsyncs: 3.0,
         bytes_written: WRITE_BYTES,
     };
     let get = Costs {
-        allocations: 38.0,
+        allocations: 28.0,
         messages: 2.25,
         ..Costs::default()
     };
     let local_get = Costs {
-        allocations: 40.0,
+        allocations: 30.0,
         // It sends none. This leaves room for the heartbeats.
         messages: 0.5,
         ..Costs::default()
