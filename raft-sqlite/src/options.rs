@@ -34,7 +34,8 @@ pub struct Options {
     /// A host closes a database after one to two times this long without a use. Default 15 s.
     pub idle_timeout: Duration,
     /// Called for each new connection, to register deterministic functions, collations and modules. An entry runs with those
-    /// that its proposer has, and a member that lacks one of them waits for an upgrade when it is needed.
+    /// that its proposer has, and a member that lacks one of them waits for an upgrade when it is needed. One that replaces a built-in
+    /// function must not write to the database.
     ///
     /// To keep every member serving, register a name in one release, and use it in the next. Keep it as long as a log may use it, and never
     /// change its results. A name that the proposer does not know either, such as a typo, fails on every member alike.

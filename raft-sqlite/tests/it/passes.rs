@@ -152,6 +152,7 @@ fn a_migration_reads_only_the_tables_that_it_affects() {
     for (script, passes) in [
         // With this function, the program may write to any table.
         ("SELECT counted(1)", 2),
+        ("ALTER TABLE settings ADD COLUMN z CHECK (counted(1))", 2),
         ("ALTER TABLE settings ADD COLUMN note TEXT", 0),
         ("ALTER TABLE orders ADD COLUMN paid DEFAULT 0", 0),
         ("ALTER TABLE customers ADD COLUMN city", 0),

@@ -27,8 +27,6 @@ pub(super) struct KeyCheck {
     before: Violations,
     /// The tables that have the same violations as at the beginning, and have not been counted.
     unaffected: Children,
-    /// The guard sees what a function or a module writes only while the statement runs, which is too late.
-    has_hidden_writes: bool,
 }
 
 /// The tables whose violations a statement may change.
@@ -42,13 +40,16 @@ pub(super) enum Reach {
 
 impl KeyCheck {
     pub(super) fn begin(runner: &Runner) -> Result<Self, Error> {
-        let unaffected = children::predictable(&runner.sql)?;
+        // The guard sees what a function or a module writes only while the statement runs, which is too late.
+        let unaffected = match Extensions::of(&runner.options)?.may_write() {
+            true => Children::new(),
+            false => children::predictable(&runner.sql)?,
+        };
 
         Ok(Self {
             guard: runner.guard.clone(),
             before: Violations::count(&runner.sql, &|table| unaffected.contains_key(table))?,
             unaffected,
-            has_hidden_writes: Extensions::of(&runner.options)?.may_write(),
         })
     }
 
@@ -57,12 +58,8 @@ impl KeyCheck {
         self.guard.pause(|changes| {
             let affected = match reach {
                 Reach::NoTable => Vec::new(),
-                Reach::ObservedTables if !self.has_hidden_writes => {
-                    affected_by(sql, changes, &self.unaffected)?
-                }
-                Reach::ObservedTables | Reach::AnyTable => {
-                    self.unaffected.keys().cloned().collect()
-                }
+                Reach::ObservedTables => affected_by(sql, changes, &self.unaffected)?,
+                Reach::AnyTable => self.unaffected.keys().cloned().collect(),
             };
 
             for child in affected {
