@@ -325,10 +325,13 @@ impl Exchange {
         let queue = &mut self.inbox.first_uses;
         let mut waiting = vec![first];
         waiting.extend((0..queue.len()).map_while(|_| queue.try_recv().ok()));
-        waiting.retain(|command| !command.reply.is_closed());
 
         while !waiting.is_empty() {
             let oldest = waiting.remove(0);
+            if oldest.reply.is_closed() {
+                continue;
+            }
+
             let decision = self.decide(everybody, &oldest).await?;
             for alike in waiting.extract_if(.., |other| other.asks_as(&oldest)) {
                 // Fails if the caller has given up.
