@@ -4,6 +4,8 @@ mod cost;
 mod features;
 mod kind;
 mod layers;
+mod nodes;
+mod raftctl;
 mod ratios;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -9,7 +9,7 @@ use raft_service::{Group, Replicated, Service, TypedState};
 use tokio::time::{Instant, sleep};
 
 use crate::survey::kind::Unmeasured;
-use crate::survey::layers::nodes::{self, NAME};
+use crate::survey::nodes::{self, NAME};
 
 /// The handles of the members of one group.
 pub(super) struct Members<S> {

@@ -21,7 +21,7 @@ use super::writers::{Style, cost_of_call};
 use crate::service::http::Connection;
 use crate::survey::cost::Cost;
 use crate::survey::kind::{Kind, Outcome, Pair, Trial, check};
-use crate::survey::layers::nodes::NAME;
+use crate::survey::nodes::NAME;
 
 const STATUS: Kind = Kind {
     name: "groups-status",

@@ -12,7 +12,7 @@ use super::plain::{on_each_member, read, write_durably};
 use super::writers::cost_of_call;
 use crate::survey::cost::Cost;
 use crate::survey::kind::{Kind, Outcome, Pair, Trial, Unmeasured, check};
-use crate::survey::layers::nodes;
+use crate::survey::nodes;
 
 const BACKUP: Kind = Kind {
     name: "records-backup",

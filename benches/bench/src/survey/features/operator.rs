@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::cluster::MEMBERS;
 use crate::survey::kind::{Trial, Unmeasured, check};
-use crate::survey::layers::raftctl::Raftctl;
+use crate::survey::raftctl::Raftctl;
 
 pub(super) struct Operator {
     raftctl: Raftctl,

@@ -62,13 +62,13 @@ pub(super) mod former {
     use serde::{Deserialize, Serialize};
 
     #[derive(Clone, Copy, Default, Serialize, Deserialize)]
-    pub(in super::super) struct Tally {
+    pub(crate) struct Tally {
         unchecked: u64,
         checked: u64,
     }
 
     #[derive(Serialize, Deserialize)]
-    pub(in super::super) enum Command {
+    pub(crate) enum Command {
         Add(u64),
     }
 

@@ -9,9 +9,9 @@ use raft_service::testing::Build;
 use raft_service::{Group, Machine, Opening, Service};
 use tokio::sync::{mpsc, oneshot};
 
-use super::nodes::{NAME, concurrently, leader, start};
 use super::tally::{self, Command, PAYLOAD_BYTES, Tally};
 use crate::survey::kind::{Outcome, Pair, Trial, Unmeasured, check};
+use crate::survey::nodes::{NAME, concurrently, leader, start};
 
 /// The way to a task that owns the number of elements.
 #[derive(Clone)]

@@ -1,8 +1,8 @@
 //! A command in `ByName`, beside the same struct by position.
 
-use super::nodes::{leader, start};
 use super::tally::{self, Command, Line, List, Tally, noise};
 use crate::survey::kind::{Outcome, Pair, Trial, check};
+use crate::survey::nodes::{leader, start};
 
 const NODES: usize = 3;
 const WRITERS: u64 = 4;

@@ -10,10 +10,10 @@ use raft_service::{Groups, ReadMode, Service};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::nodes::{NAME, start};
-use super::raftctl::Raftctl;
 use super::tally::{self, Command, PAYLOAD_BYTES, Tally};
 use crate::survey::kind::{Outcome, Pair, Trial, check};
+use crate::survey::nodes::{NAME, start};
+use crate::survey::raftctl::Raftctl;
 
 /// What `migrate` prints for a host.
 #[derive(Deserialize)]

@@ -3,8 +3,6 @@
 mod asking;
 mod by_name;
 mod migrate;
-pub(super) mod nodes;
-pub(super) mod raftctl;
 #[cfg(feature = "redb")]
 mod redb_entries;
 #[cfg(feature = "sqlite")]

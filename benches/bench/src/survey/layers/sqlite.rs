@@ -10,9 +10,9 @@ use raft_sqlite::{Command, Error, Migrations, Options, Query as _, Sqlite};
 use rusqlite::Connection;
 use serde::{Deserialize, Serialize};
 
-use super::nodes::{NAME, leader, settle, start};
-use super::raftctl::Raftctl;
 use crate::survey::kind::{Outcome, Pair, Trial, check};
+use crate::survey::nodes::{NAME, leader, settle, start};
+use crate::survey::raftctl::Raftctl;
 
 /// A command that runs any SQL.
 #[derive(Deserialize, Serialize)]

@@ -9,9 +9,9 @@ use raft_service::testing::{Build, TestCluster};
 use raft_service::{EntryMeta, Group, Replicated, Service};
 use serde::{Deserialize, Serialize};
 
-use super::nodes::{NAME, settle, start};
 use super::tally::noise;
 use crate::survey::kind::{Outcome, Pair, Trial, Unmeasured, check};
+use crate::survey::nodes::{NAME, settle, start};
 
 #[derive(Default, Deserialize, PartialEq, Serialize)]
 struct Files {

@@ -5,9 +5,9 @@ use raft_service::{Group, ReadMode, Subscription};
 use tokio::sync::broadcast;
 use tokio::task::JoinSet;
 
-use super::nodes::start;
 use super::tally::{self, Command, PAYLOAD_BYTES, Tally};
 use crate::survey::kind::{Outcome, Pair, Trial, check};
+use crate::survey::nodes::start;
 
 /// Each task returns the bytes that it has received.
 type Receivers = JoinSet<Result<u64, Failure>>;

@@ -9,7 +9,7 @@ use rand_core::{Rng as _, SeedableRng as _};
 use rand_pcg::Pcg64Mcg;
 use serde::{Deserialize, Serialize};
 
-use super::nodes::{NAME, concurrently};
+use crate::survey::nodes::{NAME, concurrently};
 
 /// The elements of all commands so far.
 #[derive(Default, Deserialize, Serialize)]

@@ -13,7 +13,7 @@ use crate::survey::kind::{Trial, Unmeasured};
 use crate::usage::cpu;
 
 /// The name of the services.
-pub(in crate::survey) const NAME: &str = "survey";
+pub(super) const NAME: &str = "survey";
 
 /// The process is idle if it takes less than [`IDLE_CPU`] within this time.
 const IDLE_WINDOW: Duration = Duration::from_millis(200);
@@ -21,7 +21,7 @@ const IDLE_CPU: Duration = Duration::from_millis(10);
 const IDLE_WINDOWS_MAX: u32 = 300;
 
 /// Starts nodes on the write-ahead log. `keys` are further keys of their configuration.
-pub(in crate::survey) async fn start(
+pub(super) async fn start(
     nodes: usize,
     build: &Build,
     keys: &str,
@@ -36,9 +36,7 @@ pub(in crate::survey) async fn start(
 }
 
 /// The ID of the node that leads.
-pub(in crate::survey) async fn leader<S: TypedState>(
-    cluster: &TestCluster,
-) -> Result<usize, Failure> {
+pub(super) async fn leader<S: TypedState>(cluster: &TestCluster) -> Result<usize, Failure> {
     let failed = || "cannot find the leader".to_owned();
     let group = cluster.group::<S>(1)?;
     group.read(|_| ()).await.or_fail(failed)?;

@@ -11,27 +11,24 @@ use tokio::task::spawn_blocking;
 use crate::survey::kind::{Trial, Unmeasured};
 use crate::usage::TICK_MILLIS;
 
-pub(in crate::survey) struct Raftctl(PathBuf);
+pub(super) struct Raftctl(PathBuf);
 
 /// A command that has succeeded.
-pub(in crate::survey) struct Done {
-    pub(in crate::survey) output: Vec<u8>,
+pub(super) struct Done {
+    pub(super) output: Vec<u8>,
     /// In steps of 10 ms.
-    pub(in crate::survey) cpu_seconds: f64,
+    pub(super) cpu_seconds: f64,
 }
 
 const STAT: &str = "/proc/self/stat";
 
 impl Raftctl {
-    pub(in crate::survey) fn find(trial: &Trial) -> Result<Self, Unmeasured> {
+    pub(super) fn find(trial: &Trial) -> Result<Self, Unmeasured> {
         Unmeasured::unless_linux()?;
         trial.program("raftctl").map(Self)
     }
 
-    pub(in crate::survey) async fn run(
-        &self,
-        arguments: &[&dyn AsRef<OsStr>],
-    ) -> Result<Done, Failure> {
+    pub(super) async fn run(&self, arguments: &[&dyn AsRef<OsStr>]) -> Result<Done, Failure> {
         let mut command = Command::new(&self.0);
         command.args(arguments).stdin(Stdio::null());
         // The addresses and credentials of the user's own cluster must not reach this command.
