@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Fuzzes the parsers, one target after another. Part of the long tier.
 #
-#   scripts/fuzz.sh [seconds] [target...]     default: 600 seconds for each target in fuzz/fuzz_targets
+#   scripts/fuzz.sh [seconds] [target...]     default: 600 seconds for each target in tests/fuzz/fuzz_targets
 #
 # The build and the growing corpus stay outside the clone. Only an input that finds a fault is written
-# into it, to fuzz/inputs/TARGET, where the ordinary tests replay it.
+# into it, to tests/fuzz/inputs/TARGET, where the ordinary tests replay it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
@@ -19,12 +19,12 @@ if [[ "${1:-}" =~ ^[0-9]+$ ]]; then
 fi
 [ "$seconds" -gt 0 ] || fail "the time for each target must be at least one second"
 
-known=(fuzz/fuzz_targets/*.rs)
+known=(tests/fuzz/fuzz_targets/*.rs)
 known=("${known[@]##*/}")
 known=("${known[@]%.rs}")
 [ $# -gt 0 ] || set -- "${known[@]}"
 for target in "$@"; do
-  [ -f "fuzz/fuzz_targets/$target.rs" ] || fail "there is no fuzz target '$target': name one of ${known[*]}"
+  [ -f "tests/fuzz/fuzz_targets/$target.rs" ] || fail "there is no fuzz target '$target': name one of ${known[*]}"
 done
 
 need_toolchain
@@ -36,8 +36,8 @@ if [ "$(cargo fuzz --version 2>/dev/null)" != "cargo-fuzz $cargo_fuzz_version" ]
     fail "cargo-fuzz cannot be installed: see the error above"
 fi
 # cargo-fuzz has no --locked, and would change the lock file.
-cargo fetch --quiet --locked --manifest-path fuzz/Cargo.toml ||
-  fail "fuzz/Cargo.lock is out of date: run 'cargo fetch --manifest-path fuzz/Cargo.toml' and commit it"
+cargo fetch --quiet --locked --manifest-path tests/fuzz/Cargo.toml ||
+  fail "tests/fuzz/Cargo.lock is out of date: run 'cargo fetch --manifest-path tests/fuzz/Cargo.toml' and commit it"
 
 # Some targets create and sync files for every input.
 memory="${TMPDIR:-/dev/shm}"
@@ -51,7 +51,7 @@ TIMEFORMAT='%R seconds, CPU: %U in the program and %S in the system'
 failed=()
 for target in "$@"; do
   # The project forbids unsafe code, so it needs no sanitizer, and therefore no nightly toolchain.
-  cargo fuzz build --sanitizer none --debug-assertions --codegen-units 64 --no-cfg-fuzzing \
+  cargo fuzz build --fuzz-dir tests/fuzz --sanitizer none --debug-assertions --codegen-units 64 --no-cfg-fuzzing \
     --target "$host" --target-dir "$build_directory" "$target"
   program="$build_directory/$host/release/$target"
   corpus="$build_directory/corpus/$target"
@@ -60,8 +60,8 @@ for target in "$@"; do
   echo "fuzzing $target for $seconds seconds; the log is $log"
   # `cargo fuzz run` would create directories in the clone.
   if time RUST_BACKTRACE=0 TMPDIR="$scratch" "$program" -max_total_time="$seconds" -timeout=30 -max_len=4096 \
-    -artifact_prefix="fuzz/inputs/$target/" "-report_slow_units=$((seconds + 30))" \
-    "$corpus" "fuzz/inputs/$target" >"$log" 2>&1; then
+    -artifact_prefix="tests/fuzz/inputs/$target/" "-report_slow_units=$((seconds + 30))" \
+    "$corpus" "tests/fuzz/inputs/$target" >"$log" 2>&1; then
     grep -a -e '^INFO: Loaded 1 modules' -e '^#[0-9]*.DONE' "$log"
     continue
   fi

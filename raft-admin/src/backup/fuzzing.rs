@@ -24,7 +24,7 @@ pub(super) fn verified(file: &[u8], piece_bytes: usize) -> std::io::Result<Heade
 
 #[test]
 fn the_inputs_of_backups_find_no_fault() {
-    let inputs = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/inputs/backup");
+    let inputs = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fuzz/inputs/backup");
     for file in std::fs::read_dir(inputs).unwrap().map(Result::unwrap) {
         let is_valid = run(&std::fs::read(file.path()).unwrap());
         let is_seed = file.file_name().to_string_lossy().starts_with("seed-");

@@ -1,4 +1,4 @@
-//! Replays the inputs in `fuzz/inputs`: the seeds, and those that have found a fault.
+//! Replays the inputs in `tests/fuzz/inputs`: the seeds, and those that have found a fault.
 
 use std::fs;
 use std::path::Path;
@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 pub(crate) fn replay(target: &str, body: fn(&[u8]) -> bool, seeds: &Seeds) {
     let above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
     let inputs = above
-        .map(|it| it.join("fuzz/inputs"))
+        .map(|it| it.join("tests/fuzz/inputs"))
         .find(|it| it.is_dir())
         .expect("the workspace has inputs");
     let directory = inputs.join(target);

@@ -1,4 +1,4 @@
-//! The bodies of the fuzz targets in `fuzz/`, their seeds, and the replay of their inputs.
+//! The bodies of the fuzz targets in `tests/fuzz/`, their seeds, and the replay of their inputs.
 
 mod catalog;
 mod entry;

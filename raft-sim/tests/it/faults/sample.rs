@@ -16,7 +16,7 @@ const FILES: [&str; 4] = [
     "raft-core/src/consensus/**",
     "raft-core/src/host/groups/**",
     "raft-core/src/host/health.rs",
-    "raft-cluster/src/health/verdict.rs",
+    "internal/cluster/src/health/verdict.rs",
 ];
 
 /// These are checks themselves. Only a second fault can show that one is missing.

@@ -1,4 +1,4 @@
-//! The bodies of the fuzz targets `wal` and `host_wal` in `fuzz/`, their seeds, and the replay of their inputs.
+//! The bodies of the fuzz targets `wal` and `host_wal` in `tests/fuzz/`, their seeds, and the replay of their inputs.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 

@@ -1,8 +1,8 @@
 #![no_main]
 
-#[path = "../../raft-core/tests/it/fuzzing/snapshot.rs"]
+#[path = "../../../raft-core/tests/it/fuzzing/sessions.rs"]
 mod body;
-#[path = "../../raft-core/tests/it/fuzzing/harness.rs"]
+#[path = "../../../raft-core/tests/it/fuzzing/harness.rs"]
 #[expect(dead_code, reason = "this format has no entry records")]
 mod harness;
 

@@ -1,11 +1,11 @@
 #![no_main]
 
-#[path = "../../tests/backends/tests/wal/fuzzing/host_segments.rs"]
+#[path = "../../backends/tests/wal/fuzzing/host_segments.rs"]
 mod body;
-#[path = "../../raft-core/tests/it/fuzzing/harness.rs"]
+#[path = "../../../raft-core/tests/it/fuzzing/harness.rs"]
 mod harness;
 #[expect(dead_code, reason = "it also has the body of `wal`")]
-#[path = "../../tests/backends/tests/wal/fuzzing/segments.rs"]
+#[path = "../../backends/tests/wal/fuzzing/segments.rs"]
 mod segments;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| raft_fuzz::with_bounded_memory(body::run, input));
