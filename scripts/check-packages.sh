@@ -53,7 +53,7 @@ check_files() {
   local package="$crates/$1" file pictures bytes
   [ -s "$package/README.md" ] || fail "$1 has no README.md"
   for file in LICENSE-MIT LICENSE-APACHE; do
-    cmp -s "$file" "$package/$file" || fail "$1 lacks $file, or has a different text: copy it from the root"
+    cmp -s "$file" "$package/$file" || fail "$1 lacks $file, or has a different text: scripts/package.sh must copy it from the root"
   done
 
   pictures="$(find "$package" -type f | grep -iE '\.(png|jpe?g|gif|svg|webp)$' || true)"

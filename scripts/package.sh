@@ -64,6 +64,12 @@ add_repository() {
   done
 }
 
+# A package holds only the files of its own folder.
+add_licences() {
+  local member
+  for member in "${members[@]}"; do cp LICENSE-MIT LICENSE-APACHE "$member"; done
+}
+
 [[ $# = 2 || $# = 3 ]] || fail "usage: scripts/package.sh NAME URL [DIRECTORY]"
 name="$1"
 repository="$2"
@@ -83,6 +89,7 @@ read -ra members < <(sed -n 's/^members = \[\(.*\)\]$/\1/p' Cargo.toml | tr -d '
 rename_package
 rename_in_texts
 add_repository
+add_licences
 cargo package --quiet --locked --workspace --exclude 'raft-test-*' --exclude job-queue --exclude tally --no-verify --target-dir target
 
 echo "The packages are in $PWD/target/package. Nothing was uploaded."
