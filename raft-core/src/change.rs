@@ -1,4 +1,5 @@
-//! Membership changes: the caller states the goal, and the leader finds the steps.
+//! Membership changes. A safe change may take several log entries, so the caller only describes the
+//! result in a [`MembershipChange`], and the leader works out the steps.
 
 mod remaining;
 
@@ -10,22 +11,28 @@ use crate::address::AddressError;
 use crate::id::{LogId, NodeId};
 use crate::membership::{Goal, Member, Membership, Priority};
 
-/// The goal of a membership change, such as "add 4 as a voter, remove 3".
+/// A requested change of the membership, such as "add 4 as a voter, remove 3".
 ///
-/// The leader, or any leader after it, drives the group to the goal. New voters join as learners and get
-/// their vote when they have the log (thesis §4.2.1); a change of more than one voter goes through joint
-/// consensus (thesis §4.3).
+/// The resulting membership is called the *goal*. It is stored in the log, so any later leader
+/// completes the change. New voters join as learners and are promoted when they have caught up
+/// (thesis §4.2.1); a change of more than one voter goes through joint consensus (thesis §4.3).
 ///
-/// A voter that can serve does not leave for members that cannot yet. The change waits, without a deadline, until the new voters
-/// and a majority of the goal have [caught up](crate::Node::caught_up). The removal of a dead voter does not wait for that.
-/// The last voter that can serve does not leave at all, for example while the others wait for an upgrade. A change that leaves
-/// only voters without a state is rejected, even if the voter that leaves is dead.
+/// The group never gives up a working voter before others can take its place:
 ///
-/// A member that answers the leader gets a new address only if it is reached there: see [`ChangeError::StillAnswers`].
+/// - Removing or demoting a working voter waits, without a deadline, until the new voters and a
+///   majority of the goal's voters have [caught up](crate::Node::caught_up). Removing a dead voter
+///   does not wait.
+/// - The last voter that can serve clients stays, for example while all others wait for an upgrade.
+/// - A change is rejected if none of the remaining voters has the group's state, even if the
+///   removed voter is dead.
+/// - A change is rejected if the running voters would not form a quorum after it.
 ///
-/// A change is rejected if the running voters could not commit after it. While a change waits for a new voter,
-/// the [membership](Membership::goal) shows its goal. It is aborted when it has made no progress for 1,000
-/// election timeouts. It is also aborted by a change that removes a voter that does not answer, or that only removes such members.
+/// The address of a member that still responds to the leader changes only if the leader also
+/// reaches that member at the new address: see [`ChangeError::StillAnswers`].
+///
+/// While a change waits for a new voter, [`Membership::goal`] shows its goal. The leader aborts a
+/// change that has made no progress for 1,000 election timeouts. A waiting change also gives way to
+/// a new change that removes an unresponsive voter, or that removes only unresponsive members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[doc(alias("ConfChange", "ConfChangeV2", "ChangeMembers"))]
 pub struct MembershipChange {
@@ -79,8 +86,8 @@ pub enum ChangeError {
     /// An address is malformed, too long, or the address of a different member.
     #[error(transparent)]
     InvalidAddress(AddressError),
-    /// The member still answers the leader, and nothing or a different process answers at its new address. With that address,
-    /// the group would lose the member, or give its place to that process.
+    /// The member still responds at its old address, but at the new one nothing responds, or a
+    /// different process does. The change would cut the member off, or let that process replace it.
     #[error(
         "node {node} still answers, but not at {address}: check that address. If a different machine is to take the place of \
          node {node}, stop the old one first. If it is a further member, give it an ID of its own"
@@ -101,10 +108,11 @@ pub enum ChangeError {
     )]
     #[non_exhaustive]
     NoQuorum {
-        /// The voters of the new membership that do not count.
+        /// The voters of the new membership that are down, or do not count towards a quorum yet.
         missing: BTreeSet<NodeId>,
     },
-    /// None of the voters that would remain is known to have the group's state, so one that leaves may have the only copy.
+    /// None of the remaining voters is known to have the group's state, so the change might remove
+    /// the only copy. [`MembershipChange::accept_loss`] overrides this check.
     #[error(
         "no remaining voter is known to have the group's state, so a voter that leaves may have the only copy: follow \
          `raftctl status` until the others have caught up. To give its data up, remove it with `raftctl remove ID --accept-loss`"
@@ -118,14 +126,14 @@ pub enum ChangeError {
         /// The goal of that change.
         goal: Goal,
     },
-    /// The group of a [host](crate::host::Host) would have too many members, or the change has more than four steps for each
-    /// member that it may have.
+    /// The group is on a [host](crate::host::Host) and would have more than `members_max` members,
+    /// or the change has more than `4 * members_max` steps.
     #[error(
         "the change is too large, because a group on a host has at most {members_max} members: name fewer"
     )]
     #[non_exhaustive]
     TooManyMembers {
-        /// The limit, which includes the members that the change removes.
+        /// The limit. Members that the change removes still count towards it.
         members_max: usize,
     },
     /// There is no change to abort.
@@ -136,14 +144,15 @@ pub enum ChangeError {
         "the group is in joint consensus, which cannot be aborted: wait until the change is complete"
     )]
     Joint,
-    /// The membership is not the one that the caller expected.
+    /// The membership has changed since the entry given to
+    /// [`MembershipChange::if_unchanged_since`].
     #[error(
         "the membership is that of entry {current}, not of {expected}: read it again and retry"
     )]
     Changed {
         /// The entry of the membership that the caller expected.
         expected: LogId,
-        /// The entry of the membership in force.
+        /// The entry of the current membership.
         current: LogId,
     },
     /// The group is being [destroyed](crate::host::Host::destroy).
@@ -152,7 +161,7 @@ pub enum ChangeError {
 }
 
 impl MembershipChange {
-    /// A change that does nothing yet.
+    /// Creates an empty change. Add steps with the other methods.
     pub fn new() -> Self {
         Self::default()
     }
@@ -189,8 +198,11 @@ impl MembershipChange {
         self
     }
 
-    /// Removes a member. A voter that the same change adds again has no vote until a further entry records its
-    /// incarnation, so the group tolerates one failure fewer for that time.
+    /// Removes a member.
+    ///
+    /// To replace a voter's disk, remove the voter and add it again in one change. It then cannot
+    /// vote until a later entry records its new [incarnation](crate::id::Incarnation), and the
+    /// group tolerates one failure fewer meanwhile.
     #[must_use]
     #[doc(alias("RemoveServer", "RemoveNode"))]
     pub fn remove(mut self, node: impl Into<NodeId>) -> Self {
@@ -198,10 +210,12 @@ impl MembershipChange {
         self
     }
 
-    /// Changes the address of a member. One that still answers the leader must be [reached there](ChangeError::StillAnswers).
+    /// Changes the address of a member. If the member still responds to the leader, it must also be
+    /// [reachable at the new address](ChangeError::StillAnswers).
     ///
-    /// A change that only sets addresses is accepted while a different one is in progress, unless that removes one of these
-    /// members or is in its joint step. It takes effect at once, but its caller gets the outcome of the other change.
+    /// A change that only sets addresses is accepted even while a different change is in progress,
+    /// unless that change removes one of these members or is in joint consensus. The addresses take
+    /// effect at once, but the call returns the outcome of the change in progress.
     #[must_use]
     pub fn set_address(mut self, node: impl Into<NodeId>, address: impl Into<String>) -> Self {
         self.steps
@@ -209,28 +223,31 @@ impl MembershipChange {
         self
     }
 
-    /// Changes the priority of a member as leader.
+    /// Changes a member's [`Priority`] in leader elections.
     #[must_use]
     pub fn set_priority(mut self, node: impl Into<NodeId>, priority: Priority) -> Self {
         self.steps.push(Step::SetPriority(node.into(), priority));
         self
     }
 
-    /// Makes the change only if the membership in force is still the one of the entry `at`.
+    /// Makes the change conditional: it fails with [`ChangeError::Changed`] unless the current
+    /// membership is still the one in the entry `at`.
     #[must_use]
     pub fn if_unchanged_since(mut self, at: LogId) -> Self {
         self.unchanged_since = Some(at);
         self
     }
 
-    /// Makes the change in spite of [`ChangeError::NoState`]. The remaining voters then begin with their own databases.
+    /// Allows the change even if it may remove the only copy of the group's state
+    /// ([`ChangeError::NoState`]). The remaining voters then start from their own databases.
     #[must_use]
     pub fn accept_loss(mut self) -> Self {
         self.accepts_loss = true;
         self
     }
 
-    /// Aborts a change in progress, as far as possible: new members stay as learners.
+    /// Creates a change that aborts the one in progress. Members that were already added stay as
+    /// learners.
     pub fn abort() -> Self {
         Self {
             kind: Kind::Abort,
@@ -238,7 +255,7 @@ impl MembershipChange {
         }
     }
 
-    /// Ends the group, in place of any change in progress.
+    /// Creates the change that destroys the group. It replaces any change in progress.
     pub(crate) fn destroy() -> Self {
         Self {
             kind: Kind::Destroy,
@@ -284,7 +301,8 @@ impl MembershipChange {
         })
     }
 
-    /// Checks that the change does not make `current` grow beyond `members_max`. The time does not depend on the excess.
+    /// Checks that the change does not make `current` grow beyond `members_max`. An oversized
+    /// change is rejected without visiting its steps.
     pub(crate) fn check_size(
         &self,
         current: &Membership,
@@ -301,7 +319,8 @@ impl MembershipChange {
         }
     }
 
-    /// The first membership to append, if `current`, of the entry `at`, is in force.
+    /// Returns the first membership entry that the leader appends for this change. `current` is the
+    /// membership in force, and `at` is its entry.
     ///
     /// # Errors
     /// [`ChangeError`] if the change is impossible. Nothing has changed then.
@@ -398,7 +417,7 @@ impl Step {
             }
             Self::Promote(_) => {} // The member stays as it is.
             Self::Demote(_) => {
-                // The vote will belong to the incarnation that catches up.
+                // If it is promoted again, the incarnation that catches up then is recorded.
                 if let Some(member) = members.get_mut(&node) {
                     member.incarnation = None;
                 }

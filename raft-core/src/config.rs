@@ -1,4 +1,4 @@
-//! The settings of a node, their defaults with the reasons, and the relations between them.
+//! The settings of a node: [`Config`], with its defaults and its validation.
 
 mod changes;
 mod threshold;
@@ -14,7 +14,8 @@ use crate::entry::HEADER_BYTES;
 use crate::message::MESSAGE_BYTES;
 use crate::units::{automatic_duration, duration, optional_duration, size};
 
-/// How a node behaves. Every field has a default; [`Config::validate`] checks their relations.
+/// The timeouts and limits of a node. Every field has a default, and [`Config::validate`] checks
+/// that the fields are consistent.
 ///
 /// All members of a group should run with the same timings.
 ///
@@ -29,7 +30,7 @@ use crate::units::{automatic_duration, duration, optional_duration, size};
 /// | setting | while the node runs |
 /// |---|---|
 /// | [`lease_reads`](Self::lease_reads), [`blocking_sync_timeout`](Self::blocking_sync_timeout) | fixed |
-/// | [`election_timeout`](Self::election_timeout) | fixed with lease reads. Otherwise the wait for a leader begins again |
+/// | [`election_timeout`](Self::election_timeout) | fixed with lease reads. Otherwise the election timer restarts |
 /// | [`heartbeat_interval`](Self::heartbeat_interval) | if it grows beyond a sixth of another member's election timeout, that member campaigns: first raise the timeouts of all members |
 /// | [`entry_bytes_max`](Self::entry_bytes_max), [`append_bytes_max`](Self::append_bytes_max) | limited by the largest message of the transport, which is fixed |
 /// | [`in_flight_bytes_max`](Self::in_flight_bytes_max) | the queue for received entries grows with it, and shrinks only at the next start |
@@ -41,30 +42,37 @@ use crate::units::{automatic_duration, duration, optional_duration, size};
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Config {
-    /// The interval at which a leader sends heartbeats. Default 50 ms: six chances within one election
-    /// timeout. After ten election timeouts without a write, the leader waits 2.5 intervals, which leaves two
-    /// chances. It does so only while a majority answers, and if the election timeout is at least six intervals.
+    /// The interval between a leader's heartbeats. Default 50 ms, so six heartbeats fit into one
+    /// election timeout.
+    ///
+    /// After ten election timeouts without a write, the leader sends them 2.5 times less often, so
+    /// that two still fit. It does so only while a majority responds, and only if the election
+    /// timeout is at least six intervals.
     #[serde(with = "duration")]
     pub heartbeat_interval: Duration,
-    /// A follower that has heard no leader for a random time between one and two election timeouts
-    /// campaigns; a leader that has heard no quorum for one election timeout steps down. Default 300 ms:
-    /// well above a slow fsync, well below what a person notices.
+    /// A follower starts an election if it has not heard from a leader for a random time between
+    /// one and two election timeouts. A leader steps down if it has not heard from a quorum for one
+    /// election timeout. Default 300 ms: well above a slow fsync, well below what a person notices.
     ///
     /// With [`Config::lease_reads`] it must be the same on all members, and changed only while all of them
     /// are stopped: a leader's lease relies on the other members waiting as long as it does itself.
     #[serde(with = "duration")]
     pub election_timeout: Duration,
-    /// A leader whose own disk has not finished an fsync for this long, although a write waits, steps down.
-    /// One whose election has shown that no faster quorum exists waits up to 16 times as long while its disk stays slow.
-    /// A leader also steps down if its entries keep getting lost for this long on their way to a quorum.
-    /// At least the election timeout. The default, 2 s, stands for the election timeout if that is longer.
+    /// A leader steps down if a write has waited this long for its own disk to finish an fsync, or
+    /// if its entries keep failing to reach a quorum for this long. If its election has shown that
+    /// no quorum has faster disks, stepping down would not help, so it waits up to 16 times as long
+    /// while its disk stays slow.
+    ///
+    /// Must be at least the election timeout. Default 2 s, or the election timeout if that is
+    /// longer.
     #[serde(with = "duration")]
     pub disk_stall_timeout: Duration,
     /// Whether a leader whose disk is steadily much slower than those of a quorum of followers transfers its
     /// leadership to one of them. Default on. A leader with a stalled disk steps down either way.
     pub slow_disk_handover: bool,
-    /// Lets each fsync of entries or votes block the event loop for at most this long. One thread then receives,
-    /// stores and acknowledges an entry, which saves two hops between threads on each node. Durability is the same.
+    /// Runs the fsyncs of entries and votes on the event loop, and lets each block the loop for at
+    /// most this long. This lowers latency: one thread receives, stores and acknowledges an entry,
+    /// which saves two thread switches on each node. Durability is the same.
     ///
     /// Heartbeats, votes and reads may wait for the fsync in progress and for the next one. If an fsync takes longer, another
     /// thread runs the event loop until an fsync is fast again. So a disk that hangs is still noticed. At most a fifth of
@@ -77,22 +85,26 @@ pub struct Config {
     /// stores never block.
     #[serde(with = "automatic_duration", skip_serializing_if = "Option::is_none")]
     pub blocking_sync_timeout: Option<Duration>,
-    /// When a node has answered callers on other threads and has nothing else to do, it waits this long for their next
-    /// calls before its thread sleeps. To sleep and be woken takes about as much time, and as much CPU time.
+    /// How long a node's thread spins before it sleeps, when it has just answered callers on other
+    /// threads and has no more work. Their next calls often follow at once, and sleeping and waking
+    /// would cost about as much latency and CPU time as the spin.
     ///
-    /// The thread spins meanwhile. It does so ever more rarely while no caller comes back in time, down to once in
-    /// a thousand answers, and never in a group without work. Default 50 microseconds, at most 1 ms. Zero turns it off.
+    /// If callers do not return in time, the thread spins less and less often, down to once in a
+    /// thousand answers. It never spins in an idle group. Default 50 microseconds, at most 1 ms.
+    /// Zero turns it off.
     #[serde(with = "duration")]
     pub spin_timeout: Duration,
-    /// Whether a node that starts on empty stores, though the group knows it, gets its vote back without an
-    /// operator. The leader takes the vote from the lost disk and gives it to the new one once that has
-    /// caught up. It does so for one node at a time, and only while a majority without that node is intact.
-    /// Default on. If off, the node abstains until an operator removes it and adds it again.
+    /// Whether a voter that has lost its disk, and restarts with empty stores, becomes a voter
+    /// again without an operator. The leader first revokes the vote of the lost disk, and grants it
+    /// to the new one when that has caught up. It does so for one node at a time, and only while
+    /// the other voters form an intact majority. Default on. If off, the node does not vote until
+    /// an operator removes it and adds it again.
     pub rejoin_with_empty_stores: bool,
-    /// Whether [lease reads](crate::node::ReadMode::Lease) are served without messages. Default off, for
-    /// two reasons: they rely on every clock of the group to keep [`Config::clock_drift_max_percent`], and
-    /// a restarted node must not vote for one election timeout, which slows some elections down. Must be
-    /// the same on all members, and changed only while all of them are stopped.
+    /// Whether [lease reads](crate::node::ReadMode::Lease) are served without messages. Default
+    /// off, for two reasons: they rely on every clock of the group to stay within
+    /// [`Config::clock_drift_max_percent`], and a restarted node must not vote for one election
+    /// timeout, which slows some elections down. Must be the same on all members, and changed only
+    /// while all of them are stopped.
     pub lease_reads: bool,
     /// How much faster or slower than true time a clock may run, in percent. Default 10, which no
     /// working clock comes near. Only lease reads depend on it.
@@ -120,7 +132,8 @@ pub struct Config {
     /// The newest entries are kept in memory, up to this many bytes. Default 32 MiB.
     #[serde(with = "size")]
     pub cached_bytes_max: usize,
-    /// Entries handed to the state machine and not yet applied, in bytes. Default 8 MiB.
+    /// The largest size of the entries that the state machine has been given and has not yet
+    /// applied, in bytes. Default 8 MiB.
     #[serde(with = "size")]
     pub applying_bytes_max: usize,
     /// The largest number of read barriers that wait at once. Default 65,536. Further ones are rejected as
@@ -143,29 +156,36 @@ pub struct Config {
         deserialize_with = "threshold::deserialize_bytes"
     )]
     pub snapshot_bytes: u64,
-    /// A disk with less free space than this counts as full. Its node purges as much of the log as it can, and as a
-    /// leader hands over to a node with more space. The leader rejects commands while the running voters with space do
-    /// not form a quorum, so that they can still vote, change the membership and restart. A full follower continues
-    /// storing entries, and stops when a write fails. Zero turns this off. Default 256 MiB: about what a fast disk
-    /// can write in a second. The node measures once a second, and after every 2 MiB that it appends.
+    /// A disk with less free space than this, in bytes, counts as full. A node with a full disk
+    /// purges as much of its log as it can, and transfers its leadership to a node with more space.
+    /// A follower with a full disk continues storing entries, and stops when a write fails.
     ///
-    /// Most quotas do not show in the free space. Under those, the node learns of the limit when it reaches it, and goes
-    /// on in the 20 MiB that it holds for this case: see "A full disk" in `docs/internals/wal.md`.
+    /// The leader rejects commands while the running voters with free space do not form a quorum.
+    /// That leaves them room to vote, change the membership and restart.
+    ///
+    /// Default 256 MiB: about what a fast disk can write in a second. Zero turns this off. The node
+    /// measures the free space once a second, and after every 2 MiB that it appends.
+    ///
+    /// Most disk quotas do not show in the free space. Under such a quota, the node learns of the
+    /// limit only when a write fails. It then continues in 20 MiB that it has reserved for this
+    /// case: see "A full disk" in `docs/internals/wal.md`.
     #[serde(with = "size")]
     pub disk_reserve: u64,
-    /// A snapshot is also taken this long after the first entry was applied that no snapshot contains, by
-    /// the node's own clock. So a quiet group has a snapshot too, and a restart does not apply old entries
-    /// again. An idle group takes none.
+    /// A snapshot is also taken when this much time has passed, by the node's own clock, since it
+    /// applied the first entry after its last snapshot. So a quiet group has a snapshot too, and a
+    /// restart does not apply old entries again. An idle group takes none.
     ///
     /// Default off: the two limits above bound the log and the restart, and the members of a group, which
     /// apply at the same time, would all write their snapshots at the same time.
     #[serde(with = "optional_duration", skip_serializing_if = "Option::is_none")]
     pub snapshot_interval: Option<Duration>,
-    /// The number of entries kept in the log behind a snapshot, for followers that lag a little. Default
-    /// 10,000. [`Config::trailing_bytes`] may allow fewer.
+    /// The number of entries that stay in the log although a snapshot covers them, so that a
+    /// follower that lags a little needs no snapshot. Default 10,000. [`Config::trailing_bytes`]
+    /// may allow fewer.
     #[doc(alias("TrailingLogs", "max_in_snapshot_log_to_keep"))]
     pub trailing_entries: u64,
-    /// The largest size of the entries kept in the log behind a snapshot, in bytes. Default 64 MiB.
+    /// The largest size of the entries that stay in the log although a snapshot covers them, in
+    /// bytes. Default 64 MiB.
     #[serde(with = "size")]
     pub trailing_bytes: u64,
     /// The largest size of the entries that a leader keeps behind a snapshot for members that are catching
@@ -176,16 +196,21 @@ pub struct Config {
     /// lags further behind gets another snapshot.
     #[serde(with = "size")]
     pub catch_up_bytes: u64,
-    /// The number of snapshots kept. Default 2: the newest, and the one before it in case the newest cannot
-    /// be read. With 2 or more the log stays back to the snapshot before the newest, whatever
-    /// [`Config::trailing_entries`] and [`Config::trailing_bytes`] say, unless the disk is full. So the log can be twice as
-    /// long as with 1. With [sessions](crate::sessions), the older snapshot is the one from which a
-    /// [subscription](crate::Node::subscribe) can reach the trailing entries, and the first snapshot purges nothing.
+    /// The number of snapshots kept. Default 2: the newest, and the one before it in case the
+    /// newest cannot be read.
+    ///
+    /// With 2 or more, the log keeps every entry after the second newest snapshot unless the disk
+    /// is full, whatever [`Config::trailing_entries`] and [`Config::trailing_bytes`] say. So the
+    /// log can be twice as long as with 1. With [sessions](crate::sessions), a
+    /// [subscription](crate::Node::subscribe) needs that older snapshot to read the trailing
+    /// entries, so the first snapshot purges nothing.
     pub snapshots_retained: usize,
-    /// The pause after which the leader [verifies](crate::node::Node::verify) again that all members have the same
-    /// state, also in an idle group. A new leader begins at a random time within the first interval. At least the
-    /// election timeout. Default off, because every member reads its whole state each time. A group that has applied commands is
-    /// compared anyway, at intervals that double up to a day.
+    /// The interval at which the leader [verifies](crate::node::Node::verify) that all members have
+    /// the same state, even in an idle group. A new leader first does so at a random time within
+    /// one interval. Must be at least the election timeout.
+    ///
+    /// Default off, because every member reads its whole state each time. Even then, a group that
+    /// has applied commands is verified at intervals that double up to a day.
     #[serde(with = "optional_duration", skip_serializing_if = "Option::is_none")]
     pub verify_interval: Option<Duration>,
 }
@@ -335,7 +360,8 @@ impl Config {
         entries.saturating_add(MESSAGE_BYTES)
     }
 
-    /// The meaning of [`Config::disk_stall_timeout`].
+    /// The effective value of [`Config::disk_stall_timeout`], whose default grows with the election
+    /// timeout.
     #[inline]
     pub(crate) fn stall_timeout(&self) -> Duration {
         if self.disk_stall_timeout == DISK_STALL_TIMEOUT {
@@ -345,13 +371,13 @@ impl Config {
         }
     }
 
-    /// The meaning of [`Config::snapshot_entries`].
+    /// [`Config::snapshot_entries`], with its special default decoded.
     #[inline]
     pub(crate) fn entries_threshold(&self) -> Threshold {
         Threshold::decode(self.snapshot_entries, threshold::AUTO_ENTRIES)
     }
 
-    /// The meaning of [`Config::snapshot_bytes`].
+    /// [`Config::snapshot_bytes`], with its special default decoded.
     #[inline]
     pub(crate) fn bytes_threshold(&self) -> Threshold {
         Threshold::decode(self.snapshot_bytes, threshold::AUTO_BYTES)

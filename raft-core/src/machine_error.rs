@@ -1,4 +1,6 @@
-//! The error of a state machine, which may report that its state is corrupt.
+//! [`StateMachineError`]. Most errors just stop the node. Three kinds are marked, because the node
+//! treats them differently: a corrupt state, an unloadable snapshot, and an entry that is too new
+//! for the program.
 
 use std::error::Error;
 use std::fmt;
@@ -47,13 +49,17 @@ impl StateMachineError {
     /// Reports that this member's copy of the state is corrupt, so that it is repaired from the other members. Do not
     /// use it for an invalid command or backup, which every member would report.
     ///
-    /// The node stops with a reason that [is corruption](crate::node::StopReason::is_damage). If the error comes from a
-    /// [`SnapshotView`](crate::SnapshotView), it first waits until a different member has passed the same check. A service or a
-    /// host then keeps the log and the vote, renames `paths` in this order once it has a replacement, and opens the machine
-    /// again. So name the files or directories without which the machine opens empty, and none that contains the node's log.
-    /// They need not all exist.
+    /// The node stops with a reason that [is corruption](crate::node::StopReason::is_damage). A
+    /// service or a host then repairs it: it keeps the log and the vote, waits until it has a
+    /// replacement for the state, moves `paths` aside in this order, and opens the machine again.
     ///
-    /// | found by | how to report it | the state is given up |
+    /// So `paths` must name every file or directory that has to go for the machine to open empty,
+    /// and none that contains the node's log. They need not all exist.
+    ///
+    /// A failed check may also be a bug that affects every member. So the node does not always
+    /// discard its state at once:
+    ///
+    /// | found by | how to report it | the state is discarded |
     /// |---|---|---|
     /// | `apply`, or opening the machine | Return the error. | at once |
     /// | a check before a snapshot or backup is stored | Return it from the view, or from [`SnapshotView::checked`](crate::SnapshotView::checked). | when the leader has passed that check |
@@ -61,9 +67,10 @@ impl StateMachineError {
     /// | a query | [`Node::report_corruption`](crate::node::Node::report_corruption) | likewise; at once without a leader or other members |
     /// | a digest | Return it from the `DigestView`. | if a majority agrees without it |
     ///
-    /// Until then the member serves clients, but gives no backups or snapshots, and hands the leadership over. It has the fault
-    /// `corrupt`. If the check fails on every member, that is all that happens. Fix the cause, for example by rebuilding an index, and
-    /// run `raftctl verify`: agreement ends the fault, and so does a restore or a restart.
+    /// Until then the member serves clients, but provides no backups or snapshots, and transfers
+    /// its leadership. Its health shows the fault `corrupt`. If the check fails on every member,
+    /// nothing more happens. In that case fix the cause, for example by rebuilding an index, and
+    /// run `raftctl verify`. The fault ends when the members agree, or with a restore or a restart.
     ///
     /// Without `self_repair`, or on a bare `Node`, stop the node and move the database or its whole `StateDirectory` aside. The node then
     /// rebuilds the state from its snapshot and log. With placeholders or checkpoints, it needs the leader or a backup for that.
@@ -108,13 +115,14 @@ impl StateMachineError {
     }
 }
 
-/// As [`StateMachineError::corrupt_paths`], for an error that may have such a one among its causes.
+/// As [`StateMachineError::corrupt_paths`], for any error. Searches its chain of causes.
 pub fn corrupt_paths(error: &dyn Error) -> Option<&[PathBuf]> {
     cause_of_type::<Corruption>(error).map(|corruption| corruption.paths.as_slice())
 }
 
-/// The error by which `apply` or `restore` says that this program cannot understand an entry or a snapshot, although a newer one
-/// may. `cause` names it and what the program lacks. No effect of it may be durable.
+/// Creates the error with which `apply` or `restore` reports an entry or a snapshot that is too new
+/// for this program. `cause` names it, and says what the program lacks. The failed call must leave
+/// no durable effect.
 ///
 /// Under a service the replica waits for an upgrade, and never calls its machine again. Any other node stops.
 #[cold]

@@ -1,4 +1,7 @@
-//! The members of a group: their votes and their addresses.
+//! The configuration of a group: who votes, who only learns, and where each member listens.
+//!
+//! A [`Membership`] is stored in the log. To change that of a running group, use
+//! [`MembershipChange`](crate::change::MembershipChange).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::codec::{self, CodecError};
 use crate::id::{FoundingId, Incarnation, NodeId};
 
-/// The members of a group. In force from the moment its entry is appended (thesis §4.1).
+/// The voters and learners of a group, with their addresses. A membership takes effect as soon as
+/// its entry is appended, before it is committed (thesis §4.1).
 ///
 /// While the group moves from one set of voters to another, both sets are in force (joint
 /// consensus, thesis §4.3): `outgoing` is the old one, and every decision needs a majority of each.
@@ -23,8 +27,8 @@ pub struct Membership {
     founding: Option<FoundingId>,
 }
 
-/// The membership that a change leads to. It is stored in the membership itself, so that any later leader
-/// completes the change.
+/// The membership that a change in progress will end with. It is stored in each intermediate
+/// [`Membership`], so that any later leader completes the change.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Goal {
     /// The future voters.
@@ -40,14 +44,14 @@ pub struct Member {
     pub address: String,
     /// How strongly it is preferred as leader.
     pub priority: Priority,
-    /// The incarnation of the node that has the vote; `None` until a leader has heard the voter and
-    /// recorded it. Only voters have one: a node that joins, or has lost its vote, is known by its name
-    /// alone.
+    /// The [`Incarnation`] that may vote under this ID, so that a node cannot vote again after
+    /// losing its disk. `None` until a leader has heard from the voter and recorded its
+    /// incarnation. Learners have none.
     pub incarnation: Option<Incarnation>,
 }
 
-/// How strongly a voter is preferred as leader: the greater, the more. It is only a preference: a voter of
-/// low priority leads if no better one can.
+/// How strongly a voter is preferred as leader: higher values win. It is only a preference: a voter
+/// of low priority leads if no higher one can.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Priority(u8);
 
@@ -64,7 +68,7 @@ pub struct Peer {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MembershipError {
-    /// There is not a voter, so nothing could ever be committed.
+    /// There is no voter, so nothing could ever be committed.
     #[error("a membership needs at least one voter: name one")]
     NoVoters,
     /// A voter is missing from the list of members.
@@ -95,7 +99,7 @@ impl Membership {
     /// A group of voters, each with its address.
     ///
     /// # Errors
-    /// [`MembershipError`] if there is not a voter, one is listed twice, or an address is empty.
+    /// [`MembershipError`] if there is no voter, a node is listed twice, or an address is empty.
     pub fn of_voters<I, N, A>(voters: I) -> Result<Self, MembershipError>
     where
         I: IntoIterator<Item = (N, A)>,
@@ -154,7 +158,8 @@ impl Membership {
         Ok(self)
     }
 
-    /// The membership of a node that has not heard of any yet. It elects nobody and is never stored.
+    /// The empty membership of a node that has not received one yet. It has no quorum, and is never
+    /// stored.
     pub(crate) fn nobody() -> Self {
         Self {
             voters: BTreeSet::new(),
@@ -165,17 +170,17 @@ impl Membership {
         }
     }
 
-    /// The voters; the incoming set while joint.
+    /// The voters. During joint consensus, these are the new ones.
     pub fn voters(&self) -> &BTreeSet<NodeId> {
         &self.voters
     }
 
-    /// The outgoing voters while joint; empty otherwise.
+    /// The old voters during joint consensus. Empty otherwise.
     pub fn outgoing(&self) -> &BTreeSet<NodeId> {
         &self.outgoing
     }
 
-    /// Whether two sets of voters are in force.
+    /// Whether the group is in joint consensus, so that both sets of voters are in force.
     pub fn is_joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
@@ -195,13 +200,13 @@ impl Membership {
         self.members.contains_key(&node)
     }
 
-    /// The priority of `node` as leader.
+    /// The priority of `node` in leader elections. The default if it is not a member.
     pub fn priority(&self, node: NodeId) -> Priority {
         let member = self.members.get(&node);
         member.map(|member| member.priority).unwrap_or_default()
     }
 
-    /// The incarnation of `node` that has its vote, if it is recorded.
+    /// The incarnation that may vote as `node`. `None` if none is recorded.
     pub fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
         self.members.get(&node)?.incarnation
     }
@@ -211,14 +216,14 @@ impl Membership {
         self.incarnation(node) == Some(incarnation)
     }
 
-    /// The bootstrap id of the group that this membership belongs to. `None` in an initial membership: no
-    /// leader has been elected yet.
+    /// The ID that the group's first leader chose, which tells this group from one that was
+    /// bootstrapped separately. `None` in an initial membership, before the first election.
     #[doc(alias = "bootstrap_id")]
     pub fn founding(&self) -> Option<FoundingId> {
         self.founding
     }
 
-    /// The same membership, with this founding.
+    /// The same membership, with this bootstrap ID.
     #[must_use]
     pub(crate) fn founded(self, founding: FoundingId) -> Self {
         Self {
@@ -278,8 +283,8 @@ impl Membership {
         members.all(|member| member.incarnation.is_none())
     }
 
-    /// The same group, with the incarnations that `incarnation_of` knows of voters without a recorded one. `None`
-    /// if it knows none of them.
+    /// The same membership, with an incarnation from `incarnation_of` for each voter that lacks
+    /// one. `None` if that adds none.
     pub(crate) fn recording(
         &self,
         incarnation_of: impl Fn(NodeId) -> Option<Incarnation>,
@@ -305,7 +310,7 @@ impl Membership {
         Some(step)
     }
 
-    /// The name and address of `node`.
+    /// The ID and address of `node`. `None` if it is not a member.
     pub fn peer(&self, node: NodeId) -> Option<Peer> {
         let member = self.members.get(&node)?;
         Some(Peer {
@@ -319,7 +324,7 @@ impl Membership {
         self.goal.as_ref()
     }
 
-    /// The nodes that get a vote by the change in progress, and have to catch up first.
+    /// The nodes that the change in progress will promote to voters when they have caught up.
     pub fn joining(&self) -> Vec<NodeId> {
         let goal = self.goal.iter().filter(|_| !self.is_joint());
         goal.flat_map(|goal| goal.voters.difference(&self.voters))
@@ -328,7 +333,7 @@ impl Membership {
     }
 
     /// The first step toward `goal`: new members join as learners, and known members get their new
-    /// addresses. If no vote has to wait, this is already the next step.
+    /// addresses. If no new voter has to catch up, that step is skipped.
     pub(crate) fn toward(&self, goal: Goal) -> Self {
         let step = Self {
             members: self.members_toward(&goal),
@@ -382,9 +387,9 @@ impl Membership {
         members
     }
 
-    /// The next step toward the goal, once this one is committed and every joining node has caught up.
-    /// `None` if the goal is reached. A new vote goes to the incarnation that `incarnation_of` tells: the one that
-    /// has caught up.
+    /// The next step toward the goal, once this one is committed and every joining node has caught
+    /// up. `None` if the goal is reached. `incarnation_of` returns the incarnation of a new voter
+    /// that has caught up, which the step records.
     pub(crate) fn next_step(
         &self,
         incarnation_of: impl Fn(NodeId) -> Option<Incarnation>,
@@ -420,8 +425,9 @@ impl Membership {
         })
     }
 
-    /// The last membership of a group. Every valid goal has a voter, so this one names a node that is not a member. No other
-    /// goal does, because the first step of a change adds its new members.
+    /// The last membership of a group that is being destroyed. It is marked by a goal whose only
+    /// voter is not a member. No other goal is like that, because the first step of a change adds
+    /// its new members.
     pub(crate) fn toward_destruction(&self) -> Self {
         let mut ids = (0..=u64::MAX).map(NodeId::new);
         let nobody = ids
@@ -437,8 +443,9 @@ impl Membership {
         }
     }
 
-    /// Whether this membership ends its group: see [`Host::destroy`](crate::host::Host::destroy). Its [goal](Self::goal) then
-    /// names none of its members.
+    /// Whether this is the last membership of a group that is being
+    /// [destroyed](crate::host::Host::destroy). Its [goal](Self::goal) then names none of its
+    /// members.
     #[inline]
     pub fn is_being_destroyed(&self) -> bool {
         let goal = self.goal.as_ref();
@@ -569,7 +576,8 @@ fn write_members<'a>(
     write!(f, " learners {learners}")
 }
 
-/// The facts in which two memberships with the same voters may differ, such as the two steps of a repair.
+/// Writes what else can differ between two memberships with the same voters, such as the two steps
+/// of a repair: unrecorded incarnations and priorities.
 fn write_details(f: &mut fmt::Formatter<'_>, membership: &Membership) -> fmt::Result {
     if !membership.is_founding() {
         for node in membership.unrecorded() {

@@ -1,4 +1,5 @@
-//! The contract of the state machine. Implement one of these traits:
+//! The replicated state machine: your application's state, and the commands that change it.
+//! Implement one of these traits:
 //!
 //! | for | implement |
 //! |---|---|
@@ -42,7 +43,8 @@ pub(crate) use self::view::Body;
 pub use self::view::SnapshotView;
 pub use crate::machine_error::StateMachineError;
 
-/// A deterministic machine that every member feeds with the same commands in the same order (thesis §2.1).
+/// A deterministic state machine. Every member applies the same commands to it in the same order
+/// (thesis §2.1).
 ///
 /// **Thread.** One thread at a time calls the machine, and not always the same one. Calls may block if
 /// [`StateMachine::may_block`] returns true.
@@ -55,24 +57,26 @@ pub use crate::machine_error::StateMachineError;
 /// happen once, such as an email or a payment. Let the proposer cause it when it has the response, or a
 /// process that reads the machine's state.
 ///
-/// **Wrappers.** A machine that wraps a different one should forward every method, because a default hides what the inner
-/// machine does. A method that a later release adds has a default with which an existing wrapper stays correct.
+/// **Wrappers.** A machine that wraps an inner machine should forward every method, because a
+/// default hides what the inner machine does. A method that a later release adds has a default with
+/// which an existing wrapper stays correct.
 #[doc(alias("FSM", "RaftStateMachine", "IStateMachine"))]
 pub trait StateMachine: Send + 'static {
     /// Applies commands in log order and returns one response for each.
     ///
-    /// The indexes rise but have gaps where the log holds Raft's own entries. If a command makes no sense
-    /// to the machine, say so in the response. Return an error only if the machine cannot continue.
+    /// The indexes rise but have gaps where the log holds Raft's own entries. If a command is
+    /// invalid, say so in the response. Return an error only if the machine cannot continue.
     ///
     /// # Errors
     /// [`StateMachineError`] stops the node: a replica that skipped a command would diverge.
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError>;
 
-    /// A frozen view of the state after the last applied command. Keep this cheap: another thread writes
-    /// the view out while the machine applies further commands.
+    /// Returns a point-in-time view of the state after the last applied command. Keep this cheap:
+    /// another thread writes the view out while the machine applies further commands.
     ///
-    /// A leader that has only a [placeholder](SnapshotView::placeholder), and no room for a whole snapshot, takes two views of
-    /// one state for a member. They should write the same bytes.
+    /// Two views of the same state should write the same bytes. A leader relies on that to send its
+    /// state if it has only a [placeholder](SnapshotView::placeholder), and no disk space for a
+    /// full snapshot.
     ///
     /// # Errors
     /// [`StateMachineError`] stops the node. To continue without a snapshot, return [`SnapshotView::declined`].
@@ -89,8 +93,8 @@ pub trait StateMachine: Send + 'static {
         self.snapshot()
     }
 
-    /// A frozen view of the state after the last applied command, by whose digest the members
-    /// [compare their states](crate::node::Node::verify).
+    /// Returns a point-in-time view of the state after the last applied command, for computing its
+    /// digest. The members [compare digests](crate::node::Node::verify) to detect divergence.
     ///
     /// `None`, the default, if the machine has no digest. Keep this cheap: another thread computes the digest while the
     /// machine continues.
@@ -128,35 +132,37 @@ pub trait StateMachine: Send + 'static {
     /// machine of a different kind rejects the backup, unless the caller
     /// [overrides that](crate::node::BackupDescription::for_any_kind).
     ///
-    /// The default is the crate and the name of the machine's type, such as `orders::Ledger`. It does not
-    /// change if the type moves to a different module, is wrapped in [`Sessions`](crate::sessions::Sessions)
-    /// or [`TypedAdapter`](crate::typed::TypedAdapter), or is built by a different compiler. If you rename
-    /// the type or its crate, return the former kind here, so that earlier backups need no override. A
-    /// machine that wraps a different one should pass the call on.
+    /// The default is the crate and the name of the machine's type, such as `orders::Ledger`. It
+    /// does not change if the type moves to a different module, is wrapped in
+    /// [`Sessions`](crate::sessions::Sessions) or [`TypedAdapter`](crate::typed::TypedAdapter), or
+    /// is built by a different compiler. If you rename the type or its crate, return the former
+    /// kind here, so that earlier backups need no override. A machine that wraps an inner machine
+    /// should forward the call.
     ///
     /// Called once, when the node starts.
     fn backup_kind(&self) -> String {
         default_kind(std::any::type_name::<Self>())
     }
 
-    /// Returns a check that tells whether a machine of this kind could [restore](StateMachine::restore)
-    /// some bytes. By default only the backup's [kind](StateMachine::backup_kind), command version, size and
-    /// checksum are checked. A check also protects against a backup without a kind, and against a state in a
-    /// format that this program cannot read.
+    /// Returns a check that tells in advance whether [`StateMachine::restore`] would accept a
+    /// backup. By default only the backup's [kind](StateMachine::backup_kind), command version,
+    /// size and checksum are checked. Your own check also protects against a backup without a kind,
+    /// and against a state in a format that this program cannot read.
     ///
-    /// The check is used in two places. Every member of a running group checks its own copy of a backup, beside
-    /// [`StateMachine::apply`]; if one check fails, the restore is cancelled and the group continues. The
-    /// initial state of a new group is checked before it is stored; if the check fails, the group is not
-    /// bootstrapped. Bytes that pass and still cannot be restored stop every member, or fail every start. So load them
-    /// as `restore` does, and drop the result.
+    /// The check is used in two places. Every member of a running group checks its own copy of a
+    /// backup, concurrently with [`StateMachine::apply`]; if one check fails, the restore is
+    /// cancelled and the group continues. The initial state of a new group is checked before it is
+    /// stored; if the check fails, the group is not bootstrapped. A backup that passes the check
+    /// but fails in `restore` stops every member, or fails every start. So the check should load
+    /// the bytes as `restore` does, and drop the result.
     ///
     /// Called when the node starts, for each restore, and by the default of [`StateMachine::upgrade_first_format`].
     fn restore_check(&self) -> Option<RestoreCheck> {
         None
     }
 
-    /// The versions of commands that this program's machine knows. A program that learns new commands gives
-    /// them a new version, so that none gets into the log before every member can apply it: see
+    /// Declares the command versions that this machine can apply, for rolling upgrades. Give new
+    /// commands a new version, so that none gets into the log before every member can apply it: see
     /// [`CommandVersions`]. By default every command has version zero.
     ///
     /// Called once, when the node starts.
@@ -164,7 +170,7 @@ pub trait StateMachine: Send + 'static {
         CommandVersions::default()
     }
 
-    /// Converts a command from an entry of format 1, which is no longer written, before it is
+    /// Converts a command that an early release has stored in entry format 1, before it is
     /// [applied](StateMachine::apply). The result must depend on the command alone.
     ///
     /// [`Sessions`](crate::sessions::Sessions) converts its own commands here. The default does the same for a wrapper
@@ -182,13 +188,15 @@ pub trait StateMachine: Send + 'static {
         None
     }
 
-    /// Tells the machine that it has every command through the entry `through`, which may be one of Raft's own.
-    /// Called before each [snapshot](StateMachine::snapshot).
+    /// Tells the machine that it has applied every command up to and including the entry `through`.
+    /// That entry may be one of Raft's own, which `apply` never sees. Called before each
+    /// [snapshot](StateMachine::snapshot).
     ///
-    /// A machine on disk should store `through` as its [last applied entry](StateMachine::last_applied).
-    /// Otherwise a restart restores that snapshot needlessly if the log no longer shows that no command is
-    /// missing. [`Sessions::durable`](crate::sessions::Sessions::durable) does this for its machine. A machine
-    /// that wraps a different one should pass the call on.
+    /// A machine on disk should store `through` as its [last applied
+    /// entry](StateMachine::last_applied). Otherwise, once the log is purged, a restart cannot tell
+    /// that the machine has every command of the snapshot, and restores the snapshot needlessly.
+    /// [`Sessions::durable`](crate::sessions::Sessions::durable) does this for its machine. A
+    /// machine that wraps an inner machine should forward the call.
     ///
     /// # Errors
     /// [`StateMachineError`] stops the node.
@@ -202,7 +210,8 @@ pub trait StateMachine: Send + 'static {
         let _ = (at, membership);
     }
 
-    /// Whether the library has put this machine in the place of one whose state is being repaired.
+    /// Whether this is the library's temporary substitute for a machine whose state is being
+    /// repaired.
     #[doc(hidden)]
     fn is_stand_in(&self) -> bool {
         false
@@ -308,8 +317,8 @@ pub struct RestoreCheck {
 
 type Check = dyn Fn(&SnapshotMeta, &mut dyn Read) -> Result<(), StateMachineError> + Send + Sync;
 
-/// The versions of commands that a program's state machine knows. Versions are counted up as the program
-/// learns new commands.
+/// The command versions that a state machine can apply. Increase the version whenever the program
+/// gets new commands.
 ///
 /// Members of a group are upgraded one after another, so for a while some of them do not know all commands
 /// that others know. A command that a member cannot apply would stop that member. So each member tells the
@@ -318,8 +327,8 @@ type Check = dyn Fn(&SnapshotMeta, &mut dyn Read) -> Result<(), StateMachineErro
 /// group needs that version: an older program stops and names the entry ([`StopReason::ProgramTooOld`]).
 ///
 /// `docs/operate/upgrade.md` describes the rolling upgrade to a new version.
-/// `PeerStatus::command_version` shows the version of each member. Without a service, a leader knows it only for the members
-/// that it has heard.
+/// `PeerStatus::command_version` shows the version of each member. Without `raft-service`, a leader
+/// knows only the versions of the members that it has heard from.
 ///
 /// [`ProposeError::TooNew`]: crate::node::ProposeError::TooNew
 /// [`StopReason::ProgramTooOld`]: crate::node::StopReason::ProgramTooOld
@@ -338,10 +347,10 @@ pub struct CommandVersions {
 type VersionOf = dyn Fn(&Bytes) -> Option<u16> + Send + Sync;
 
 impl RestoreCheck {
-    /// A check by the function `check`. It gets the same arguments as [`StateMachine::restore`], except
-    /// that the description still names the entry at which the backup was taken. It may restore a machine
-    /// of its own and drop it, or look only at the first bytes. It may block: it runs on a thread that does
-    /// nothing else meanwhile.
+    /// Creates a check from a function. The function gets the same arguments as
+    /// [`StateMachine::restore`], except that the [`SnapshotMeta`] still names the entry at which
+    /// the backup was taken. It may restore a machine of its own and drop it, or look only at the
+    /// first bytes. It may block: it runs on a thread that does nothing else meanwhile.
     pub fn new<F>(check: F) -> Self
     where
         F: Fn(&SnapshotMeta, &mut dyn Read) -> Result<(), StateMachineError>,

@@ -1,4 +1,5 @@
-//! Finds the part of a change that a membership still lacks, so that a change can be repeated.
+//! Makes membership changes idempotent. A caller that retries cannot know how much of its change
+//! has happened, so this module computes the steps that the current membership still lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,21 +7,21 @@ use super::{MembershipChange, Step};
 use crate::id::{LogId, NodeId};
 use crate::membership::{Member, Membership};
 
-/// The work that is left of a change.
+/// What remains to be done for a change.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Remaining {
-    /// The membership is as the change would leave it.
+    /// The membership already has the requested result.
     Nothing,
-    /// The change in progress leads there.
+    /// The change in progress has the requested result.
     Wait,
-    /// This change is to be requested. It may be impossible.
+    /// These steps are still needed. The leader may reject them.
     Change(MembershipChange),
 }
 
 type Members = BTreeMap<NodeId, Member>;
 
 impl MembershipChange {
-    /// The work that is left if `current`, of the entry `at`, is in force.
+    /// Compares this change with the membership `current`, whose entry is `at`.
     pub(crate) fn remaining(&self, current: &Membership, at: LogId) -> Remaining {
         if self.kind == super::Kind::Abort && current.goal().is_none() {
             return Remaining::Nothing;
@@ -46,7 +47,8 @@ impl MembershipChange {
         }
     }
 
-    /// The steps that have this change's result from these voters and members. `None` if that is the result already.
+    /// The steps that lead from these voters and members to this change's result. `None` if they
+    /// already are that result.
     fn steps_from(&self, voters: &BTreeSet<NodeId>, members: &Members) -> Option<Vec<Step>> {
         let (mut next_voters, mut next_members) = (voters.clone(), members.clone());
         let (mut steps, mut is_possible) = (Vec::new(), true);
@@ -62,7 +64,7 @@ impl MembershipChange {
 }
 
 impl Step {
-    /// The steps with the same aim that do not fail because a node is, or is not, a member.
+    /// Rewrites this step so that it succeeds even if it has been performed before.
     fn adapted_to(&self, members: &Members) -> Vec<Self> {
         match self {
             Self::AddVoter(node, address) if members.contains_key(node) => {

@@ -1,4 +1,5 @@
-//! The settings by name, and which of them a running node may change.
+//! Lists the settings by name, so that tools can show them, and a running node can tell which
+//! changes need a restart.
 
 use std::fmt;
 use std::time::Duration;

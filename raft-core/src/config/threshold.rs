@@ -1,7 +1,7 @@
-//! The meaning of the two snapshot thresholds.
+//! Tells `"auto"` from an exact value in the two snapshot thresholds.
 //!
-//! Their public fields are plain numbers, so one value of each stands for `"auto"`. Those values are not round, so that no
-//! number that a user has chosen is taken for them. They are written as numbers.
+//! Their public fields are plain numbers, so one value of each stands for `"auto"`. Those values
+//! are not round, so a user is unlikely to choose one by accident. They are serialized as numbers.
 
 use std::fmt;
 

@@ -5,8 +5,9 @@ use std::collections::VecDeque;
 use super::Sequence;
 use super::reply::Answer;
 
-/// Answers by rising sequence. They come and go nearly in that order, so a ring holds them without an allocation
-/// for each. The window bounds the cost of one that comes out of order.
+/// The responses, sorted by sequence number. They come and go nearly in that order, so a ring
+/// buffer holds them without an allocation for each. The window bounds the cost of one that comes
+/// out of order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Answers(VecDeque<(Sequence, Answer)>);
 

@@ -1,7 +1,8 @@
-//! One batch of commands on its way through the session table to the machine and back.
+//! Runs one batch of commands through the session table: filters out the retries before the machine
+//! applies the batch, and records the machine's responses afterwards.
 //!
-//! Replicas may cut the same commands into different batches, so the result must not depend on the cuts:
-//! the table after a batch equals the table after its commands one by one.
+//! Replicas may split the same commands into different batches, so the result must not depend on
+//! where a batch ends: the table after a batch equals the table after its commands one by one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,9 +25,10 @@ pub(super) struct Batch {
     /// The session commands that are being applied, with their positions in `commands`.
     pending: BTreeMap<(SessionId, Sequence), usize>,
     replies: Vec<Pending>,
-    /// The responses to the named requests since the last question for the usage, with their deadlines.
+    /// The responses to the named requests since the last usage query in this batch, with their
+    /// deadlines.
     uncounted: Vec<(ClusterTime, Kept)>,
-    /// The responses to earlier named requests that had not expired at that question.
+    /// The responses to earlier named requests in this batch that had not expired at that query.
     counted: BTreeSet<(ClusterTime, Kept)>,
 }
 
@@ -40,18 +42,20 @@ enum Pending {
     Plain(usize),
     /// The command is already in this batch. Its reply must not depend on where batches end.
     Repeated(Kept),
-    /// The size of the tables without the responses of this batch.
+    /// The reply to a usage query: the size of the tables, and the responses of this batch that it
+    /// does not count yet.
     Usage(SessionUsage, Unsettled),
 }
 
-/// The response at a position, as far as the table keeps it.
+/// Refers to a response of this batch by its position, with the limit up to which the table keeps
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Kept {
     of: usize,
     response_bytes_max: u32,
 }
 
-/// The responses of this batch that have entered and left the table since the last question for its usage.
+/// The responses of this batch that have entered and left the table since the last usage query.
 #[derive(Debug, Default)]
 struct Unsettled {
     added: Vec<Kept>,
@@ -68,7 +72,8 @@ impl Batch {
         }
     }
 
-    /// Takes the next command.
+    /// Looks the next command up in the table, and queues it for the machine unless the table
+    /// answers it.
     pub(super) fn take(
         &mut self,
         table: &mut Table,

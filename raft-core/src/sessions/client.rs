@@ -1,4 +1,5 @@
-//! The client of a session: it repeats a command under the same sequence until it knows the outcome.
+//! The client of a session. It retries a command with the same sequence number until it knows the
+//! outcome.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,8 @@ use super::request::Request;
 use super::window::{Ticket, Window};
 use crate::node::{Applied, Outcome, ProposeError};
 
-/// An open session. Its methods may be called concurrently, and need a tokio runtime with time.
+/// An open session. Its methods may be called concurrently, and need a Tokio runtime with timers
+/// enabled.
 ///
 /// A session expires if it is not used: see [`SessionClient::keep_alive`]. If this value is dropped, the
 /// session stays open until its lifetime has passed.
@@ -51,13 +53,14 @@ impl<P: Proposer> SessionClient<P> {
         self.window.session()
     }
 
-    /// Has a command applied exactly once and returns the response, however often the command has to be
-    /// proposed. Waits for at most `within`, including the time until [`SessionLimits::window_max`] has
-    /// room for the command. Waiting callers are admitted in the order of their arrival,
-    /// [unless some give up](crate::Node::propose).
+    /// Applies a command exactly once and returns its response, retrying as often as needed. Waits
+    /// for at most `within`. That includes the time in the queue if the session already has
+    /// [`SessionLimits::window_max`] commands in flight. Queued callers go in order of arrival,
+    /// [except under overload](crate::Node::propose).
     ///
-    /// If the future is dropped, or the outcome is [`Outcome::Unknown`], the command may still be applied,
-    /// at most once. That is over when a later command of this session is answered.
+    /// If the future is dropped, or the outcome is [`Outcome::Unknown`], the command may still be
+    /// applied, at most once. Once a later command of this session has been answered, it can no
+    /// longer be applied.
     ///
     /// # Errors
     /// [`SessionError`]. Its [outcome](SessionError::outcome) says whether the command was applied, as far
@@ -95,7 +98,7 @@ impl<P: Proposer> SessionClient<P> {
         self.ask_done(Request::Close(self.id()), within).await
     }
 
-    /// Waits for a place in the window. Also returns the time that is left of `within`.
+    /// Waits for a free slot in the window. Also returns what is left of `within`.
     async fn await_room(&self, within: Duration) -> Result<(Ticket, Duration), SessionError> {
         let deadline = Instant::now() + within;
         match tokio::time::timeout_at(deadline, self.window.enter()).await {

@@ -1,4 +1,5 @@
-//! For machines that keep their state on disk: they store the session table in the same transactions.
+//! Sessions for a machine that keeps its state on disk. After a crash the session table must match
+//! the state, so the machine stores both in the same transactions.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -18,11 +19,13 @@ use crate::state_machine::{Committed, StateMachine, StateMachineError};
 /// new one has no state. It stores all records of one call in one transaction with the call's effect.
 /// Otherwise a crash between the two could apply a command twice or never.
 ///
-/// [`StateMachine::last_applied`] must return the `through` of the last transaction. That entry may have
-/// changed only the table, or nothing. The node asks before each transaction. If the answer has advanced by itself, a different replica
-/// uses the database too, and the node stops. So a machine on a database server should read it from there each time.
+/// [`StateMachine::last_applied`] must return the `through` of the last transaction, even if that
+/// entry changed only the table, or nothing. The node calls it before each transaction, and stops
+/// if it has advanced unexpectedly, because a different replica then writes to the same database.
+/// So a machine on a database server should read it from the server each time.
 ///
-/// Without such an entry, the machine [begins from a snapshot](crate::typed::DurableStateMachine#an-existing-database).
+/// If it returns `None`, the machine [begins from a
+/// snapshot](crate::typed::DurableStateMachine#an-existing-database).
 pub trait DurableSessions: StateMachine {
     /// As [`StateMachine::apply`], in one transaction with `through` and with the records that `sessions`
     /// returns for the responses. The batch may be empty.

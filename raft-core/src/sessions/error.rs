@@ -3,7 +3,7 @@
 use super::limits::InvalidLimits;
 use crate::node::{Outcome, ProposeError};
 
-/// The reason why there is no response.
+/// The error of a command in a session, or of a named request.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SessionError {
@@ -23,7 +23,8 @@ pub enum SessionError {
         /// The error of the last attempt.
         cause: ProposeError,
     },
-    /// The command was applied once, and its response was lost and too large to be kept.
+    /// The command was applied once, but the first reply was lost, and the response was too large
+    /// to be kept for a retry.
     #[error("the command was applied, its response was too large to be kept and is lost")]
     ResponseNotKept,
     /// The table of sessions is full, or for a named request the table of named requests. No session was
@@ -40,7 +41,7 @@ pub enum SessionError {
     /// The limits are not valid. No session was opened.
     #[error(transparent)]
     InvalidLimits(#[from] InvalidLimits),
-    /// The answer does not come from a machine in [`super::Sessions`].
+    /// The group's state machine is not wrapped in [`super::Sessions`].
     #[error("the response is not a session reply: wrap the group's state machine in Sessions")]
     NoSessions,
 }

@@ -1,7 +1,9 @@
-//! The requests by which a client gets one command applied, and what their replies mean. Has no I/O and no clock.
+//! The client's protocol for one command: what to propose next, and what each reply means. It has
+//! no I/O and no clock, so every retry loop can share it.
 //!
-//! Most commands take one request. One that needs room in a [full table](super::room), or whose name is
-//! [in use](super::origin), takes further ones. A client proposes the [payload](Exchange::payload) until an attempt settles the exchange.
+//! Most commands take one request. More are needed if the [table is full](super::room), or if the
+//! command's name is [in use](super::origin). A client proposes [`Exchange::payload`] and passes
+//! the reply to [`Exchange::read`], until that returns [`Progress::Done`].
 
 use bytes::Bytes;
 
@@ -15,18 +17,19 @@ use super::window::Ticket;
 use crate::node::{Applied, Outcome};
 use crate::time::ClusterTime;
 
-/// What the attempts of one command have shown. The client keeps the command, because sharing it would take an allocation.
+/// The state of one command across its attempts. The caller keeps the command's bytes, because
+/// sharing them would take an allocation.
 #[derive(Debug)]
 pub struct Exchange {
     goal: Goal,
     step: Step,
     outcome: Outcome,
-    /// The number of entries up to which the request finds room in its table.
+    /// The table limit to send: the request is admitted if the tables have fewer entries than this.
     limit: u32,
     has_raised_limit: bool,
 }
 
-/// The result of a reply.
+/// What the client does after a reply.
 #[derive(Debug)]
 pub enum Progress {
     /// The exchange is over. The response is that of the wrapped machine.
@@ -53,7 +56,7 @@ struct NamedRequest {
     limits: NamedLimits,
     /// All attempts have the same deadline, so none is applied after the group has forgotten an earlier one.
     until: ClusterTime,
-    /// Those that are still to be looked up, in this order.
+    /// The origins to look up if the name is in use, in this order.
     origins: [Option<Origin>; 2],
 }
 
@@ -90,8 +93,9 @@ impl Exchange {
         Self::of(Goal::Execute(ticket))
     }
 
-    /// A named request, which the group remembers for its lifetime from `now` on. It stores the first of the `request_hashes`, and a
-    /// different command under the name counts as the same request if it has stored either.
+    /// A named request, which the group remembers for its lifetime from `now` on. The group stores
+    /// the first of the `request_hashes`. If the name is already in use for different command
+    /// bytes, this still counts as a retry if the stored hash equals either of them.
     ///
     /// # Errors
     /// [`InvalidLimits`].
@@ -123,7 +127,8 @@ impl Exchange {
         }
     }
 
-    /// The bytes to propose next. `command` must be the same each time, and is empty unless the exchange is for one.
+    /// The bytes to propose next. `command` must be the same each time, and is empty for an
+    /// exchange that opens, renews or closes a session.
     pub fn payload(&self, command: &Bytes) -> Bytes {
         let once = |once| Request::Once {
             once,
@@ -218,7 +223,8 @@ impl Exchange {
                     true => Progress::Retry,
                 }
             }
-            // An earlier attempt may still be applied and find room, or a later one.
+            // An earlier attempt may have been applied, or may still be, so "not applied" could be
+            // wrong.
             None if self.outcome == Outcome::Unknown => Progress::Retry,
             None => Progress::Done(Err(SessionError::TooManySessions)),
         }
@@ -238,7 +244,8 @@ impl Exchange {
         matches!(self.goal, Goal::Plain)
     }
 
-    /// Whether the payload only asks for room, so that the command itself follows later.
+    /// Whether the next payload only queries the size of the tables. The command itself follows
+    /// later.
     pub fn is_asking_for_room(&self) -> bool {
         self.step == Step::Usage
     }
@@ -248,12 +255,13 @@ impl Exchange {
         self.has_raised_limit
     }
 
-    /// Whether the name is in use, so that no further payload applies the command.
+    /// Whether the name is in use, so that further payloads only look up the first response and
+    /// cannot apply the command.
     pub fn is_lookup(&self) -> bool {
         matches!(self.step, Step::Lookup(_))
     }
 
-    /// The command's place in the window of its session, if it has one.
+    /// The command's slot in its session's window. `None` outside a session.
     pub fn ticket(&mut self) -> Option<&mut Ticket> {
         match &mut self.goal {
             Goal::Execute(ticket) => Some(ticket),

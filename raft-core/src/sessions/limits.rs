@@ -14,9 +14,10 @@ pub struct SessionLimits {
     /// A session that no command has used for this long ends. Measured in the group's time, in whole
     /// microseconds. Default 1 hour: longer than most outages of a client.
     pub lifetime: Duration,
-    /// The session is not opened if the group has this many already. Default 10,000. No session is ever
-    /// closed to make room for another, because its client relies on it. Named requests do not count. While the
-    /// group remembers some, sessions that are opened at the same time may exceed this by up to 4,096.
+    /// The session is not opened if the group has this many already. Default 10,000. No session is
+    /// ever closed to make room for another, because its client relies on it. Named requests do not
+    /// count. While the group remembers named requests, concurrent calls may exceed this limit by
+    /// up to 4,096.
     pub sessions_max: u32,
     /// The largest number of concurrent commands, at most 4,096. Default 64.
     pub window_max: u32,

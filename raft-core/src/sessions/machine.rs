@@ -1,4 +1,8 @@
-//! The wrapper around a state machine.
+//! [`Sessions`], the wrapper that keeps retried commands from reaching a state machine twice.
+//!
+//! It looks each command up in the session table, passes only new ones to the machine, and records
+//! their responses. The table is replicated state, so the wrapper also adds it to snapshots and
+//! digests.
 
 use std::fmt;
 use std::io::Read;
@@ -29,19 +33,22 @@ use crate::state_machine::{
 /// is in the log, and its proposer gets the machine's own response. So a machine that is in use can be
 /// wrapped later; [`crate::sessions`] has the steps.
 ///
-/// In [`StateMachine::restore`] the machine reads its own bytes. The description that it gets has the size
-/// of these bytes, but the checksum of the whole snapshot.
+/// In [`StateMachine::restore`] the wrapped machine reads only its own bytes, without the table.
+/// Its [`SnapshotMeta`] has the size of these bytes, but the checksum of the whole snapshot.
 #[doc(alias("idempotent", "exactly_once", "deduplication"))]
 pub struct Sessions<M> {
     machine: M,
     table: Table,
     meter: SessionMeter,
     keeping: Keeping<M>,
-    /// The position in which this replica has left a machine on disk.
+    /// The last entry that this replica has applied. A database that is further ahead has a second
+    /// writer.
     left_at: Option<LogId>,
 }
 
-/// The way in which a machine keeps the table.
+/// Where the session table is stored: only in snapshots, or also in the machine's database. The
+/// constructor picks the functions, because only it knows whether `M` implements
+/// [`DurableSessions`].
 struct Keeping<M> {
     is_on_disk: bool,
     ownership: Option<Arc<Ownership>>,
@@ -76,7 +83,8 @@ impl<M: StateMachine> Sessions<M> {
         }
     }
 
-    /// The same machine in memory, whose group stores the state of its first leader.
+    /// Makes the group replicate the initial state of its first leader, for a machine in memory
+    /// whose members might each compute a different one.
     pub(crate) fn storing_first_state(mut self) -> Self {
         self.keeping.stores_first_state = true;
         self
@@ -92,7 +100,8 @@ impl<M: StateMachine> Sessions<M> {
         self.table.len()
     }
 
-    /// Reads the size of the tables after a node has taken this machine.
+    /// Returns a handle that reads the size of the tables, also after this machine has been given
+    /// to a node.
     pub fn meter(&self) -> SessionMeter {
         self.meter.clone()
     }
@@ -114,7 +123,8 @@ impl<M: StateMachine> Sessions<M> {
         Ok(taken.replies(&responses))
     }
 
-    /// Fails if a user's database has advanced by itself. That is the only sign of a second replica if its records name no owner.
+    /// Fails if the database has advanced without this replica. If the database's records name no
+    /// owner, that is the only sign of a second replica that writes to it.
     fn check_sole_writer(&self) -> Result<(), StateMachineError> {
         if self.keeping.ownership.is_none() {
             return Ok(());
@@ -236,8 +246,9 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
         Ok(())
     }
 
-    /// Always checks that a table of sessions before the machine's own bytes is intact. The check also ends the
-    /// sessions in a backup of a different group, so a machine that wraps this one must return it.
+    /// Checks the snapshot's session table, and then runs the wrapped machine's check. It is never
+    /// `None`. The check also carries the hook that ends the sessions in a different group's
+    /// backup, so a machine that wraps this one must return it.
     fn restore_check(&self) -> Option<RestoreCheck> {
         let machine = self.machine.restore_check();
         let convert_backup = machine

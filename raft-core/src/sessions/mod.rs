@@ -1,8 +1,8 @@
 //! Exactly-once commands: a wrapper around any state machine, and the client that talks to it.
 //!
-//! A client that got no answer cannot know whether its command was applied. [`Sessions`] lets it repeat the
-//! command: each command carries a session and a sequence, and one that was applied before is answered from
-//! a table instead of being applied again (thesis §6.3).
+//! A client that got no answer cannot know whether its command was applied. [`Sessions`] lets it
+//! repeat the command: each command carries a session ID and a sequence number, and one that was
+//! applied before is answered from a table instead of being applied again (thesis §6.3).
 //!
 //! ```text
 //!  SessionClient -- {session, sequence, acknowledged below, command} --> log
@@ -12,12 +12,12 @@
 //!
 //! # Guarantees
 //!
-//! - A command is applied at most once for its session and sequence, however often it is proposed, and
-//!   under any leader. Each replica decides this when it applies the command, from replicated data alone,
-//!   so all replicas decide alike.
-//! - A session may have up to [`SessionLimits::window_max`] concurrent commands. They are applied in the
-//!   order of the log, which may differ from that of their sequences. Further callers wait, and are
-//!   admitted in the order of their arrival.
+//! - A command is applied at most once for its session and sequence number, however often it is
+//!   proposed, and under any leader. Each replica decides this when it applies the command, from
+//!   replicated data alone, so all replicas decide alike.
+//! - A session may have up to [`SessionLimits::window_max`] concurrent commands. They are applied
+//!   in the order of the log, which may differ from that of their sequence numbers. Further callers
+//!   wait, and are admitted in the order of their arrival.
 //! - A session ends if it is not used for its [lifetime](SessionLimits::lifetime). This is measured in [the
 //!   group's time](crate::time::ClusterTime), never by a local clock. A command of a session that has ended
 //!   is rejected ([`SessionError::Expired`]). The client does not open another session by itself, because
@@ -44,9 +44,9 @@
 //!
 //! # Commands without a session
 //!
-//! They are proposed with [`Node::propose`](crate::node::Node::propose) as before, applied as often as they
-//! are in the log, and answered by the machine itself. Use [`plain`] if the first bytes of a command come
-//! from an untrusted client.
+//! They are proposed with [`Node::propose`](crate::node::Node::propose) as usual, applied as often
+//! as they are in the log, and answered by the machine itself. Use [`plain`] if the first bytes of
+//! a command come from an untrusted client.
 //!
 //! # Adding sessions to a group that is in use
 //!
@@ -112,7 +112,7 @@ use std::fmt;
 
 use crate::id::LogIndex;
 
-/// Names a session: the index of the entry that opened it. Never used twice in a group.
+/// Identifies a session by the index of the entry that opened it. Never reused within a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SessionId(LogIndex);
 

@@ -23,7 +23,7 @@ pub(super) struct NamedTable {
     names: BTreeMap<u128, SessionId>,
     deadlines: BTreeSet<(ClusterTime, SessionId)>,
     bytes: u64,
-    /// The number of requests without a fingerprint.
+    /// The number of requests that have no fingerprint, so that their commands cannot be compared.
     uncompared: usize,
 }
 

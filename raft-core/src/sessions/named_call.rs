@@ -1,4 +1,5 @@
-//! Named requests at a member of the group, which finds out the group's time for them.
+//! Executes a named request through a local node. A named request needs a deadline in the group's
+//! time, so this module first estimates that time, or asks the leader for it.
 
 use std::time::Duration;
 
@@ -53,11 +54,12 @@ pub(crate) async fn execute_at_node(
     }
 }
 
-/// Asks the leader once for a time that the group's has not passed, and that is about `within` ahead of it. In an idle group this
-/// takes a commit.
+/// Asks the leader once for an upper bound of the group's current time, which is at most about
+/// `within` too high. In an idle group this takes a commit.
 ///
 /// # Errors
-/// That of a command which needs the time, and so was not proposed.
+/// The [`ProposeError`] to report for the command that needed the time. That command was not
+/// proposed.
 pub async fn read_time(
     node: &Node,
     within: Duration,

@@ -12,10 +12,10 @@ use super::proposer::Proposer;
 use crate::store::rng::entropy;
 use crate::time::ClusterTime;
 
-/// Has one command applied exactly once, and returns the response, however often it had to be proposed. It
-/// takes one entry. A [`SessionClient`](super::SessionClient) takes three: to open a session, to use it,
-/// and to close it. This is for programs that end after one change, such as a command-line tool. The
-/// command is a [named request](execute_named) with a random name.
+/// Applies one command exactly once and returns its response, retrying as often as needed. It takes
+/// one log entry, whereas a [`SessionClient`](super::SessionClient) takes three: to open a session,
+/// to use it, and to close it. This is for programs that end after one change, such as a
+/// command-line tool. The command is a [named request](execute_named) with a random name.
 ///
 /// `now` is the group's current time, from the leader's [`RaftStatus::time`]. The command is applied within
 /// [`SessionLimits::lifetime`] after `now` or never, and the group remembers it for that long. Choose a
@@ -37,9 +37,10 @@ pub async fn execute_once<P: Proposer>(
     execute_named(proposer, token, command, limits, now, within).await
 }
 
-/// As [`execute_once`], for a command that has a name: an idempotency key. A command with the same name, also of
-/// another proposer, is not applied again while the group remembers the first one: it gets the same response.
-/// For servers whose clients name their requests, and repeat them at another server.
+/// As [`execute_once`], with an idempotency key `name` that the caller chooses. While the group
+/// remembers the request, a command with the same name is not applied again, even if it comes from
+/// a different proposer. It gets the first response instead. Use it in a server whose clients send
+/// an idempotency key, and may retry at a different server.
 ///
 /// Of `limits`, only the lifetime and the size of a response count. The table of named requests has its
 /// [default size](NamedLimits::table_bytes_max). With the default lifetime of an hour it sustains 1,000
@@ -66,8 +67,9 @@ pub async fn execute_named<P: Proposer>(
 
 /// As [`execute_named`], with all limits of named requests.
 ///
-/// A request takes one entry while the table would have room even if every response had the largest size.
-/// Beyond that it takes three, so do not set [`NamedLimits::response_bytes_max`] higher than needed.
+/// A request normally takes one log entry. It takes three when the table might be full, which is
+/// estimated as if every stored response had the largest size. So do not set
+/// [`NamedLimits::response_bytes_max`] higher than needed.
 ///
 /// # Errors
 /// As [`execute_once`]. [`SessionError::TooManySessions`] if the table of named requests is full, and

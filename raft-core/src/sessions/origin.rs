@@ -1,6 +1,9 @@
-//! Recognises a retry whose command has different bytes, by the client's request from which the command was built.
+//! Recognises a retry whose command has different bytes, for example because it contains a
+//! timestamp. Such a retry still has the same *origin*: a hash of the client request from which the
+//! command was built.
 //!
-//! The origin has no field or kind of request of its own. Only this file knows the encoding:
+//! The stored format has no field for the origin, so it is packed into existing fields. Only this
+//! file knows the encoding:
 //!
 //! - A named request stores its origin as the microseconds within the last second of its deadline.
 //! - After `NameReused`, the client sends a *lookup*: the same request with the deadline zero, and with the origin in place of its
@@ -16,7 +19,7 @@ use crate::time::ClusterTime;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Origin(u32);
 
-/// The number of different origins, which is that of the microseconds in a second.
+/// The number of distinct origins: one for each microsecond of a second.
 const ORIGINS: u32 = 1_000_000;
 
 impl Origin {

@@ -1,4 +1,4 @@
-//! Proposes the commands of a session.
+//! [`Proposer`]: how a session's client reaches the leader.
 
 use std::future::Future;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub trait Proposer: Send + Sync {
     }
 }
 
-/// A node that does not lead forwards the commands to the leader.
+/// A follower forwards the commands to the leader.
 impl Proposer for Node {
     async fn propose(&self, command: Bytes, within: Duration) -> Result<Applied, ProposeError> {
         let options = ProposeOptions::new().deadline(within).forward();

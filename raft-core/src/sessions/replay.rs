@@ -1,7 +1,8 @@
 //! Tells a subscription which commands in the log were applied, and which were repeated or rejected.
 //!
-//! No node stores these decisions. They follow from the table in a snapshot and the entries after it, and never depend on a
-//! response. So a copy of the table with empty responses decides as every replica has.
+//! A subscriber must not see a retry twice, but no node stores these decisions. They follow from
+//! the table in a snapshot and the entries after it, and never depend on a response. So a copy of
+//! the table with empty responses decides as every replica has.
 
 use std::io::{self, Read};
 
@@ -51,7 +52,7 @@ impl Replay for Table {
     }
 }
 
-/// The request in an entry, in today's format.
+/// The request in an entry, in the current format.
 fn request_in(entry: &Entry) -> Option<Bytes> {
     let Payload::Command(command) = entry.payload() else {
         return None;

@@ -1,5 +1,5 @@
-//! The reply to a session's request: four bytes with which no machine begins a response, a byte for the
-//! outcome, and the machine's response. A plain command gets the machine's response alone.
+//! The format of the reply to a session's request: four magic bytes, one byte for the outcome, and
+//! the machine's response. A plain command gets the machine's response alone.
 
 use bytes::{Buf, Bytes};
 

@@ -19,9 +19,10 @@
 //! [`super::Sessions`]. The magic is eight random bytes, and the first of them occurs in no text, so no
 //! program writes them by accident. A command that begins with them all the same gets a header of kind 5.
 //!
-//! Two values ask for a special reply: the session [`USAGE`], and a limit that
-//! [compares](Once::compares_commands). They change the state as any other value does.
-//! The same holds for the lookups of `origin.rs`.
+//! Two special values select a different reply without a new kind of request: the session ID
+//! [`USAGE`], and a limit that asks to [compare commands](Once::compares_commands). They change the
+//! state as any other value does, so replicas that do not know them stay consistent. The same holds
+//! for the lookups of `origin.rs`.
 
 use std::time::Duration;
 
@@ -88,7 +89,8 @@ pub struct Once {
     pub response_bytes_max: u32,
 }
 
-/// A session's command of a later version. It stops the node, because no replica may skip a command.
+/// A session request in a format that only a newer release knows. It stops the node, because no
+/// replica may skip a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a session command of format {version} and kind {kind} is unknown to this build")]
 pub struct UnknownRequest {
@@ -139,14 +141,15 @@ const ONCE: u8 = 6;
 /// The magic, the version, the kind, and the longest fields.
 const HEADER_BYTES_MAX: usize = MAGIC.len() + 2 + 32;
 
-/// No log reaches this index, so no session has it. Keeping it alive changes nothing, and is answered with
-/// the size of the tables.
+/// The session ID of a usage query: a keepalive for it changes nothing, and is answered with the
+/// size of the tables. No log reaches this index, so no real session has it.
 pub(super) const USAGE: SessionId = SessionId::new(LogIndex::new(0xfe75_7361_6765_3f9d));
-/// The last byte of a limit that [compares](Once::compares_commands). No round number ends with it.
+/// The low byte of `sessions_max` that asks to [compare commands](Once::compares_commands). No
+/// round number ends with it.
 const COMPARES: u32 = 0xa7;
 
 impl Request {
-    /// The bytes that stand in the log.
+    /// The bytes that are stored in the log.
     pub fn encode(&self) -> Bytes {
         if let Self::Plain(command) = self
             && !is_of_a_session(command)
@@ -289,7 +292,7 @@ impl Once {
         self.sessions_max % LIMIT_STEP == COMPARES
     }
 
-    /// The largest limit up to `limit` that compares commands. `None` if there is none.
+    /// The largest value up to `limit` whose low byte is [`COMPARES`]. `None` if there is none.
     pub(super) fn comparing_limit(limit: u32) -> Option<u32> {
         Some(limit - limit.checked_sub(COMPARES)? % LIMIT_STEP)
     }

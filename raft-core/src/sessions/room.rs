@@ -1,4 +1,4 @@
-//! Gives each of the two tables a limit of its own.
+//! Limits sessions and named requests separately, so that a flood of one cannot lock out the other.
 //!
 //! Replicas admit a session or a named request by one rule: both tables together hold fewer entries than
 //! the number in the request. Stored entries replay by that rule, so

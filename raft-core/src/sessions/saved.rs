@@ -1,4 +1,5 @@
-//! The table as bytes: in a snapshot, before the machine's own, and in records of a durable machine.
+//! Serializes the session table: into a snapshot, before the machine's own bytes, and into the
+//! records of a durable machine.
 //!
 //! While no session is open, a snapshot holds only the machine's bytes, as without [`super::Sessions`]. So
 //! older snapshots can be read, and members with and without sessions read each other's. An empty table is

@@ -1,4 +1,5 @@
-//! Cuts a batch into parts whose entries have the same kind of [`Envelope`], and come from the same program.
+//! Splits a batch so that the machine gets uniform stamps: in each part, all entries have the same
+//! kind of [`Envelope`] and come from the same program.
 
 use std::collections::BTreeMap;
 

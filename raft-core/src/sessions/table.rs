@@ -1,4 +1,6 @@
-//! The table of sessions, with the responses to their recent commands.
+//! The session table, which decides whether a command is new or a retry. It keeps each response
+//! until the client acknowledges it. It is replicated state, so every decision depends only on the
+//! log.
 //!
 //! ```text
 //!  sequences of a session
@@ -202,8 +204,8 @@ impl Table {
         true
     }
 
-    /// Ends the entries with an index after `last`, which were made in another log. This log may still give
-    /// their ids to others.
+    /// Ends the entries with an index after `last`. They come from a backup of a different log, and
+    /// this log may still use their indexes as IDs.
     pub(super) fn end_after(&mut self, last: LogIndex) {
         let first = SessionId::new(last.next());
         for (id, session) in self.sessions.split_off(&first) {

@@ -1,4 +1,8 @@
-//! The concurrent commands of a client. Callers beyond the window wait in a [line](crate::waiting_line).
+//! Bounds a session's commands in flight, because the group must keep a response for each.
+//!
+//! It is a sliding window of sequence numbers. A command is *settled* when its client will not
+//! retry it, and the window advances past the settled commands at its start. Callers that find it
+//! full wait in a [queue](crate::waiting_line).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,18 +21,18 @@ use crate::waiting_line::{Origin, Place, WaitingLine};
 pub struct Window {
     session: SessionId,
     taken: Mutex<Taken>,
-    /// The start of the line's clock.
+    /// The zero point of the queue's timestamps.
     start: Instant,
 }
 
-/// The places from the oldest command that is not settled to the newest.
+/// The slots in use: from the oldest unsettled command to the newest command.
 #[derive(Debug)]
 struct Taken {
-    /// The sequence of the first place.
+    /// The sequence number of the first slot.
     floor: u64,
     is_settled: VecDeque<bool>,
     places_max: usize,
-    /// It is empty unless all places are taken. Each caller is sent its sequence.
+    /// The callers that wait for a slot. Each is sent its sequence number when it gets one.
     waiting: WaitingLine<oneshot::Sender<u64>>,
 }
 
@@ -38,12 +42,13 @@ pub struct Ticket {
     window: Arc<Window>,
     sequence: u64,
     is_settled: bool,
-    /// Set for a caller that has waited in the line, until it has its answer. One that gives up frees its place at once, so all
-    /// callers could pass the line just before their deadline, and none would give up within it.
+    /// The caller's position in the queue if it had to wait, until it has its answer. If it gives
+    /// up after leaving the queue, the queue is told. Otherwise overload could go unnoticed: every
+    /// caller might get a slot just before its deadline, and none would time out in the queue.
     waited: Option<Place>,
 }
 
-/// A caller in the line, which gives up when this is dropped.
+/// A caller in the queue. Dropping it leaves the queue.
 struct Waiter<'a> {
     window: &'a Window,
     place: Place,
@@ -51,7 +56,7 @@ struct Waiter<'a> {
 }
 
 impl Window {
-    /// An empty window with this many places.
+    /// An empty window with this many slots.
     pub fn new(session: SessionId, places: u32) -> Arc<Self> {
         Arc::new(Self {
             session,
@@ -70,13 +75,13 @@ impl Window {
         self.session
     }
 
-    /// Takes a place, unless the caller would have to wait.
+    /// Takes a slot. `None` if the caller would have to wait.
     pub fn try_enter(self: &Arc<Self>) -> Option<Ticket> {
         let sequence = self.taken.lock().take()?;
         Some(self.ticket(sequence))
     }
 
-    /// Waits for a place.
+    /// Waits for a slot.
     pub async fn enter(self: &Arc<Self>) -> Ticket {
         let origin = Origin::current();
         let mut waiter = {
@@ -101,7 +106,7 @@ impl Window {
         ticket
     }
 
-    /// Passes the places that become free straight to waiting callers.
+    /// Settles a command, and gives the slots that become free to waiting callers.
     fn settle(&self, sequence: u64) {
         let mut taken = self.taken.lock();
         taken.settle(sequence);
@@ -134,7 +139,7 @@ impl Window {
 }
 
 impl Taken {
-    /// The sequence of a new place, if one is free.
+    /// Takes a slot, and returns its sequence number. `None` if the window is full.
     fn take(&mut self) -> Option<u64> {
         if self.is_settled.len() >= self.places_max {
             return None;
@@ -145,7 +150,7 @@ impl Taken {
         Some(sequence)
     }
 
-    /// The place is free again only when all earlier commands are settled too.
+    /// The slot is free again only when all earlier commands are settled too.
     fn settle(&mut self, sequence: u64) {
         let position = usize::try_from(sequence - self.floor).ok();
         let place = position.and_then(|position| self.is_settled.get_mut(position));
@@ -179,7 +184,8 @@ impl Ticket {
         self.waited = None;
     }
 
-    /// Frees the place, as dropping does. A further attempt is still applied at most once, but its reply may not tell whether it was.
+    /// Frees the slot, as dropping does. A further attempt is still applied at most once, but its
+    /// reply may not tell whether it was.
     pub fn settle(&mut self) {
         if let Some(place) = self.waited.take() {
             let now = self.window.now();

@@ -1,7 +1,8 @@
-//! The facts that this crate's own layers, such as sessions, tell the node about a state machine.
+//! Lets this crate's own wrappers, such as sessions, pass facts and hooks to the node.
 //!
-//! They travel inside the [`RestoreCheck`](super::RestoreCheck), because every wrapper that users have written passes
-//! that on. Such a wrapper would not forward a new method of the trait.
+//! A new method of the trait would not do, because users' wrappers around a machine would not
+//! forward it. They do forward the [`RestoreCheck`](super::RestoreCheck), so the capabilities
+//! travel inside that.
 
 use std::fs::File;
 use std::io::Read;
@@ -14,10 +15,10 @@ use super::ownership::Ownership;
 use super::replay::BeginReplay;
 use crate::machine_error::StateMachineError;
 
-/// Gets a whole backup, and returns the bytes that take its place. `None` leaves it as it is.
+/// Converts a whole backup. `None` leaves it as it is.
 pub(crate) type ConvertBackup = Arc<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 
-/// Reads the raw bytes of an import, and returns the file that takes their place.
+/// Converts the raw bytes of an import, and returns a file with the result.
 pub(crate) type RewriteImport =
     Arc<dyn Fn(&mut dyn Read) -> Result<File, StateMachineError> + Send + Sync>;
 

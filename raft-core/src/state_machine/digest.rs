@@ -1,4 +1,5 @@
-//! The digest of a state, by which members find out whether they have diverged.
+//! Detects replicas that have diverged: each member hashes its state at the same entry, and the
+//! leader compares the digests.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,7 +8,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::machine_error::StateMachineError;
 
-/// A frozen state whose digest can be computed once, on any thread. See
+/// A point-in-time view of a state, whose digest can be computed once, on any thread. See
 /// [`StateMachine::digest_view`](super::StateMachine::digest_view).
 ///
 /// ```
@@ -36,8 +37,8 @@ pub struct DigestView {
 
 type AddRecords = Box<dyn FnOnce(&mut StateHasher<'_>) -> Result<(), StateMachineError> + Send>;
 
-/// Takes the records of a state, in any order. The digest is the sum of their 128-bit XXH3 hashes, so it detects
-/// accidents, and not forgery.
+/// Hashes the records of a state, in any order. The digest is the sum of their 128-bit XXH3 hashes,
+/// so it detects accidents, and not forgery.
 #[derive(Debug)]
 pub struct StateHasher<'a> {
     sum: u128,
@@ -45,7 +46,7 @@ pub struct StateHasher<'a> {
 }
 
 impl DigestView {
-    /// A view whose records the function `add_records` gives to the hasher.
+    /// Creates a view from a function that adds every record of the state to the hasher.
     pub fn new<F>(add_records: F) -> Self
     where
         F: FnOnce(&mut StateHasher<'_>) -> Result<(), StateMachineError> + Send + 'static,

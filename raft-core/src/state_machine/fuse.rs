@@ -1,7 +1,8 @@
-//! The writer and the reader that a state machine gets, whose errors it cannot drop.
+//! Makes sure that a state machine cannot ignore an I/O error while it writes or reads a snapshot.
 //!
-//! Ordinary code drops them: a `BufWriter` ignores the error of its last write, and `lines().map_while(Result::ok)` takes an
-//! error for the end. A part of the state would then count as the whole.
+//! Ordinary code does ignore them: a `BufWriter` ignores the error of its last write, and
+//! `lines().map_while(Result::ok)` takes an error for the end. A part of the state would then count
+//! as the whole. So the machine gets a [`Fuse`], which remembers the first error.
 
 use std::io::{self, ErrorKind, Read, Write};
 

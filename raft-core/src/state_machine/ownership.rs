@@ -1,7 +1,9 @@
-//! The replica to which a user's database belongs (rule 408).
+//! Keeps a replica from using or overwriting a database that is not its own (rule 408).
 //!
-//! Such a database may be older than its replica, and may outlast it. The machine stores the owner in its records, and the node
-//! decides by it whether the database may be continued or replaced. They share it through the
+//! A user's database may be older than its replica, may outlive it, or may be given to two nodes by
+//! mistake. So the machine stores an [`Owner`] in the database, with the library's records. The
+//! node compares it with its own identity, and then continues from the database, replaces it, or
+//! stops. The machine and the node share one [`Ownership`] through the
 //! [`Capabilities`](super::Capabilities).
 
 use std::fmt;
@@ -17,11 +19,12 @@ use crate::hard_state::Identity;
 use crate::id::{ClusterId, FoundingId, GroupId, Incarnation, LogId, LogIndex, NodeId};
 use crate::machine_error::StateMachineError;
 
-/// The default is that of a machine which stores no owner.
+/// What is known about the owner of a machine's database. The default describes a machine that
+/// stores no owner.
 #[derive(Debug, Default)]
 pub struct Ownership(Mutex<Facts>);
 
-/// A part of the stored records: see `typed/records.rs`.
+/// The replica that has written to a database. `typed/records.rs` has the stored format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Owner {
     pub(crate) cluster: ClusterId,
@@ -32,7 +35,8 @@ pub(crate) struct Owner {
     pub(crate) founding: Option<FoundingId>,
 }
 
-/// The known facts about the origin of a database without records. Members send it, so add variants only at the end.
+/// What is known about the origin of a database without records. Members send it, so add variants
+/// only at the end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Standing {
     /// It may be older than its replica.
@@ -46,7 +50,7 @@ pub(crate) enum Standing {
     Named,
 }
 
-/// The facts about a replica that its start knows.
+/// What a starting replica tells [`Ownership::bind`].
 #[derive(Debug)]
 pub(crate) struct Binding {
     pub(crate) replica: Identity,
@@ -61,11 +65,11 @@ pub(crate) struct Binding {
 
 #[derive(Debug, Default)]
 struct Facts {
-    /// Whether the records name their owner. Those that were begun in the format without an owner do not.
+    /// Whether the records name their owner. Records that were created in format 1 do not.
     is_stored: bool,
     /// The owner that the records named when they were read.
     found: Option<Owner>,
-    /// Their position then.
+    /// The last applied entry in the records when they were read.
     found_at: LogId,
     /// The owner for the next transaction.
     current: Option<Owner>,
@@ -96,7 +100,7 @@ impl Ownership {
         }))
     }
 
-    /// Notes the facts that a service knows when it has opened the database.
+    /// Records what a service knows about the database that it has just opened.
     pub(crate) fn place(&self, data_directory: PathBuf, standing: Standing) {
         let mut facts = self.0.lock();
         facts.data_directory = Some(data_directory);
@@ -143,7 +147,8 @@ impl Ownership {
         self.0.lock().is_left_over
     }
 
-    /// Fails if the records name `stored`, and that is a different replica than the one which has found them empty.
+    /// Fails if `stored`, the owner that the records name now, is a different replica. That replica
+    /// has then taken the database since this one found it empty.
     pub(crate) fn check_stored(&self, stored: Option<Owner>) -> Result<(), StateMachineError> {
         match stored.zip(self.current()) {
             Some((stored, own)) if !stored.is_same_replica(own) => Err(stranger(stored, own)),
@@ -151,8 +156,9 @@ impl Ownership {
         }
     }
 
-    /// Fails unless the database may have a state of the group that was bootstrapped as `founding`. That is `None` for a state from
-    /// before the group's first election, which is not enough to replace a database that is left over.
+    /// Fails if the database belongs to a group with a different bootstrap ID than `founding`.
+    /// `founding` is `None` before the group's first election. That proves nothing, so the database
+    /// of an earlier replica then fails the check.
     pub(crate) fn check(&self, founding: Option<FoundingId>) -> Result<(), StateMachineError> {
         let facts = self.0.lock();
         let Some(found) = facts.found else {
@@ -193,7 +199,7 @@ impl Ownership {
         }
     }
 
-    /// A snapshot has replaced the state and the records.
+    /// Records that a snapshot has replaced the state and the records.
     pub(crate) fn note_replaced(&self) {
         let mut facts = self.0.lock();
         facts.found = None;

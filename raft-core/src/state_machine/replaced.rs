@@ -1,8 +1,9 @@
 //! Keeps a copy of a database that lacks its group's records, before a snapshot replaces it (rule 409).
 //!
-//! Such a database is usually empty, or an old copy of the group's data. But it may have the only copy of some rows, and neither
-//! its size nor anything else tells that. So its copy stays until an operator deletes it. Only the copies of a database that began
-//! with its replica go with that replica (rule 446).
+//! Such a database is usually empty, or an old copy of the group's data. But it may have the only
+//! copy of some rows, and neither its size nor anything else tells that. So its copy stays until an
+//! operator deletes it. The exception is a database that was created with its replica: its copies
+//! are deleted with the replica (rule 446).
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, ErrorKind, Write};
@@ -15,7 +16,7 @@ use crate::id::{GroupId, LogIndex};
 use crate::store::{create_directory, publish, sync_directory};
 use crate::units::ByteSize;
 
-/// The place for the copy of one replica's database.
+/// Where the copy of one replica's database goes.
 #[derive(Debug)]
 pub(super) struct DatabaseCopy {
     pub(super) data_directory: PathBuf,
@@ -23,7 +24,8 @@ pub(super) struct DatabaseCopy {
     pub(super) is_hosted: bool,
     /// Whether the database began with its replica.
     pub(super) is_new: bool,
-    /// Whether the replica's directory has no data. The database may be an old one elsewhere, so its copy lasts.
+    /// Whether the replica's directory has no data. The database may be an old one elsewhere, so
+    /// its copy outlives the replica.
     pub(super) is_blank: bool,
 }
 

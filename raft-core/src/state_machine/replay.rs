@@ -1,4 +1,5 @@
-//! The way in which a subscription learns which commands a machine with sessions has applied.
+//! Lets a subscription filter out retried commands, without depending on the session layer.
+//! `sessions/replay.rs` implements it.
 
 use std::fmt;
 use std::io::Read;
@@ -10,10 +11,10 @@ use crate::id::LogIndex;
 
 /// Repeats the decisions of the session layer, without a state machine.
 pub(crate) trait Replay: fmt::Debug + Send + Sync {
-    /// Takes the next entry of the log. Returns the command that the machine has got for it, if any.
+    /// Takes the next entry of the log. Returns its command if the machine has applied it.
     fn take(&mut self, entry: &Entry) -> Result<Option<Bytes>, String>;
 
-    /// The command that the machine has got for an entry which is known to be applied.
+    /// Unwraps the machine's command from an entry that is known to have been applied.
     fn command_in(&self, entry: &Entry) -> Option<Bytes>;
 }
 

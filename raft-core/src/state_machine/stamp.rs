@@ -1,4 +1,6 @@
-//! Stamps: values that the proposing node adds to a command for its machine, such as the date and a random seed.
+//! Makes the date, random numbers and the like deterministic. The proposing node adds such values
+//! to a command as a *stamp*, and every replica uses those. A *preparation* is an entry without a
+//! command that the machine needs first, such as a schema migration.
 //!
 //! A stamp surrounds the whole payload. So sessions, subscriptions and shapes see the command without it, and the repetitions
 //! of a command may have different stamps. The header continues the kinds of `sessions/request.rs`:
@@ -25,7 +27,8 @@ use crate::id::LogId;
 use crate::machine_error::StateMachineError;
 use crate::time::Timestamp;
 
-/// A stamp raises the version of its command by its format times this, so a leader accepts it only if every member knows the format.
+/// A stamp adds its format times this number to its command's version. So a leader accepts it only
+/// if every member knows the format.
 pub const STAMP_VERSION: u16 = 30_000;
 
 /// The start of each payload that the library has wrapped.
@@ -33,7 +36,8 @@ pub(crate) const MAGIC: &[u8; 8] = &[0xf9, 0xca, 0xdd, 0x19, 0x41, 0x3a, 0x15, 0
 const STAMPED: [u8; 2] = [2, 7];
 const PREPARATION: [u8; 2] = [2, 8];
 
-/// The part of a machine that its node asks before it proposes a command. No method may block.
+/// Provides a machine's stamps and preparations. The node calls it before it proposes a command. No
+/// method may block.
 pub trait Stamper: Any + Send + Sync {
     /// The stamp for one proposal, in format 1.
     ///
@@ -48,7 +52,8 @@ pub trait Stamper: Any + Send + Sync {
     /// has applied that entry.
     fn next_preparation(&self) -> NextPreparation<'_>;
 
-    /// Whether commands may do without stamps and preparations while a member does not know them.
+    /// Whether commands may be proposed without stamps and preparations while some member is too
+    /// old for them.
     fn is_optional(&self) -> bool;
 
     /// The format that the node tries first. It uses an earlier one while a member does not know this one.
@@ -69,8 +74,9 @@ pub trait Stamper: Any + Send + Sync {
         self.next_preparation()
     }
 
-    /// The reason why `payload` must not be proposed, because it needs a preparation that has failed. In the log it would get a
-    /// response, which its session would keep.
+    /// The reason to reject `payload` before it is proposed, if it needs a preparation that has
+    /// failed. If it were in the log, its session would keep the error as its response, also for
+    /// retries.
     fn objection(&self, _payload: &[u8]) -> Option<String> {
         None
     }
@@ -98,7 +104,7 @@ pub(crate) struct Stamping {
     pub(crate) stamper: Arc<dyn Stamper>,
     /// Held while preparations are proposed, so that concurrent commands do not repeat them.
     pub(crate) turn: tokio::sync::Mutex<()>,
-    /// The first time that a stamp was rejected because a member had not told its version.
+    /// When a stamp was first rejected because a member had not reported its version.
     pub(crate) silent_since: OnceLock<Timestamp>,
 }
 

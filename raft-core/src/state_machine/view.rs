@@ -1,4 +1,5 @@
-//! The frozen state that a machine gives to its node.
+//! [`SnapshotView`] splits a snapshot in two: the machine captures its state quickly, and a
+//! different thread does the slow writing.
 
 use std::fmt;
 use std::io::Write;
@@ -12,7 +13,8 @@ use crate::checkpoint::{Checkpoint, ScratchDirectory};
 use crate::machine_error::StateMachineError;
 use crate::snapshot::{ContentDigest, Digesting};
 
-/// A frozen state. It can be written once, on any thread.
+/// A point-in-time view of a machine's state. The node writes it out once, on any thread, while the
+/// machine applies further commands.
 #[doc(alias("FSMSnapshot", "RaftSnapshotBuilder"))]
 pub struct SnapshotView {
     /// The writers of the bytes before the machine's own, in order.
@@ -33,7 +35,8 @@ pub(crate) enum Body {
 type WriteOnce = Box<dyn FnOnce(&mut dyn Write) -> Result<(), StateMachineError> + Send>;
 
 impl SnapshotView {
-    /// A view that the function `write` writes out. If its writer fails, the view fails, even if `write` ignores the error.
+    /// Creates a view from a function that writes the state. If the writer fails, the view fails,
+    /// even if `write` ignores the error.
     pub fn new<F>(write: F) -> Self
     where
         F: FnOnce(&mut dyn Write) -> Result<(), StateMachineError> + Send + 'static,
@@ -50,8 +53,8 @@ impl SnapshotView {
     /// A view for a database that can only export to a file. `export` runs on the thread that writes the view, and creates
     /// the file at the given path from a state that is frozen already. The library streams the file, and removes it.
     ///
-    /// `bytes` is the file's expected size. If the file and the snapshot together would take `disk_reserve`, the snapshot
-    /// fails before `export` is called.
+    /// `bytes` is the file's expected size. If the file and the snapshot together would leave less
+    /// free space than `disk_reserve`, the snapshot fails before `export` is called.
     pub fn through_file<F>(directory: &ScratchDirectory, bytes: u64, export: F) -> Self
     where
         F: FnOnce(&Path) -> Result<(), StateMachineError> + Send + 'static,
@@ -66,7 +69,7 @@ impl SnapshotView {
         view
     }
 
-    /// Takes the place of a view if the machine cannot make one now, for instance during a bulk load.
+    /// Declines to take a snapshot now, for instance during a bulk load.
     ///
     /// The node continues, and treats it as a snapshot that could not be written: it reports `reason`, keeps its
     /// log, and [asks again](crate::node::Status::snapshot_failure) later. A backup that waits for this snapshot fails.
@@ -74,13 +77,16 @@ impl SnapshotView {
         Self::of(Body::Declined(reason.to_string()))
     }
 
-    /// The answer to [`snapshot_for_purge`](super::StateMachine::snapshot_for_purge) of a machine whose state
-    /// **survives a power loss**, through its [last applied entry](super::StateMachine::last_applied). The node stores
-    /// only that position, and purges its log behind it.
+    /// Lets the node purge its log without copying the state. The node stores only the machine's
+    /// position, as a *placeholder* for a snapshot.
     ///
-    /// That entry must be the one that [`advance_to`](super::StateMachine::advance_to) has just named. Otherwise the
-    /// node takes a whole snapshot. If the machine later starts with an earlier state than the log can continue, the
-    /// node reports corruption.
+    /// Return it from [`snapshot_for_purge`](super::StateMachine::snapshot_for_purge), and only if
+    /// the machine's state **survives a power loss** up to its [last applied
+    /// entry](super::StateMachine::last_applied).
+    ///
+    /// That entry must be the one that [`advance_to`](super::StateMachine::advance_to) has just
+    /// named. Otherwise the node takes a whole snapshot. If the machine later starts with a state
+    /// so old that the log lacks the entries after it, the node reports corruption.
     ///
     /// The node calls `snapshot` only for a member that needs purged entries, for a backup, and for `Node::snapshot`. So **the database
     /// is the node's only copy of the state**, which has these consequences:
@@ -96,8 +102,9 @@ impl SnapshotView {
         Self::of(Body::Placeholder(None))
     }
 
-    /// The same view, which is stored only if `check` succeeds. So a corrupt state reaches no backup and no other
-    /// member. `check` runs first, on the thread that writes the view, and must not change the files of a checkpoint.
+    /// Adds an integrity check: the view is stored only if `check` succeeds, so that a corrupt
+    /// state reaches no backup and no other member. `check` runs first, on the thread that writes
+    /// the view, and must not change the files of a checkpoint.
     ///
     /// Return [`StateMachineError::corrupt`] to have the node repaired. After any other error the node continues
     /// without this snapshot.
@@ -131,7 +138,7 @@ impl SnapshotView {
         }
     }
 
-    /// The same view, after the bytes that `write` writes.
+    /// Prepends the bytes that `write` writes.
     pub(crate) fn after<F>(mut self, write: F) -> Self
     where
         F: FnOnce(&mut dyn Write) -> Result<(), StateMachineError> + Send + 'static,
@@ -140,7 +147,7 @@ impl SnapshotView {
         self
     }
 
-    /// The same placeholder, for an entry within a restore.
+    /// The same placeholder, for an entry in the middle of a restore whose parts are being spooled.
     pub(crate) fn within(mut self, spooled: Spooled) -> Self {
         self.body = Body::Placeholder(Some(spooled));
         self

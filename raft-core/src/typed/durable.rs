@@ -1,4 +1,6 @@
-//! A typed state machine that keeps its state on disk, with its position and its sessions.
+//! [`DurableStateMachine`], for a state in a database. After a crash, the node must know exactly
+//! which commands the database contains. So the library hands the machine its applied index and its
+//! sessions as opaque records, which the machine commits with the state.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -35,9 +37,10 @@ use crate::state_machine::{
 /// transactions. A database within the node's process needs no fsync: it loses transactions only in a crash of the node, which
 /// applies their commands again at its next start.
 ///
-/// A batch has one record for the position, and one for each session or named request that it changes or ends. A session's record
-/// holds the responses that its client has not acknowledged. The library reads all records at each start. From then on it keeps
-/// the sessions in memory too, and adds them to snapshots.
+/// A batch has one record for the applied index, and one for each session or named request that it
+/// changes or ends. A session's record holds the responses that its client has not acknowledged.
+/// The library reads all records at each start. From then on it keeps the sessions in memory too,
+/// and adds them to snapshots.
 ///
 /// [`StateMachine`] has the rules for determinism. One thread at a time calls the machine, and every call may
 /// block. [`Durable::open`] prepares the machine for a node. `examples/state-on-disk.md` has a complete service.
@@ -110,19 +113,24 @@ use crate::state_machine::{
 ///
 /// # An existing database
 ///
-/// A database without records may have rows already. So a new replica never replays the log from its start: it waits for a snapshot
-/// of its leader, which replaces its database. A copy of that database is first made durable in the folder `replaced` of the data
-/// directory, and the node stops if that fails. So [`snapshot`](Self::snapshot) must work on a database without records. Stores
-/// that keep their snapshots in memory, or in a [`SnapshotStore`](crate::store::SnapshotStore) of your own, have no such folder.
+/// A database without the library's records may already have rows, so replaying the log into it
+/// could give a different state. Instead, a new replica waits for a snapshot from its leader, which
+/// replaces its database. The node first saves a durable copy of that database in the folder
+/// `replaced` of the data directory, and stops if that fails. So [`snapshot`](Self::snapshot) must
+/// work on a database without records. Stores that keep their snapshots in memory, or in a
+/// [`SnapshotStore`](crate::store::SnapshotStore) of your own, have no such folder.
 ///
-/// A new group begins with the database of its initial voters. It does not begin if their [digests](Self::digest_view) differ, or
-/// without digests the sizes of their snapshots. Calls wait meanwhile, and the leader logs the reason. Copy the right database to the
-/// other nodes, or restart its node with an initial membership that names it alone. If all voters decline their snapshots and have
-/// no digest, nothing can be compared, and each keeps its database.
+/// A new group starts from the database of its initial voters, which must all have the same data.
+/// The group does not start if their [digests](Self::digest_view) differ or, without digests, the
+/// sizes of their snapshots. Calls wait meanwhile, and the leader logs the reason. Copy the right
+/// database to the other nodes, or restart its node with an initial membership that names only that
+/// node. If all voters decline their snapshots and have no digest, nothing can be compared, and
+/// each keeps its database.
 ///
-/// The records name their cluster, group and node. A replica replaces the database that an earlier replica of its node and group
-/// has left. It stops at any other, and changes nothing in it. It also stops if a different replica takes its new database first, as
-/// when several nodes are given one address.
+/// The records name the cluster, group and node that own the database. If an earlier replica of the
+/// same node and group has left the database behind, the new replica replaces it. If it has any
+/// other owner, the replica stops and changes nothing. It also stops if a different replica writes
+/// to its new database first, as when several nodes are given the same database address.
 #[doc(alias("IOnDiskStateMachine", "BatchingFSM", "persistent"))]
 pub trait DurableStateMachine: Sized + Send + 'static {
     /// The type of the commands. An encoded command may be as large as an entry.
@@ -140,8 +148,8 @@ pub trait DurableStateMachine: Sized + Send + 'static {
     /// Begins a transaction, [runs](Batch::run) the commands in it, writes the records that this returns, and
     /// commits. A batch may have no commands, and still changes records.
     ///
-    /// Replicas cut the log into different batches. So each command must see the effects of the earlier ones in
-    /// its batch, and a command that is rejected must not undo them.
+    /// Replicas split the log into different batches. So each command must see the effects of the
+    /// earlier ones in its batch, and a command that is rejected must not undo them.
     ///
     /// # Errors
     /// Any error stops the node, and must leave the transaction uncommitted. Return one if the disk fails. If a
@@ -185,9 +193,9 @@ pub trait DurableStateMachine: Sized + Send + 'static {
         None
     }
 
-    /// Replaces the whole state by a snapshot, and all records by `records`, atomically. Records that the
-    /// snapshot contains must go too. `snapshot` names the entry from which the state continues; `records` has
-    /// that position already.
+    /// Replaces the whole state by a snapshot, and all records by `records`, atomically. If the
+    /// snapshot itself contains records, delete those too. `snapshot` names the entry from which
+    /// the state continues; `records` has that position already.
     ///
     /// # Errors
     /// Any error stops the node, and must leave the former state and records.
@@ -233,7 +241,8 @@ pub struct Batch<'a, M: DurableStateMachine> {
     finish: &'a mut dyn FnMut(Vec<Bytes>) -> Result<Records, StateMachineError>,
 }
 
-/// Turns a [`DurableStateMachine`] into a [`StateMachine`]. It exists only in [`Sessions`].
+/// Turns a [`DurableStateMachine`] into a [`StateMachine`]. [`Durable::open`] returns it wrapped in
+/// [`Sessions`].
 #[derive(Debug)]
 pub struct Durable<M> {
     machine: M,
@@ -241,7 +250,7 @@ pub struct Durable<M> {
     applied: Option<LogId>,
     /// `None` if the machine begins empty.
     ownership: Option<Arc<Ownership>>,
-    /// Those of the next batch.
+    /// The stamps of the next batch.
     stamps: Stamps,
     /// The owner in the records is checked before each use of the database, until this many more batches of commands are applied.
     checked_batches: u8,
@@ -252,8 +261,8 @@ pub struct Durable<M> {
 const CHECKED_BATCHES: u8 = 4;
 
 impl<M: DurableStateMachine> Batch<'_, M> {
-    /// Calls `apply` for each command. Returns the records to write in the same transaction: the position, and
-    /// those of the sessions that have changed.
+    /// Calls `apply` for each command. Returns the records to write in the same transaction: the
+    /// applied index, and those of the sessions that have changed.
     ///
     /// # Errors
     /// The first error of `apply`. Do not commit, and return the error.

@@ -120,8 +120,8 @@ use crate::state_machine::{
 };
 use crate::time::ClusterTime;
 
-/// A deterministic machine with commands and responses of its own types. [`StateMachine`] has the contract;
-/// what it says of bytes holds here for values.
+/// A deterministic machine with commands and responses of its own types. The contract of
+/// [`StateMachine`] applies, above all its rules for determinism.
 pub trait TypedStateMachine: Send + 'static {
     /// The type of the commands.
     type Command: Serialize + DeserializeOwned;
@@ -138,8 +138,7 @@ pub trait TypedStateMachine: Send + 'static {
         0
     }
 
-    /// Applies one command. It cannot fail: if the command makes no sense to the machine, say so in the
-    /// response.
+    /// Applies one command. It cannot fail: if the command is invalid, say so in the response.
     fn apply(&mut self, at: EntryMeta, command: Self::Command) -> Self::Response;
 
     /// A frozen view of the state; see [`StateMachine::snapshot`].
@@ -205,7 +204,7 @@ pub trait TypedStateMachine: Send + 'static {
     }
 }
 
-/// The entry of a command: the same on every replica.
+/// The log entry that carries a command. It is the same on every replica, so `apply` may use it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryMeta {
     /// Term and index.
@@ -247,7 +246,8 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
         self.0.backup_kind()
     }
 
-    /// Checks only whether there are sessions, which need a machine in `Sessions`.
+    /// Rejects a snapshot with sessions, which needs a machine in `Sessions`, and then runs the
+    /// wrapped machine's check.
     fn restore_check(&self) -> Option<RestoreCheck> {
         let machine = self.0.restore_check();
         let convert_backup = machine

@@ -40,16 +40,17 @@ pub trait TypedCommands: StateMachine {
     }
 }
 
-/// A node whose state machine is an `S`. Everything but proposing is [`Node`]'s own.
+/// A [`Node`] that proposes typed commands to its state machine `S`. It dereferences to [`Node`]
+/// for everything else.
 ///
-/// It comes from a builder of its own, so that `S` is the machine that the node really has. Another one
-/// would find commands in the log that it cannot read, on every member.
+/// Only [`TypedNode::builder`] and [`TypedNode::builder_boxed`] create one, which guarantees that
+/// the node really runs an `S`. Otherwise it could commit commands that no member can decode.
 pub struct TypedNode<S> {
     node: Node,
     machine: PhantomData<fn() -> S>,
 }
 
-/// The reason why there is no typed response. See [`TypedError::outcome`].
+/// The error of a typed command. [`TypedError::outcome`] says whether a retry is safe.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TypedError {
@@ -59,7 +60,7 @@ pub enum TypedError {
     /// The node rejected the command, or does not know its outcome.
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    /// The session has no response.
+    /// The command failed in its session, or as a named request.
     #[error(transparent)]
     Session(#[from] SessionError),
     /// The command was applied, and the state machine could not encode its response. A retry gets the same error.

@@ -16,7 +16,8 @@ use crate::sessions::{SessionId, SessionRecord};
 use crate::state_machine::StateMachineError;
 use crate::state_machine::ownership::Owner;
 
-/// Changes of the library's records, for a [`DurableStateMachine`](super::DurableStateMachine) to write.
+/// Changes to the library's records, which a [`DurableStateMachine`](super::DurableStateMachine)
+/// must write in the same transaction as its state. Iterate over it to get them.
 ///
 /// Each item is a key, which is below 2^63, and its new value. `None` deletes the record. No key occurs twice.
 #[derive(Debug)]

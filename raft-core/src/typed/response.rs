@@ -1,4 +1,5 @@
-//! Encodes the responses of typed machines (rule 311).
+//! Encodes the responses of typed machines. The command is already applied by then, so a response
+//! that cannot be encoded must fail only its request, and not the replica (rule 311).
 
 use bytes::Bytes;
 use serde::Serialize;

@@ -11,16 +11,17 @@ use crate::node::Node;
 use crate::sessions::named_call::execute_at_node;
 use crate::sessions::{Proposer, SessionClient, SessionError, SessionLimits, Sessions};
 
-/// An open session with a state machine `S`, which is in [`Sessions`]. Apart from executing commands it
-/// behaves like a [`SessionClient`].
+/// An open session that executes typed commands on a state machine `S` in [`Sessions`]. For
+/// everything else it dereferences to [`SessionClient`].
 pub struct TypedSession<S, P = Node> {
     client: SessionClient<P>,
     machine: PhantomData<fn() -> S>,
 }
 
 impl<S: TypedCommands> TypedNode<Sessions<S>> {
-    /// Has a command applied exactly once under a name, and returns the machine's response. It works on any member, and retries through
-    /// elections for at most `within`, or a day.
+    /// Applies a command exactly once under a name, and returns the machine's response. It works on
+    /// any member, and retries through elections for at most `within`, but never for more than a
+    /// day.
     ///
     /// `name` is an idempotency key that the client chooses, such as a UUID. For the default
     /// [lifetime](crate::sessions::NamedLimits::lifetime) of ten minutes, a repetition at any member gets the first response, unless that
@@ -67,7 +68,7 @@ impl<S: TypedCommands, P: Proposer> TypedSession<S, P> {
         }
     }
 
-    /// Has a command applied exactly once, and returns the machine's response. See
+    /// Applies a command exactly once, and returns the machine's response. See
     /// [`SessionClient::execute`].
     ///
     /// # Errors

@@ -9,9 +9,10 @@ use crate::state_machine::StateMachineError;
 /// [`AsyncDurableStateMachine`](crate::AsyncDurableStateMachine) a [`DurableStateMachine`](crate::DurableStateMachine). It stores
 /// nothing of its own, so a program can change between the blocking trait and the async one in a rolling upgrade.
 ///
-/// **Thread.** The machine's futures are polled one at a time, on the thread that applies the replica's commands. They need not be
-/// `Send`, and may block. Their timers, sockets and spawned tasks belong to your Tokio runtime, which may be single-threaded. Such
-/// a runtime works only while it is within `block_on`, as it is during `#[tokio::main]`.
+/// **Thread.** The machine's futures are polled one at a time, on the thread that applies the
+/// replica's commands. They need not be `Send`, and may block. Their timers, sockets and spawned
+/// tasks belong to your Tokio runtime, which may be single-threaded. A single-threaded runtime
+/// makes progress only while it is within `block_on`, as it is during `#[tokio::main]`.
 ///
 /// **Waiting.** A long wait delays only this replica's commands and reads: heartbeats and the other groups of a host continue.
 /// Each waiting replica occupies one of the host's [threads](crate::host#threads), so the other groups are delayed if hundreds wait at once.

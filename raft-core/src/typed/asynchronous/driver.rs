@@ -1,10 +1,14 @@
 //! Polls a machine's futures on the calling thread, and notices the end of their runtime (rule 394).
 //!
-//! Tokio does not announce a shutdown. It first stops accepting tasks, then drops those that it has, and then lets its timers
-//! panic and its sockets fail. So the drop of a task is the sign.
+//! Tokio does not announce a shutdown. It first stops accepting tasks, then drops those that it
+//! has, and then lets its timers panic and its sockets fail. A replica must not take such a failure
+//! for the result of a command. So the driver spawns a task of its own, and takes its drop as the
+//! sign of a shutdown.
 //!
-//! The runtime may drop a task that the machine awaits before any other. So a probe precedes each poll that follows a wait. The
-//! waker sends it, because that usually runs within the runtime, where a new task wakes no thread.
+//! The runtime may drop a task that the machine awaits before it drops the driver's. So after each
+//! wait, the driver first spawns a *probe*: an empty task, which a runtime that is shutting down
+//! drops at once. The waker spawns it, because wakers usually run within the runtime, where a new
+//! task wakes no thread.
 
 use std::future::{pending, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -61,7 +65,8 @@ struct ProbingWaker {
     thread: Waker,
 }
 
-/// Sets the end when its task is dropped, unless it was dismissed.
+/// Lives in a task, and reports the runtime's end if that task is dropped before it calls
+/// `dismiss`.
 struct Witness(Option<Arc<SetOnce<()>>>);
 
 /// Bounds the tasks in the queue of a single-threaded runtime that nobody drives.

@@ -159,7 +159,8 @@ impl<M: AsyncStateMachine> TypedStateMachine for Async<M> {
         M::version_of(command)
     }
 
-    /// Only a wrapper of yours calls this. It cannot return an error, so it panics if the runtime is shut down.
+    /// Only a user's wrapper around `Async` calls this. It cannot return an error, so it panics if
+    /// the runtime is shut down.
     fn apply(&mut self, at: EntryMeta, command: M::Command) -> M::Response {
         self.run_mut(async |machine| machine.apply(at, command).await)
             .expect("the runtime of a wrapped machine outlives its node")
