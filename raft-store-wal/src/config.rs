@@ -9,15 +9,16 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct WalConfig {
-    /// The approximate size of a segment file. The space of purged entries is reclaimed one file at a
-    /// time, and opening the store reads one file at a time into memory. A file into which idle entries were copied
-    /// can be six times as large. Default: 16 MiB.
+    /// The approximate size of a segment file. The space of purged entries is reclaimed one file at
+    /// a time, and opening the store reads one file at a time into memory. A file can grow to six
+    /// times this size when the entries of an idle log are copied into it. Default: 16 MiB.
     pub segment: ByteSize,
-    /// The largest number of purged files that are kept for recycling. A recycled file needs half the writes of a new one.
-    /// A file is created only if none is kept, so the log takes at most two segments more than it has needed before.
-    /// Default: 32, which holds the entries between two snapshots with the default settings of a node.
+    /// The maximum number of purged segment files that are kept for reuse. A reused file needs half
+    /// the disk writes of a new one. A file is created only if no spare one is left, so the log
+    /// takes at most two segments more than its peak. Default: 32, which holds the entries between
+    /// two snapshots with a node's default settings.
     ///
-    /// On Linux a purge or an opening keeps only one file if the disk has room for fewer than 64 segments.
+    /// On Linux, if the disk has room for fewer than 64 segments, only one spare file is kept.
     pub spare_segments: NonZeroUsize,
 }
 

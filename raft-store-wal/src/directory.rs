@@ -1,4 +1,5 @@
-//! The log's place in a node's data directory.
+//! Connects the WAL to the common rules for a data directory: names its files, creates it, and
+//! opens it.
 
 use std::collections::hash_map::RandomState;
 use std::fs;
@@ -18,7 +19,8 @@ use crate::wal::Wal;
 use crate::writer;
 use crate::writer::synced_file::sync_and_evict;
 
-/// In a shared log, the directories of further groups' snapshots have names that begin with this.
+/// The prefix of the snapshot directories of groups other than group 0. They exist only beside a
+/// log that several lone nodes have shared.
 const PREFIX: &str = "snapshots-";
 
 pub(crate) struct Segments;
@@ -68,8 +70,9 @@ pub(crate) fn snapshots_of(directory: &Path, group: GroupId) -> PathBuf {
 
 /// Makes sure that the replay reads only durable commits.
 ///
-/// The last commit may be only in the system's cache, because its process was killed before the sync, or the sync has
-/// failed. It cannot be written again to be sure: it may as well be acknowledged, and a torn write would destroy it.
+/// The last commit may exist only in the page cache, because its process was killed before the
+/// fsync, or the fsync failed. Rewriting it is not safe: it may have been acknowledged, and a torn
+/// write would destroy it.
 pub(crate) fn settle_newest_segment(log: &Path) -> Result<(), StoreError> {
     let Some(newest) = segment::list(log)?.pop() else {
         return Ok(()); // The replay reports it.

@@ -1,4 +1,5 @@
-//! The engine on which the log store and the stable store of a lone node run.
+//! Presents a lone node's WAL as an [`Engine`], on which `raft-storage-common` builds the log store
+//! and the stable store.
 
 use std::ops::Range;
 use std::sync::{Arc, Weak};
@@ -20,7 +21,8 @@ use crate::writer::draft::Draft;
 #[derive(Debug)]
 pub(crate) struct Group {
     wal: Arc<Wal>,
-    /// The outline that the opening has made. Empty once it was taken, or the log has changed.
+    /// The outline computed when the log was opened. Empty once it was taken, or the log has
+    /// changed.
     outline: Mutex<LogOutline>,
 }
 

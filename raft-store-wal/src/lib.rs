@@ -1,15 +1,20 @@
-//! [`LogStore`](raft_core::store::LogStore) and [`StableStore`](raft_core::store::StableStore) of raft-core
-//! on a write-ahead log (WAL): pure Rust, and one fsync for each commit.
+//! A Raft store on a write-ahead log (WAL), in pure Rust, with one fsync for each commit. It
+//! implements raft-core's [`LogStore`](raft_core::store::LogStore) and
+//! [`StableStore`](raft_core::store::StableStore).
 //!
 //! ```no_run
 //! let stores = raft_store_wal::open("data/node-1")?;
 //! # Ok::<(), raft_core::store::StoreError>(())
 //! ```
 //!
-//! [`open_host`] opens the store of a [`Host`](raft_core::host::Host): one log for many groups, with group commit.
-//! Every opening verifies the whole log; if it is corrupt,
-//! [`rebuild`] puts new stores in its place. On Linux even a new log takes 33 MiB of disk space, so that it can go on when the
-//! disk is full.
+//! Use [`open`] for a node with one group, or [`open_with`] to pass a [`WalConfig`]. Use
+//! [`open_host`] for a [`Host`](raft_core::host::Host), whose groups share one log with group
+//! commit. Opening verifies the whole log. If it is corrupt, [`rebuild`] and
+//! [`open_host_or_rebuild`] replace it, and the node gets its data back from its peers.
+//! [`open_read_only`] and [`open_host_read_only`] are for offline tools.
+//!
+//! On Linux even a new log takes 33 MiB of disk space, so that it can continue when the disk is
+//! full.
 //!
 //! `docs/internals/wal.md` describes the files and their format, the state
 //! after each crash, and the assumptions about the medium.

@@ -1,4 +1,4 @@
-//! Opens a directory for reading, and leaves every byte as it is.
+//! Opens a lone node's directory for offline tools, without changing any byte.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -15,10 +15,10 @@ use crate::state::replay::replay;
 use crate::state::{FIRST_GROUP, GroupLog};
 use crate::wal::{check, mark_of};
 
-/// Opens the stores in `directory` for reading. No node may have them open, or can open them before the
-/// value is dropped. Several readers may open them at once.
+/// Opens the stores in `directory` for reading. The node must be stopped, and cannot start until
+/// the value is dropped. Several readers may open the stores at once.
 ///
-/// Verifies the whole log, like every opening, and shows what a start would find.
+/// Verifies the whole log, and shows what the node would find when it starts.
 ///
 /// # Errors
 /// [`StoreError::InUse`] if a node has the directory open, [`StoreError::Damaged`] if a file in it has

@@ -1,4 +1,7 @@
-//! Reads entries while another thread writes to the log.
+//! Reads a lone node's entries while another thread writes to the log.
+//!
+//! A reader takes no lock. It looks up the entry in a published copy of the index, verifies the
+//! frames that it reads, and retries if the log was truncated meanwhile.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read, Seek, SeekFrom};

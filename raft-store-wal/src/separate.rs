@@ -1,4 +1,4 @@
-//! Takes apart a shared log that no host can adopt.
+//! Splits a log that several lone nodes have shared, if no single host can adopt it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,12 +23,14 @@ use crate::state::replay::replay;
 
 /// Copies the stores with the number `key` from the shared log in `directory` to `to`, where a lone node can start on them.
 ///
-/// It is for a log that [`open_host`](crate::open_host) rejects, because its stores belong to different nodes or clusters, or two
-/// to the same group. The copy is durable and verified on return, and `directory` is unchanged. Make one copy of each: two would let a
-/// node vote twice in a term. After a crash, repeat the call.
+/// Use this for a log that [`open_host`](crate::open_host) rejects, because its stores belong to
+/// different nodes or clusters, or two belong to the same group. On return the copy is durable and
+/// verified, and `directory` is unchanged. Copy each key only once: two copies would let a node
+/// vote twice in a term. After a crash, repeat the call.
 ///
 /// # Errors
-/// [`MigrateError`]. It has [`StoreError::Misuse`] for a log that can be opened, because its node could then run twice.
+/// [`MigrateError`]. It contains [`StoreError::Misuse`] if a host can open the log, because the
+/// node could then run twice.
 pub fn separate(
     directory: impl AsRef<Path>,
     key: GroupId,
@@ -100,7 +102,8 @@ fn read_only() -> StoreError {
     }
 }
 
-/// The source's records in memory. The marker that retires a source need not last, because no node starts on this one.
+/// The source's stable records, in memory. A migration writes a marker that retires its source.
+/// That marker need not be durable here, because no node can start on this log.
 struct Records(BTreeMap<StableKey, Vec<u8>>);
 
 impl StableStore for Records {

@@ -1,4 +1,7 @@
 //! The open log of a lone node, which its stores and readers share.
+//!
+//! It writes each commit, updates the in-memory state, and releases purged segments. It also copies
+//! the entries of an idle log forward, so that they do not pin old segments.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -33,8 +36,8 @@ struct Committer {
     writer: Writer,
 }
 
-/// The entries are written again if none was added for this many segments. Otherwise they would keep all the segments
-/// that votes fill.
+/// Entries are copied forward if none was appended for this many segments. Otherwise they would pin
+/// all the segments that votes fill.
 const IDLE_SEGMENTS: u64 = 4;
 /// Entries that do not fit into one segment are written again only if the segments take this many times the space that the
 /// entries need. So the copies add at most a third to the writes.
@@ -106,7 +109,7 @@ impl Wal {
         std::mem::take(&mut self.state.write().group_mut(FIRST_GROUP).outline)
     }
 
-    /// Looks at the state.
+    /// Calls `with` on the group's state.
     pub(crate) fn look<T>(&self, with: impl FnOnce(&GroupState) -> T) -> T {
         self.state.read().of(FIRST_GROUP, with)
     }
@@ -159,7 +162,7 @@ impl Wal {
         }
     }
 
-    /// Gives back the segments before the first entry.
+    /// Releases the segments before the first entry.
     fn tidy(&self, committer: &mut Committer) -> Result<(), StoreError> {
         if committer.writer.has_begun() {
             self.write_idle_entries_again(committer)?;

@@ -1,4 +1,9 @@
-//! A database whose keys begin with a group's key. It serves a lone node, or all groups of a host.
+//! The interface to an ordered key-value database, such as redb or RocksDB.
+//!
+//! One database holds the data of a lone node (a node that runs a single group), or of all groups
+//! of a host. Each group's entries and records are stored under a *key*, which is usually the
+//! group's ID. A backend implements [`KeyedDatabase`], and this crate builds both kinds of store on
+//! it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +16,8 @@ use raft_core::store::{LogBounds, StoreError, SyncMark, WriteBuffer};
 
 use crate::engine::{Engine, StableUpdate};
 
-/// The key of a lone node's data, whatever its group is. Its records exist in every database.
+/// The key under which a lone node stores its data, whatever its group ID. Every database has the
+/// records of this key.
 pub const LONE_KEY: GroupId = GroupId::new(0);
 
 /// Small values with their checksums, by name. See [`records`].
@@ -20,7 +26,7 @@ pub type Records = BTreeMap<String, Vec<u8>>;
 /// A range that contains the names of all records.
 pub const ALL_RECORDS: Range<&str> = "a".."{";
 
-/// The user of a database.
+/// Which kind of node a database is laid out for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Layout {
@@ -31,7 +37,7 @@ pub enum Layout {
 }
 
 impl Layout {
-    /// The version that commits write into [`records::STORE`].
+    /// The format version that commits write into [`records::STORE`].
     pub const fn version(self) -> u32 {
         match self {
             Self::Lone => 1,
@@ -39,10 +45,10 @@ impl Layout {
         }
     }
 
-    /// The layout and the number of commits in the value of [`records::STORE`].
+    /// Decodes the value of [`records::STORE`] into the stored layout and the number of commits.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`], and [`StoreError::Format`] for a layout that this user cannot open.
+    /// [`StoreError::Damaged`], and [`StoreError::Format`] for a layout that `self` cannot open.
     pub fn decode(self, place: &str, sealed: &[u8]) -> Result<(Self, u64), StoreError> {
         match records::decode_store(place, self.version(), sealed) {
             Err(StoreError::Format { found, .. }) if self == Self::Host && found == "1" => {
@@ -66,7 +72,7 @@ pub struct Commit<'a> {
 }
 
 impl Commit<'_> {
-    /// The mark for the watermark, which follows the log of [`LONE_KEY`].
+    /// What the watermark must record after this commit. It tracks only the log of [`LONE_KEY`].
     pub fn mark(&self) -> SyncMark {
         let newest = self.logs.iter().rfind(|(key, _)| *key == LONE_KEY);
         SyncMark {
@@ -111,8 +117,9 @@ pub trait KeyedDatabase: fmt::Debug + Send + Sync + 'static {
         Ok(LogOutline::default())
     }
 
-    /// Gives the space of removed entries back to a full disk, which has `free_bytes` left. The logs have about `entry_bytes`.
-    /// Returns false if the disk has no room for that work. By default there is nothing to give back.
+    /// Returns the space of removed entries to the file system, because the disk is full.
+    /// `free_bytes` is the space left on the disk, and `entry_bytes` the approximate size of all
+    /// logs. Returns false if the disk has no room for that work. The default does nothing.
     fn shrink(&self, _entry_bytes: u64, _free_bytes: u64) -> Result<bool, StoreError> {
         Ok(true)
     }

@@ -1,4 +1,9 @@
-//! Opens and rebuilds a node's data directory.
+//! Creates, opens and rebuilds a node's data directory, in the same way for every store.
+//!
+//! A node that silently starts with an empty log can vote twice in a term, and lose committed
+//! entries. So the rules here tell a new directory from one that has lost its log, and replace a
+//! corrupt store only by one that records the loss. A store supplies its file names and two
+//! functions through [`Format`].
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -21,11 +26,12 @@ pub const WATERMARK: &str = "floor";
 /// The name of the directory of snapshots.
 pub(crate) const SNAPSHOTS: &str = "snapshots";
 
-/// The files of one kind of store. A store implements the first two functions, and calls the last two.
+/// The files of one kind of store. A store implements `create` and `salvage`, and calls `prepare`
+/// and `rebuild`.
 pub trait Format: Sized {
     /// The name of the file or directory with the log and the stable records.
     const NAME: &'static str;
-    /// The word for that file or directory in errors.
+    /// What error messages call that file or directory, such as "log".
     const NOUN: &'static str;
     /// The other names that a rebuild moves aside.
     const COMPANIONS: &'static [&'static str] = &[WATERMARK];
@@ -50,7 +56,8 @@ pub trait Format: Sized {
         Ok(false)
     }
 
-    /// Rejects the directory of a different store. Every way to open or rebuild this one begins here, before it takes the lock.
+    /// Rejects a directory that belongs to a different kind of store. Every open and every rebuild
+    /// calls this first, before it takes the lock.
     ///
     /// # Errors
     /// [`StoreError::Misuse`], [`StoreError::Io`].
@@ -197,7 +204,7 @@ pub fn is_of_host(directory: &Path) -> Result<bool, StoreError> {
     exists(&host)
 }
 
-/// Keeps a host out of its directory while a tool reads it.
+/// Takes the shared lock of a host's directory, so that no host can start while a tool reads it.
 ///
 /// # Errors
 /// As [`DirectoryLock::share`], and [`StoreError::Misuse`] if it is not the directory of a host.
@@ -233,7 +240,7 @@ pub fn reject_directory_per_group<F: Format>(directory: &Path) -> Result<(), Sto
     })
 }
 
-/// Gives a locked directory the format of a host, durably. From then on, only a host opens it.
+/// Durably marks a locked directory as a host's. From then on, a lone node cannot open it.
 ///
 /// # Errors
 /// [`StoreError::Io`].
@@ -293,7 +300,8 @@ fn reject_if_used<F: Format>(directory: &Path, paths: &Paths) -> Result<(), Stor
     ))
 }
 
-/// Whether a folder that has outlived its data directory, on a disk of its own, has the numbered folders of a host's groups.
+/// Whether a snapshot folder contains the numbered folders of a host's groups. Such a folder can be
+/// on a separate disk, and so outlive its data directory.
 fn has_snapshots_of_host(paths: &Paths) -> Result<bool, StoreError> {
     const OF_WAL: &str = "host-snapshots";
     let folders = [

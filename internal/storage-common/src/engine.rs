@@ -1,4 +1,7 @@
-//! The log store and the stable store on top of a storage engine.
+//! Builds a group's log store and stable store on a storage [`Engine`].
+//!
+//! Every store must buffer writes, keep them in order, and make the log and the vote durable with
+//! one fsync. That logic is here. An engine only commits atomically, and reads.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,11 +19,12 @@ use raft_core::store::{
     Stores, WriteBuffer, free_bytes,
 };
 
-/// Under a quota that does not show in the free space, only the released part of the reserve is free.
+/// The free space assumed while the disk reserve is in use. A quota may not show in the measured
+/// free space, and then only the released part of the reserve is available.
 const RELEASED_BYTES: u64 = 16 << 20;
 
-/// All stable records, and their encoded form. They are one value, so that none can be lost alone: a missing record was
-/// never set.
+/// All stable records of a group, and their encoded form. They are stored as one value, so that no
+/// single record can get lost: a missing record was never set.
 pub type StableUpdate = (StableRecords, Vec<u8>);
 
 /// The durable log and stable records of one group.
@@ -69,8 +73,9 @@ pub trait Engine: fmt::Debug + Send + Sync + Sized + 'static {
         Ok(LogOutline::default())
     }
 
-    /// Gives the space of purged entries back to a full disk, which has `free_bytes` left. The log has at most `entry_bytes`.
-    /// Returns false if the disk has no room for that work. By default there is nothing to give back.
+    /// Returns the space of purged entries to the file system, because the disk is full.
+    /// `free_bytes` is the space left on the disk, and the log has at most `entry_bytes`. Returns
+    /// false if the disk has no room for that work. The default does nothing.
     fn reclaim(&self, _entry_bytes: u64, _free_bytes: u64) -> Result<bool, StoreError> {
         Ok(true)
     }
@@ -81,7 +86,7 @@ pub trait Engine: fmt::Debug + Send + Sync + Sized + 'static {
     }
 }
 
-/// The stores on `engine`.
+/// Builds a group's stores on `engine`.
 ///
 /// # Errors
 /// Those of [`Engine::load`].
@@ -128,14 +133,16 @@ pub(crate) fn usable_bytes(directory: &Path) -> u64 {
     }
 }
 
-/// The stable records that this build knows, for [`raft_core::store::ReadOnlyStores`].
+/// Indexes the stable records by [`StableKey`], for [`raft_core::store::ReadOnlyStores`]. Drops
+/// records that this build does not know.
 pub fn by_key(mut records: StableRecords) -> BTreeMap<StableKey, Vec<u8>> {
     let keys = StableKey::ALL.into_iter();
     keys.filter_map(|key| Some((key, records.remove(key.name())?)))
         .collect()
 }
 
-/// The store of a reader. An idle reader does not keep its store open.
+/// Upgrades a log reader's reference to its store. The reference is weak, so that an idle reader
+/// does not keep the store open.
 ///
 /// # Errors
 /// [`StoreError::Misuse`] if the store was closed.
@@ -183,7 +190,7 @@ impl<E: Engine> Shared<E> {
     }
 }
 
-/// Keeps calls in memory until the sync, which is one commit.
+/// The [`LogStore`]. Buffers writes in memory until `sync`, which is one commit.
 #[derive(Debug)]
 struct Log<E> {
     shared: Arc<Shared<E>>,

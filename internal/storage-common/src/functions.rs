@@ -1,4 +1,5 @@
-//! The public functions that are the same in every store.
+//! A macro for the public functions that every store crate has, so that their code and docs exist
+//! once.
 
 /// Defines `open_or_rebuild` and `rebuild` beside a store's `open_with`. `$format` makes the store's
 /// [`Format`](crate::Format) from its settings, and doc comments add to the errors of `rebuild`. `Path`, `StoreError` and
@@ -24,15 +25,17 @@ macro_rules! rebuild_functions {
         /// Replaces the stores in `directory` by new ones, for `reason`, and opens them. Use this if the stores
         /// were found corrupt, here or by their node, or if their disk was lost.
         ///
-        /// The old files are moved into `damaged-1` (then `-2`, `-3`), and none is deleted. The new stores are
-        /// empty, apart from intact snapshots, and record that every former incarnation of the node is over. A node
-        /// that is started on them abstains from elections, gets the lost data from the leader, and becomes a voter
-        /// again without an operator, provided that the others form a quorum without it. It never bootstraps a group:
-        /// an initial membership is ignored. So do not call this if no other node has the data.
+        /// The old files are moved into `damaged-1` (then `-2`, `-3`), and none is deleted. The new
+        /// stores are empty, apart from intact snapshots, and record that the node has lost its
+        /// state. A node that starts on them is a new incarnation: it abstains from elections, gets
+        /// the lost data from the leader, and becomes a voter again without an operator, provided
+        /// that the others form a quorum without it. It never bootstraps a group: an initial
+        /// membership is ignored. So do not call this if no other node has the data.
         ///
         /// Stop the node first.
         ///
-        /// After a crash at any moment the next opening completes the rebuild, whichever function it calls.
+        /// If the process crashes during the rebuild, the next function that opens the directory
+        /// completes it.
         ///
         /// # Errors
         /// [`StoreError::Moved`] or [`StoreError::Unfinished`] for stores whose data was moved away, or did not

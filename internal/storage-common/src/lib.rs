@@ -1,8 +1,9 @@
 //! The code that `raft-store-wal`, `raft-store-redb`, `raft-store-rocksdb` and the `KeyValueStore` of `raft-backends` share.
 //!
-//! [`Format`] creates and salvages its files, and gets the rules for opening and
-//! rebuilding a data directory. [`Engine`] commits and reads, and gets the log store and the stable store.
-//! [`DatabaseFormat`] joins the two for a [`KeyedDatabase`], which also gets the store of a host.
+//! A store implements up to three traits. With [`Format`] it creates and salvages its files, and
+//! this crate opens and rebuilds its data directory. With [`Engine`] it commits and reads, and this
+//! crate supplies the log store and the stable store. [`DatabaseFormat`] combines both for a
+//! [`KeyedDatabase`], and adds the store of a host.
 //!
 //! Only those crates of the same version may use this one. Anything in it may change in any release. To write a store
 //! of your own, use the `KeyValueEngine` of `raft-backends`, or [`raft_core::store`].

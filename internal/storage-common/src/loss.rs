@@ -1,4 +1,8 @@
-//! The rules for a host's groups after corruption, which are the same in every store.
+//! Decides what a rebuild keeps of each group's catalog record after corruption.
+//!
+//! A host's catalog says which replicas exist and which were deleted. If commits are lost, a record
+//! may be out of date, and trusting it could revive a deleted replica. [`Loss`] grades how much may
+//! be missing. Every store applies the same rules.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -20,9 +24,11 @@ pub enum Loss {
     /// The newest state is intact.
     #[default]
     Nothing,
-    /// Single commits or records. To create a group and commit an entry in it takes several, so each group has left a trace.
+    /// Single commits or records may be missing. Creating a group and committing an entry in it
+    /// takes several commits, so every group has left a trace.
     Isolated,
-    /// Consecutive commits, in which groups may have been created, or destroyed and created again.
+    /// Consecutive commits may be missing. In them, groups may have been created, or destroyed and
+    /// created again.
     Extensive,
 }
 
@@ -53,8 +59,9 @@ impl Loss {
         }
     }
 
-    /// Creates the directory for a host's corrupt files, so that tools read it as that of a host. Notes there if groups may be
-    /// lost without a trace.
+    /// Creates the directory that receives a host's corrupt files, and marks it as a host's so that
+    /// tools can read it. After an extensive loss, it also notes there that whole groups may be
+    /// missing.
     ///
     /// # Errors
     /// [`StoreError::Io`].

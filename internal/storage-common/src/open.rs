@@ -1,4 +1,5 @@
-//! Opens a data directory with one database, for a lone node or a host.
+//! Opens a data directory that holds one database, for a lone node or a host. These are the entry
+//! points that the redb, RocksDB and key-value stores export.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,8 +19,8 @@ use crate::engine::stores_in;
 use crate::host::salvage::{CorruptHost, SalvagedDatabase};
 use crate::host::{HostDatabase, rebuild};
 
-/// A [`Format`] whose directory holds one [`KeyedDatabase`]. A store implements `open`, and one of the next two
-/// functions.
+/// A [`Format`] whose directory holds one [`KeyedDatabase`]. A store implements `open`, and either
+/// `salvage_records` or `salvage_database`.
 pub trait DatabaseFormat: Format {
     /// The open database.
     type Database: KeyedDatabase;
@@ -51,7 +52,7 @@ pub trait DatabaseFormat: Format {
         self.salvage_records(paths).map(SalvagedDatabase::new)
     }
 
-    /// Opens the directory of a host for reading, after its ordinary opening has failed with `error`.
+    /// Opens a host's corrupt directory for reading, after a normal open has failed with `error`.
     ///
     /// # Errors
     /// `error`, unless it is corruption; [`StoreError::InUse`], [`StoreError::Io`].

@@ -1,14 +1,17 @@
-//! The memory in which a commit is put together.
+//! The buffer in which a commit is assembled.
+//!
+//! Direct I/O needs whole blocks at an aligned memory address. [`Blocks`] gets that alignment from
+//! a plain `Vec`, by skipping its first bytes.
 
 use std::ops::{Deref, DerefMut};
 
 /// Files are written in whole blocks of this size, at multiples of it. It is the physical sector of most disks, and a
 /// power failure may destroy the whole sector that is being written. Many disks report a smaller one than they have.
 pub(crate) const BLOCK_BYTES: usize = 4096;
-/// A disk that accepts such blocks can fetch them from an address that is a multiple of this.
+/// The memory alignment that direct I/O needs for such blocks.
 const MEMORY_ALIGNMENT: usize = BLOCK_BYTES;
 
-/// Bytes that the disk can fetch from where they are, as long as they stay within the reserved capacity.
+/// A byte buffer that is aligned for direct I/O, as long as it stays within its reserved capacity.
 #[derive(Debug, Default)]
 pub(crate) struct Blocks {
     /// Padding, and then the bytes.
@@ -17,7 +20,7 @@ pub(crate) struct Blocks {
 }
 
 impl Blocks {
-    /// Makes room for `additional` bytes and the rest of their last block, at an address that suits the disk.
+    /// Reserves aligned room for `additional` bytes and the rest of their last block.
     pub(crate) fn reserve(&mut self, additional: usize) {
         let needed = (self.len() + additional).next_multiple_of(BLOCK_BYTES);
         if self.padding + needed <= self.memory.capacity() && self.is_aligned() {
@@ -35,19 +38,19 @@ impl Blocks {
         &mut self.memory
     }
 
-    /// Adds zeros until there are at least `length` bytes, in whole blocks. Afterwards the address suits the disk.
+    /// Pads with zeros to at least `length` bytes, in whole blocks, and aligns the buffer.
     pub(crate) fn fill_to(&mut self, length: usize) {
         let length = length.max(self.len()).next_multiple_of(BLOCK_BYTES);
         self.reserve(length - self.len());
         self.memory.resize(self.padding + length, 0);
     }
 
-    /// Fills the last block with zeros. Afterwards the address suits the disk.
+    /// Pads the last block with zeros, and aligns the buffer.
     pub(crate) fn fill_block(&mut self) {
         self.fill_to(0);
     }
 
-    /// Whether the address suits the disk.
+    /// Whether the buffer is aligned for direct I/O.
     pub(crate) fn is_aligned(&self) -> bool {
         self.as_ptr().addr().is_multiple_of(MEMORY_ALIGNMENT)
     }

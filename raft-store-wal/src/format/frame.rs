@@ -1,12 +1,13 @@
-//! Frames, in which data is written to a segment. A frame counts only if all of it is there.
+//! Frames: the checksummed units in which data is written to a segment. A frame is valid only if it
+//! is complete.
 //!
 //! ```text
 //! magic 4 | length 4 | commit 8 | salt 8 | last of its commit 4 | previous 4 | checksum of the body 4 | checksum of the header 4
 //! body: records, each: kind 4 | length 4 | group 8 | bytes
 //! ```
 //!
-//! `previous` is the header checksum of the frame before, also across segments. So a frame that is left of
-//! a torn commit never counts as part of the commit that was written over it.
+//! `previous` is the header checksum of the preceding frame, also across segments. So a leftover
+//! frame of a torn commit is never mistaken for part of the commit that overwrote it.
 //!
 //! Frames begin at multiples of 8. Numbers are little-endian.
 
@@ -64,7 +65,8 @@ pub(crate) enum Kind {
     Stable = 3,
     /// The group was removed. Has no bytes.
     Removal = 4,
-    /// In a host's log: the frame has the group's whole state. The bytes name its snapshots in the log.
+    /// In a host's log: the frame is a restatement, which repeats the group's whole state. The
+    /// bytes list the group's snapshots in the log.
     State = 5,
     /// In a host's log: the group's record in the catalog.
     Catalog = 6,
@@ -107,7 +109,7 @@ impl Header {
         })
     }
 
-    /// The size of the body of a frame that [`put`] has made, whether it is sealed or not.
+    /// The body size of a frame from [`put`], sealed or not.
     pub(crate) fn unsealed_length(frame: &[u8]) -> Option<usize> {
         Some(Fields(frame.get(LENGTH_AT..)?).u32()? as usize)
     }
@@ -183,8 +185,8 @@ pub(crate) fn put_record(
     }
 }
 
-/// The records of a body. `None` if it does not consist of complete records of known kinds. Its checksum is
-/// right, so another build has written it.
+/// The records of a body. `None` if it does not consist of complete records of known kinds. Since
+/// its checksum is valid, such a body was written by a different release.
 pub(crate) fn records(body: &[u8]) -> Option<Vec<Record<'_>>> {
     each_record(body).collect()
 }

@@ -7,9 +7,9 @@
 //! Each commit begins at a multiple of [`BLOCK_BYTES`]. Earlier [`VERSIONS`] have a smaller alignment. They are read, and
 //! never written to.
 //!
-//! A segment begins with the whole state except the entries, so earlier segments are needed only for their
-//! entries. After the last frame there may be zeros, or frames from before the file was used again, which
-//! have another salt.
+//! A lone node's segment begins with the whole state except the entries, so earlier segments are
+//! needed only for their entries. After the last frame there may be zeros, or frames from an
+//! earlier use of the file, which have a different salt.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
@@ -96,12 +96,14 @@ impl Head {
         (crc32c::crc32c(checked) == expected).then_some(checked)
     }
 
-    /// The version in the header of a later build, or in that of a host's log unless `is_host`.
+    /// The version in a segment header that this build cannot read: a later version, or a host's
+    /// unless `is_host`. `None` for a known version.
     fn unknown_version(bytes: &[u8], is_host: bool) -> Option<String> {
         let (version, rest) = bytes.strip_prefix(b"raftwal")?.split_first()?;
         let rest = rest.get(..HEAD_BYTES - MAGIC.len()).unwrap_or(rest);
-        // A later head may have any layout. But one that is intact with a known version is corrupt, and so
-        // is one whose write was cut off before the version.
+        // A later version's header may have any layout. But if the checksum matches with a known
+        // version in its place, only the version byte is corrupt. A zero means that the write was
+        // cut off before the version.
         let is_ours = |(magic, _): &(&[u8; 8], usize)| {
             magic.ends_with(&[*version]) || Self::checked(&[&magic[..], rest].concat()).is_some()
         };
@@ -176,8 +178,9 @@ impl Segment {
         self.head.frame(self.bytes.get(offset..)?)
     }
 
-    /// The body of the last intact frame from `offset` on that belongs to a commit after `commit`. If there
-    /// is one, `commit` had become durable, and a missing part before it is damage and not a torn end.
+    /// The body of the last intact frame from `offset` on that belongs to a commit after `commit`.
+    /// If there is one, `commit` was durable, so a gap before that frame is corruption and not a
+    /// torn write.
     pub(crate) fn last_frame_after(&self, offset: usize, commit: u64) -> Option<&[u8]> {
         let places = (offset..self.bytes.len()).step_by(ALIGNMENT);
         let found = places.filter_map(|at| self.frame(at));
@@ -189,13 +192,14 @@ impl Segment {
 /// The step of splitmix64 reaches every number before it repeats one.
 const SALT_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// A new salt each time, so that frames of one segment do not pass for those of the next one in the same file. The salts
-/// begin with the id of the store.
+/// The salt of the next segment. Each segment has a new one, so that old frames in a reused file
+/// are not mistaken for its own. The sequence starts from the store's ID.
 pub(crate) fn next_salt(salt: u64) -> u64 {
     salt.wrapping_add(SALT_STEP)
 }
 
-/// The id of the store whose segment `number` has these bytes, by the salt of the newest commit in them.
+/// Derives the store's ID from the salt of the newest commit in `bytes`, which are the content of
+/// segment `number`. This works even if the segment's header is corrupt.
 pub(crate) fn store_by_frames(bytes: &[u8], number: u64) -> Option<u64> {
     let starts = (0..bytes.len()).step_by(BLOCK_BYTES);
     let headers = starts.filter_map(|at| Header::parse(bytes.get(at.max(HEAD_BYTES)..)?));

@@ -1,4 +1,9 @@
-//! Turns the directory of lone nodes into that of a host. A new directory begins as one without groups.
+//! Adoption: converts a lone node's directory into a host's, so that the node can be restarted as a
+//! host with its data.
+//!
+//! The two logs have different formats, so the entries are copied. A log that several lone nodes
+//! have shared is adopted with all its groups, and a new directory is adopted as a log without
+//! groups.
 //!
 //! Nothing changes until the old log is verified and copied. Then the directory gets its new format, the snapshots move,
 //! and the new log replaces the old one. After a crash before that, the next start repeats the adoption.
@@ -96,8 +101,8 @@ pub(super) fn adopt(
     finish_replacing(paths, lock)
 }
 
-/// The key under which each group with data is in the old log. [`crate::open`] uses key zero for any group, so the identity
-/// decides. Fails for stores that no single host can run.
+/// Maps each group with data to its key in the old log. [`crate::open`] uses key 0 for any group,
+/// so the stored identity names the group. Fails for stores that one host cannot run together.
 pub(crate) fn keys_by_group(
     place: &str,
     state: &State,
@@ -145,9 +150,10 @@ pub(crate) fn keys_by_group(
     Ok(keys)
 }
 
-/// Rejects the stores of a lone node that were migrated away, or are an unfinished copy. `migrate` could not use them again.
+/// Rejects a lone node's stores that were migrated away, or are an unfinished copy. After an
+/// adoption, `migrate` could not use them any more.
 fn check_not_migrated(state: &State, keys: &BTreeMap<GroupId, GroupId>) -> Result<(), StoreError> {
-    // Beside other groups, the marker keeps only its own replica from starting.
+    // If there are other groups, the marker stops only its own replica, and the adoption proceeds.
     let (Some(key), 1) = (keys.values().next(), keys.len()) else {
         return Ok(());
     };

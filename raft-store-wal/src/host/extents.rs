@@ -1,4 +1,4 @@
-//! The places of one group's entries in a host's log.
+//! The index of one group's entries in a host's log: which frame holds which entries.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -7,8 +7,8 @@ use raft_core::id::LogIndex;
 
 use crate::state::Place;
 
-/// Ranges of entries that do not overlap, in the order of their indexes. Entries are copied forward from the beginning of a
-/// log, so the segments are in no order, and there are gaps until all segments are replayed.
+/// Disjoint ranges of entries, sorted by index. Old entries are copied to newer segments, so the
+/// segments are in no particular order. During a replay there are gaps until all segments are read.
 #[derive(Debug, Default)]
 pub(super) struct Extents {
     list: VecDeque<Extent>,
@@ -43,7 +43,7 @@ impl Extents {
         found.filter(|extent| extent.first <= index)
     }
 
-    /// Whether every entry in `range` has a place.
+    /// Whether the extents cover exactly `range`, without a gap.
     pub(super) fn cover(&self, range: &Range<LogIndex>) -> bool {
         let follow = |next, it: &Extent| (it.first == next).then_some(it.end);
         self.list.iter().try_fold(range.start, follow) == Some(range.end)
@@ -54,7 +54,7 @@ impl Extents {
         self.remove(kept.end..self.span.end) | self.remove(LogIndex::ZERO..kept.start)
     }
 
-    /// Records the place of entries. Returns whether any of them had one.
+    /// Records where these entries are. Returns whether any of them was recorded elsewhere before.
     pub(super) fn insert(&mut self, extent: Extent) -> bool {
         let replaces = self.remove(extent.first..extent.end);
         self.add(extent);

@@ -1,4 +1,7 @@
-//! Reads the durable data of a host's log. No read waits for an fsync, and no reader owns a file.
+//! Reads entries and snapshots from a host's log while commits continue.
+//!
+//! No read waits for an fsync. Readers share a small cache of open files, so idle groups hold no
+//! file descriptors. A read that races with a purge or a copy is retried.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -19,7 +22,7 @@ use crate::format::segment;
 use crate::reader::entries_in;
 use crate::state::Place;
 
-/// The segments, and the state that tells what is in them.
+/// The segment files, and the in-memory index of their content.
 #[derive(Debug)]
 pub(super) struct Files {
     pub(super) directory: PathBuf,
@@ -49,7 +52,7 @@ impl Files {
         self.state.write()
     }
 
-    /// Looks at the state of a group. That of an unknown one is empty.
+    /// Calls `with` on the state of a group. An unknown group has an empty state.
     pub(super) fn look<T>(&self, group: GroupId, with: impl FnOnce(&GroupState) -> T) -> T {
         match self.state().get(group) {
             Some(state) => with(state),
@@ -83,7 +86,8 @@ impl Files {
         }
     }
 
-    /// Rejects entries that contradict the bounds of their log. Opening the store does not read them for each group.
+    /// Rejects entries that contradict the bounds of their log. The check is here because opening
+    /// the store does not read each group's entries.
     fn fitting(
         &self,
         group: GroupId,
@@ -140,7 +144,8 @@ impl Files {
         Ok(read.into_entries())
     }
 
-    /// The records of the groups that have a record or data, or are in `others`, in the order of their ids.
+    /// The catalog: each group that has a record or data, or is in `others`, with its record.
+    /// Sorted by group ID.
     pub(super) fn catalog(&self, mut others: BTreeSet<GroupId>) -> Vec<(GroupId, Bytes)> {
         let mut groups = Vec::new();
         for (group, it) in self.state().groups() {
@@ -210,7 +215,7 @@ impl Files {
             return Ok(Arc::clone(file));
         }
         let file = Arc::new(File::open(segment::path_of(&self.directory, number))?);
-        // Elsewhere a read moves the position of its file.
+        // On other systems a read moves the file position, so readers cannot share a file.
         if cfg!(unix) {
             let mut open = self.open.lock();
             if open.len() >= OPEN_FILES_MAX {

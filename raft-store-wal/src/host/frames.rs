@@ -1,4 +1,8 @@
-//! Encodes and decodes the records of a host's log.
+//! Encodes and decodes the frames of a host's log.
+//!
+//! Each frame belongs to one group, and each commit begins with a [`CommitStart`] frame. A
+//! [`Restatement`] repeats a group's state in a newer segment, so that older segments can be
+//! released.
 
 use raft_core::codec;
 use raft_core::entry::Entry;
@@ -11,13 +15,14 @@ use crate::format::frame::{self, Fields, Kind};
 use crate::state::FIRST_GROUP;
 use crate::writer::draft::{count_that_fits, put_entries, put_log};
 
-/// Frames that are not sealed yet.
+/// Encoded frames that wait for a commit, which will seal them.
 #[derive(Debug, Default)]
 pub(super) struct Frames {
     bytes: Vec<u8>,
     /// The group and the size of each frame.
     parts: Vec<(GroupId, usize)>,
-    /// Whether there are entries or snapshots, which must leave the last room on a full disk to votes and purges.
+    /// Whether the frames contain entries or snapshots. Such a commit must not use the last free
+    /// space, which is reserved for votes and purges.
     pub(super) has_data: bool,
 }
 
@@ -35,9 +40,11 @@ pub(super) struct Restatement<'a> {
 /// The first frame of each commit.
 #[derive(Debug)]
 pub(super) struct CommitStart {
-    /// No earlier segment is needed. So a missing segment is told from a released one.
+    /// The oldest segment that is still needed. With it, a replay can tell a lost segment from a
+    /// released one.
     pub(super) first_segment: u64,
-    /// The group of each further frame of the previous commit. So a corrupt frame is traced to its group.
+    /// The group of each frame of the previous commit, after its first. With it, a replay can tell
+    /// which group a corrupt frame belonged to.
     pub(super) previous: Vec<GroupId>,
 }
 
@@ -54,7 +61,7 @@ impl Frames {
         self.parts.is_empty()
     }
 
-    /// No frames, in the same memory unless that is large.
+    /// Clears the frames. Keeps the allocation unless it is large.
     pub(super) fn emptied(mut self) -> Self {
         if self.bytes.capacity() > KEPT_BYTES_MAX {
             return Self::default();
@@ -76,7 +83,7 @@ impl Frames {
         self.frame(group, |out| put(out, kind, group, bytes))
     }
 
-    /// Adds new bounds of the log. `entries` are new, and its end; there may be none.
+    /// Adds the log's new bounds, and the `entries` appended at its end, if any.
     pub(super) fn log<'a>(
         &mut self,
         group: GroupId,
@@ -95,7 +102,8 @@ impl Frames {
         self.entries(group, Some(bounds), &all)
     }
 
-    /// Adds entries. Without `bounds` they are copies, and change only the places of entries in the log.
+    /// Adds entries. Without `bounds` they are copies of existing entries, which only move in the
+    /// log.
     pub(super) fn entries(
         &mut self,
         group: GroupId,
@@ -179,8 +187,8 @@ impl CommitStart {
         bytes.next_multiple_of(BLOCK_BYTES) as u64
     }
 
-    /// A commit of this frame and `others` in whole blocks, and the size of each frame. Afterwards `self` describes that
-    /// commit to the next one.
+    /// Assembles a commit from this frame and `others`. Returns its blocks and the size of each
+    /// frame. Afterwards `self` is the start of the next commit, and lists this commit's groups.
     pub(super) fn join(&mut self, others: &[&Frames]) -> Result<(Blocks, Vec<usize>), StoreError> {
         let mut own = Frames::default();
         own.frame(FIRST_GROUP, |out| out.extend(self.encode()))?;

@@ -24,7 +24,7 @@ struct Group {
     unstaged: Mutex<Option<Box<Unstaged>>>,
 }
 
-/// The calls since the last stage. They are staged together, which keeps their order.
+/// The writes since the last `stage`. They are staged together, which keeps their order.
 #[derive(Debug)]
 struct Unstaged {
     log: WriteBuffer,
@@ -32,7 +32,7 @@ struct Unstaged {
     stable: Option<Arc<[u8]>>,
 }
 
-/// Either of the two stores.
+/// The log store or the stable store of a group.
 struct Handle(Arc<Group>);
 
 struct Reader {

@@ -1,4 +1,8 @@
-//! The open log of a host: collects the staged changes of all groups, and commits them together.
+//! Group commit for a host's log.
+//!
+//! An fsync for each group would limit a host to few groups. So all groups stage their frames in
+//! one batch, and a commit writes the batch with one fsync. Until then, each group sees its own
+//! staged changes through a [`View`].
 
 #![expect(clippy::disallowed_types, reason = "the tables are never iterated")]
 
@@ -39,7 +43,7 @@ struct Committer {
     upkeep: Upkeep,
     /// The number of batches that are durable.
     durable: u64,
-    /// The memory of the last batch, for the next one but one.
+    /// The buffer of the last batch, kept for reuse.
     spare: Frames,
 }
 
@@ -128,7 +132,8 @@ impl Log {
             .unwrap_or_default()
     }
 
-    /// Adds frames of a group to the next commit. `change` keeps the view in step with them.
+    /// Adds a group's frames to the next commit. `change` adds them, and must update the view to
+    /// match.
     pub(super) fn stage(
         &self,
         group: GroupId,
@@ -170,7 +175,8 @@ impl Log {
         if committer.durable >= batch {
             return Ok(());
         }
-        // A failed commit has taken its frames with it, so an empty batch does not show that all is durable.
+        // Fail if an earlier commit has failed. Its frames are gone, so an empty batch does not
+        // prove that everything is durable.
         committer.commits.tidy("fsync the log", || Ok(()))?;
         let (frames, batch) = {
             let staged = &mut *self.staged.lock();
@@ -183,7 +189,8 @@ impl Log {
             committer.write_and_tidy(&self.files, &frames)?;
         }
         (committer.durable, committer.spare) = (batch, frames.emptied());
-        // Clearing a table visits all its room, so a large batch must not leave that to small ones.
+        // Clearing a hash table takes time in proportion to its capacity. Shrink it, so that small
+        // batches do not pay for an earlier large one.
         let writing = &mut self.staged.lock().writing;
         let count = writing.len();
         writing.clear();
@@ -240,7 +247,7 @@ impl Committer {
         self.release(files)
     }
 
-    /// Gives back the segments that no group needs.
+    /// Releases the segments that no group needs.
     fn release(&mut self, files: &Files) -> Result<(), StoreError> {
         let first = files
             .state()

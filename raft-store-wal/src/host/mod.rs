@@ -1,6 +1,12 @@
-//! The store of a host: one log for any number of groups, in which no commit visits all of them.
+//! The store of a host: one WAL for any number of groups.
 //!
-//! It has the frames and the writer of the other logs, and its own state. Each frame belongs to one group.
+//! It shares the frame format and the writer with a lone node's log. But a lone node repeats its
+//! whole state in each segment, which would be too slow with many groups. Here each frame belongs
+//! to one group, and no commit visits all groups.
+//!
+//! Start with `store`, the public type. `log` commits, `files` reads, `state` indexes the segments,
+//! and `upkeep` frees old ones. `open` and `replay` verify the log at the start; `adopt` and
+//! `rebuild` replace it.
 
 pub(crate) mod adopt;
 mod extents;

@@ -1,4 +1,5 @@
-//! Opens the directory of a host.
+//! Opens a host's directory: locks it, adopts a lone node's log if it finds one, verifies the log,
+//! and optionally rebuilds it.
 
 use std::path::Path;
 
@@ -34,9 +35,9 @@ use crate::writer::Writer;
 /// # Ok::<(), raft_core::store::StoreError>(())
 /// ```
 ///
-/// Reads and verifies the whole log. A directory of [`open`](crate::open), or one that several lone nodes have shared, is
-/// adopted with all its groups, which needs disk space for a copy of their entries. **That cannot be undone:** `open` rejects
-/// the directory of a host.
+/// Reads and verifies the whole log. A directory created by [`open`](crate::open), or shared by
+/// several lone nodes, is converted with all its groups. This adoption needs disk space for a copy
+/// of their entries. **It cannot be undone:** `open` rejects the directory of a host.
 ///
 /// # Errors
 /// [`StoreError::InUse`] if another process has the directory open, [`StoreError::Damaged`] if a file in it has changed or is
@@ -136,7 +137,8 @@ fn prepare(directory: &Path, config: &WalConfig) -> Result<(Paths, DirectoryLock
         settle_newest_segment(&paths.main)?;
         adopt(directory, &paths, config, &lock).inspect_err(|_| abandon(&paths.main))?;
     } else if !is_marked {
-        // A copy may have left the empty file out. Without it, a corrupt log would pass for that of a lone node.
+        // A copy of the directory may have omitted the empty format file. Without it, a corrupt log
+        // would be mistaken for a lone node's.
         mark_as_host(directory)?;
     }
     Ok((paths, lock))
@@ -181,7 +183,8 @@ pub(super) fn read(paths: &Paths) -> Result<(Replayed, Option<StoreError>), Stor
             found.commits = mark.commits;
         }
         Ok(_) => {}
-        // Nothing shows that the end is intact, and nothing that much is lost.
+        // The watermark is unreadable, so the last commits may be missing. Nothing suggests a
+        // larger loss.
         Err(error) if error.is_damage() => found.lose_end(Loss::Isolated, error),
         Err(error) => return Err(error),
     }
@@ -189,7 +192,8 @@ pub(super) fn read(paths: &Paths) -> Result<(Replayed, Option<StoreError>), Stor
     Ok((found, damage))
 }
 
-/// The watermark of a host names no entry.
+/// The watermark for the log that was found. A host's watermark only counts commits, and names no
+/// entry.
 fn mark_of(found: &Replayed) -> WatermarkRecord {
     WatermarkRecord {
         commits: found.commits,

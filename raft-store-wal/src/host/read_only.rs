@@ -1,4 +1,4 @@
-//! Opens the directory of a host for reading, and leaves every byte as it is.
+//! Opens a host's directory for offline tools, without changing any byte.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -66,7 +66,8 @@ fn open(directory: PathBuf, lock: Option<DirectoryLock>) -> Result<ReadOnlyHostS
     let (found, damage) = if lock.is_some() && is_of_host(&directory)? {
         read(&paths)?
     } else {
-        // A log that was set aside without the format file has no watermark either. That of a running host is ahead of the replay.
+        // Skip the watermark. A log that was set aside without the format file has none, and a
+        // running host's watermark is ahead of the replay.
         let mut found = replay(&paths.main)?;
         let damage = found.take_damage(&paths.place());
         (found, damage)
@@ -137,7 +138,7 @@ impl Log {
 struct Part {
     log: Arc<Log>,
     group: GroupId,
-    /// Also rejects the calls that write.
+    /// The snapshots that are files. This store also rejects all writes.
     large: Arc<ReadOnlySnapshots>,
 }
 

@@ -1,4 +1,7 @@
-//! Replaces a corrupt log of a host by a copy of its intact groups. The others begin a new incarnation.
+//! Rebuilds a host's corrupt log, so that corruption in some groups does not cost the data of all.
+//!
+//! The intact groups are copied to a new log. The others get empty stores, start a new incarnation,
+//! and are repaired from their peers.
 //!
 //! The corrupt log stays in its place until the new one is durable, and then moves to `damaged-N` as a whole.
 
@@ -32,8 +35,8 @@ struct Rebuild<'a> {
     reason: &'a str,
 }
 
-/// Rebuilds the log `main` in `directory`, up to the point where the new one waits for its place.
-/// `found.commits` is not below the watermark.
+/// Writes the replacement for the log `main` in `directory`, and moves `main` aside. The caller
+/// then calls `finish_replacing`. `found.commits` must not be below the watermark.
 pub(super) fn rebuild(
     directory: &Path,
     main: &Path,
@@ -86,7 +89,8 @@ pub(super) fn rebuild(
     Ok(())
 }
 
-/// The directory for the corrupt files. An interrupted rebuild has left one without the log.
+/// The name of the directory for the corrupt files. Reuses one that an interrupted rebuild has left
+/// without a log.
 fn unfinished_or_next(directory: &Path, main: &Path) -> Result<String, StoreError> {
     let is_unfinished = |name: &String| {
         let aside = directory.join(name);
@@ -112,7 +116,8 @@ impl Rebuild<'_> {
         self.copy_snapshots(group, |_| true)
     }
 
-    /// Keeps only the tombstone. The next rebuild would take anything beside it for a new replica.
+    /// Keeps only the tombstone of a deleted replica. The next rebuild would mistake any data
+    /// beside it for a new replica.
     fn keep_erased(&mut self, group: GroupId, record: &[u8]) -> Result<(), StoreError> {
         let state = Restatement {
             record,
@@ -159,7 +164,8 @@ impl Rebuild<'_> {
     }
 }
 
-/// The rule of [`move_unsound_snapshots`], for a snapshot in the log.
+/// Whether a snapshot in the log may be kept after a rebuild. [`move_unsound_snapshots`] applies
+/// the same rule to files.
 fn is_sound(record: &[u8], former: &FormerIncarnations) -> bool {
     let is_founding = decode_snapshot(record).map(|(meta, _)| meta.header.membership.is_founding());
     former.identity.is_some() && is_founding == Some(false)

@@ -1,5 +1,7 @@
-//! Computes the state of a host's log from its segments. It continues after corruption, and finds the groups that may have
-//! lost something.
+//! Replays a host's log at the start, to compute the state of all groups.
+//!
+//! One corrupt frame should not cost the data of every group. So the replay continues after
+//! corruption, and records in [`Losses`] which groups may be affected.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -39,7 +41,8 @@ pub(super) struct Replayed {
 /// The effects of corruption.
 #[derive(Debug, Default)]
 pub(super) struct Losses {
-    /// The groups that a lost frame may have belonged to, unless they were restated after it.
+    /// The groups that may have owned a lost frame. A later restatement removes a group from this
+    /// list.
     pub(super) doubted: BTreeMap<GroupId, Loss>,
     /// The end of a group's log according to a corrupt frame, and that frame's segment and offset.
     pub(super) ends: BTreeMap<GroupId, (ChainLink, (u64, u64))>,
@@ -89,7 +92,7 @@ pub(super) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
             Some(segment) => Some(segment),
             None => replay.read_corrupt(*number, &mut store)?,
         };
-        // The commits of an unreadable segment are missed when the next one is read.
+        // Skip an unreadable segment. The next segment reveals that its commits are missing.
         if let Some(segment) = read.filter(|it| it.head.is_host && Some(it.head.store) == store) {
             memory = replay.segment(segment)?;
         }
@@ -110,8 +113,8 @@ pub(super) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
 }
 
 impl Replay<'_> {
-    /// Reads a segment with a corrupt header or with bad sectors. The header follows from the id of the `store` and the
-    /// segment's number, and each frame confirms it by its salt.
+    /// Reads a segment with a corrupt header or bad sectors. The header is derived from the ID of
+    /// the `store` and the segment's number, and each frame's salt confirms it.
     fn read_corrupt(
         &mut self,
         number: u64,
@@ -148,11 +151,13 @@ impl Replay<'_> {
         }
     }
 
-    /// Returns the memory of the segment, unless an incomplete commit is in it.
+    /// Replays a segment. Returns its buffer for reuse, unless an incomplete commit still refers to
+    /// it.
     fn segment(&mut self, segment: Segment) -> Result<Vec<u8>, StoreError> {
         let (head, bytes, mut offset) = (segment.head, Bytes::from(segment.bytes), HEAD_BYTES);
         while let Some(rest) = bytes.get(offset..) {
-            // The rest of a torn commit has the number of the commit that was written over it.
+            // Skip leftovers of a torn commit. They have the same number as the commit that
+            // overwrote it.
             let frame = head
                 .frame(rest)
                 .filter(|(it, _)| it.commit > self.found.commits);
@@ -242,7 +247,8 @@ impl Replay<'_> {
         Ok(groups)
     }
 
-    /// The frame at `place` belongs to `commit`, so the commits before it were durable. They are not all here.
+    /// Records a gap. The frame at `place` belongs to `commit`, so all earlier commits were
+    /// durable, but some are missing.
     fn lose_commits(
         &mut self,
         place: Place,

@@ -1,11 +1,12 @@
-//! Writes a new log beside the current one, and puts it in its place. Adoption and rebuilding do that.
+//! Writes a new log beside the current one, and swaps the two in a way that survives a crash.
+//! Adoption and rebuilding both use it.
 //!
 //! | crash | files found | the next start |
 //! |---|---|---|
 //! | before the current log is moved away | `raft.wal`, and `raft.wal.new` in any state | begins again |
 //! | between the two renames | only `raft.wal.new`, which is complete | replaces a corrupt watermark, and renames it |
 //!
-//! If `raft.wal` is on a disk of its own, these folders are in its `raft-disk`.
+//! If `raft.wal` is on a separate disk, these folders are in its `raft-disk` folder.
 
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
@@ -97,7 +98,8 @@ impl Rewrite {
     /// Makes the new log durable, and returns the path of the current one.
     pub(super) fn finish(mut self) -> Result<PathBuf, StoreError> {
         self.commit()?;
-        // Corruption of the last commit would pass for a torn write, so that commit is an empty one.
+        // End with an empty commit, because corruption of the last commit would be mistaken for a
+        // torn write.
         self.commit()?;
         drop(self.writer);
         publish(&unfinished(&self.main), &complete(&self.main))?;
@@ -115,7 +117,8 @@ fn complete(main: &Path) -> PathBuf {
     beside(main, "raft.wal.new")
 }
 
-/// Frees the space of a new log whose writing has failed, which it may have done for lack of space.
+/// Removes a new log that could not be completed. The cause may be a full disk, which needs the
+/// space back.
 pub(super) fn abandon(main: &Path) {
     // Once the current log is moved away, the complete one is the only log.
     let complete = matches!(holds_data(main), Ok(true)).then(|| complete(main));
@@ -134,18 +137,19 @@ pub(super) fn set_aside(main: &Path, aside: &Path) -> Result<(), StoreError> {
     }
 }
 
-/// Whether the current log is gone, and a complete one waits for its place.
+/// Whether the swap was interrupted: the current log is gone, and a complete new one exists.
 pub(super) fn is_replacing(main: &Path) -> Result<bool, StoreError> {
     Ok(!holds_data(main)? && exists(&complete(main))?)
 }
 
-/// Puts the new log in its place, if it [waits for that](is_replacing).
+/// Renames the new log into place, if a swap is [in progress](is_replacing).
 pub(super) fn finish_replacing(paths: &Paths, lock: &DirectoryLock) -> Result<(), StoreError> {
     if !is_replacing(&paths.main)? {
         return Ok(());
     }
 
-    // Any earlier, a crash would make the old log look intact. Any later, it would make the new one look corrupt.
+    // A corrupt watermark must be replaced exactly here. Earlier, a crash would make the old log
+    // look intact. Later, it would make the new log look corrupt.
     if read_watermark(paths).is_err_and(|error| error.is_damage()) {
         Watermark::create(&paths.watermark, lock)?;
     }

@@ -1,5 +1,7 @@
-//! Finds the intact groups in the corrupt log of a host, and what is left of the others. A rebuild and the offline tools
-//! both read it from here, so the tools foretell the rebuild.
+//! Reads a host's corrupt log: finds the intact groups, and what is left of the others.
+//!
+//! The rebuild and the offline tools share this code, so the tools show exactly what a rebuild
+//! would keep.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +21,7 @@ use crate::reader::entries_in;
 const READ_BYTES: usize = 1 << 20;
 
 impl Losses {
-    /// Whether no lost frame may have changed the state of a group.
+    /// Whether the group's state is certainly up to date: no lost frame can have changed it.
     pub(super) fn is_current(&self, files: &Files, group: GroupId) -> bool {
         self.of(files, group) == Loss::Nothing
     }
@@ -43,7 +45,8 @@ impl Losses {
         let mut catalog = BTreeMap::new();
         for (group, record) in files.catalog(groups) {
             let loss = self.of(files, group);
-            // Only if nothing is lost does the lack of a record mean that a lone node has written the group.
+            // An adopted group has no catalog record. But after a loss, a missing record may have
+            // been lost instead.
             let found = Some(record.as_ref()).filter(|it| !it.is_empty() || loss == Loss::Nothing);
             let has_data = files.look(group, |it| !it.is_empty());
             catalog.insert(group, loss.last_record(group, found, has_data));
@@ -81,7 +84,8 @@ impl Losses {
     }
 }
 
-/// Whether the entries of a group are the chain that its bounds name, and it has the snapshots that it needs.
+/// Whether the group's entries form the checksum chain that its bounds describe, and it has the
+/// snapshots that it needs.
 pub(super) fn is_intact(files: &Files, group: GroupId) -> Result<bool, StoreError> {
     let (bounds, snapshots) = files.look(group, |it| (it.bounds, it.snapshots.clone()));
     let is_needed = |id: LogId| id.index >= bounds.purged.id.index;

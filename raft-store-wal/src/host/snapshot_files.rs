@@ -47,7 +47,8 @@ pub(super) fn nearest_folder(data: &Path) -> PathBuf {
     }
 }
 
-/// The directories that hold those of groups, and the groups that have one. Ignores every other name. Changes nothing.
+/// Lists the parent directories, and the groups that have a snapshot directory. Ignores every other
+/// name, and changes nothing.
 pub(super) fn find(data: &Path) -> Result<(Vec<PathBuf>, BTreeSet<GroupId>), StoreError> {
     let (root, mut parents, mut groups) = (data.join(ROOT), Vec::new(), BTreeSet::new());
     if !exists(&root)? {

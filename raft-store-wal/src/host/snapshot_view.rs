@@ -27,7 +27,8 @@ impl SnapshotView<'_> {
             found.extend(large.list()?);
         }
         found.sort_by_key(|meta| Reverse((meta.id().index, meta.id().term)));
-        // A crash may leave both a snapshot and the one that replaces it. The one in the log counts.
+        // A crash may leave the same snapshot both in the log and as a file. The one in the log
+        // wins.
         found.dedup_by_key(|meta| meta.id());
         Ok(found)
     }

@@ -1,4 +1,8 @@
-//! The state that results from the frames of a host's log. A commit and a replay compute it in the same way.
+//! The in-memory index of a host's log: each group's state, and where its entries and snapshots
+//! are.
+//!
+//! Commits and the replay both update it by applying frames, so a restart computes the same state.
+//! It also knows the oldest segment that any group still needs.
 
 #![expect(
     clippy::disallowed_types,
@@ -39,12 +43,14 @@ pub(super) struct GroupState {
     pub(super) bounds: LogBounds,
     /// The encoded stable records; empty if there are none.
     pub(super) stable: Arc<[u8]>,
-    /// The record in the catalog. Each restatement needs it, and a commit must not wait for a read of the disk per group.
+    /// The group's catalog record. It is kept in memory because each restatement needs it, and a
+    /// commit must not wait for a disk read per group.
     pub(super) record: Option<Box<[u8]>>,
     pub(super) extents: Extents,
-    /// The snapshots in the log. One that a restatement names has no place until a replay has reached its copy.
+    /// The snapshots in the log, and their frames. A snapshot that a restatement lists has no
+    /// position until the replay reaches its copy.
     pub(super) snapshots: Vec<(LogId, Option<Place>)>,
-    /// The number of times that entries were removed or moved. Reads before and after do not fit together.
+    /// How often entries were removed or moved. A reader retries if this changes during its read.
     pub(super) changes: u64,
     /// The frame that last restated the group. `None` until a replay has reached one.
     pub(super) restated: Option<Place>,

@@ -1,5 +1,9 @@
-//! Writes old state and old data again, so that their segments can be released. That work is part of ordinary commits,
-//! and in proportion to them. If space is short, it also gets commits of its own.
+//! Frees old segments of a host's log.
+//!
+//! Segments are released oldest first, so one idle group with data in an old segment would make the
+//! log grow without bound. Upkeep therefore writes that group's state again (a restatement), and
+//! copies its entries and snapshots to the newest segment. This work joins ordinary commits, in
+//! proportion to their size. If space is short, it also gets commits of its own.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -15,7 +19,7 @@ use super::state::{GroupState, State};
 use crate::format::blocks::BLOCK_BYTES;
 use crate::format::frame::Kind;
 
-/// The budgets for that work.
+/// The budgets that limit this work.
 #[derive(Debug, Default)]
 pub(super) struct Upkeep {
     segment_bytes: u64,
@@ -28,17 +32,19 @@ pub(super) struct Upkeep {
     is_wasteful: bool,
     /// While the log is above its limit: the segments before this one are emptied, even if little of them is waste.
     due_before: u64,
-    /// The value of `due_before` once the host has had time for its snapshots.
+    /// The next value of `due_before`. It lags by one call of `oldest_groups`, which gives the host
+    /// time to snapshot and purge the groups that the call has named.
     named_before: u64,
-    /// While space is reclaimed: the segment that was the newest at the beginning. The work ends there at the latest.
+    /// While space is being reclaimed: the newest segment when that began. Reclaiming stops there
+    /// at the latest.
     reclaims_before: Option<u64>,
     /// The groups whose frames could not be read. They are tried again in the next segment.
     unreadable: BTreeSet<GroupId>,
 }
 
-/// A commit restates and copies this much at most, and one entry or record more.
+/// The most that a commit restates and copies, apart from one more entry or record.
 const COMMIT_BYTES_MAX: usize = 1 << 20;
-/// The unit of that work. A log up to this size is copied whole.
+/// The smallest unit of upkeep. A group's log up to this size is copied whole.
 const SMALL_BYTES: usize = 64 << 10;
 /// The read of a frame costs at least this much credit, because it may wait for the disk as long as a write of this size.
 const READ_BYTES: usize = 16 << 10;
@@ -113,7 +119,7 @@ impl Upkeep {
             true => self.newest.saturating_sub(RECENT_SEGMENTS),
             false => 0,
         };
-        // A copy is useless while the state of a group keeps an older segment.
+        // Copying data is useless while a group's restatement still pins an older segment.
         let stated = self.next(&files.state().by_state, None);
         let stated = stated.map_or(u64::MAX, |(segment, _)| segment.saturating_add(1));
         let before = wasted_before.max(self.due_before).min(stated);
@@ -175,7 +181,8 @@ impl Upkeep {
         Some(frames)
     }
 
-    /// The work may copy all needed frames, so it must free a quarter of their size, and half a segment.
+    /// Whether space is short and reclaiming pays. It may copy all needed frames, so it must free
+    /// at least a quarter of their size, and half a segment.
     fn is_worth_reclaiming(&self, state: &State, space: SpaceUse) -> bool {
         let older = state.segments.range(..self.newest);
         let older_bytes: u64 = older.map(|(_, (_, bytes))| bytes).sum();
@@ -197,7 +204,8 @@ impl Upkeep {
             .copied()
     }
 
-    /// The failure of one group's frame must not stop the others.
+    /// Marks a group as unreadable if `result` is an error, so that it does not block the upkeep of
+    /// the others.
     fn note(&mut self, files: &Files, group: GroupId, result: Result<(), StoreError>) {
         if let Err(error) = result {
             if self.unreadable.is_empty() {

@@ -1,4 +1,4 @@
-//! Reads the watermark of a host, which always has one.
+//! Reads a host's watermark. A host always has one, so a missing file is corruption.
 
 use raft_core::store::{StoreError, WatermarkRecord};
 use raft_storage_common::{Paths, exists};

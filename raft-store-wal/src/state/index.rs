@@ -1,5 +1,5 @@
-//! The places of entries in the segments. It keeps ranges, not single entries, so that a long log takes
-//! little memory.
+//! The index of a lone node's log: finds the frames that hold an entry. It stores ranges instead of
+//! single entries, so that a long log takes little memory.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -21,8 +21,8 @@ pub(crate) struct Index {
     is_cut: bool,
 }
 
-/// Consecutive frames of one segment, which hold entries from `first` on. Those that the next span holds too were
-/// replaced.
+/// Consecutive frames of one segment, which hold entries from `first` on. Where the next span
+/// overlaps, its entries have replaced these.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Span {
     pub(crate) first: LogIndex,

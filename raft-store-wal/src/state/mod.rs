@@ -1,5 +1,5 @@
-//! The state that results from the frames. It is kept in memory, and computed from the segments when the
-//! store is opened.
+//! The in-memory state of a lone node's log: its bounds, its stable records, and the index of its
+//! entries. The replay computes it from the segments, and each commit updates it.
 
 pub(crate) mod index;
 pub(crate) mod replay;
@@ -16,10 +16,11 @@ use raft_core::store::{LogBounds, StoreError};
 use crate::format::frame::{self, Kind, Record};
 use crate::state::index::{Index, Span};
 
-/// The group whose stores [`crate::open`] gives. It is in every log, also if others are.
+/// The key under which [`crate::open`] stores its group. Every log has it, even a shared one.
 pub(crate) const FIRST_GROUP: GroupId = GroupId::new(0);
 
-/// The whole state except the entries themselves. Further groups occur only in a shared log, which is only read.
+/// The whole state except the entries themselves. Only a log that several lone nodes have shared
+/// has more than one group, and such a log is never written.
 #[derive(Debug)]
 pub(crate) struct State {
     groups: BTreeMap<GroupId, GroupState>,
@@ -41,12 +42,12 @@ pub(crate) struct GroupState {
 pub(crate) struct GroupLog {
     pub(crate) bounds: LogBounds,
     pub(crate) index: Index,
-    /// The number of times that entries at the end were replaced. Data read before and after such a change
-    /// do not fit together.
+    /// How often entries at the end were replaced. A reader whose read fails retries if this has
+    /// changed.
     pub(crate) truncations: u64,
 }
 
-/// The place of a frame.
+/// The segment, byte offset and length of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) segment: u64,
@@ -169,7 +170,7 @@ impl State {
 }
 
 impl GroupState {
-    /// Shows the present log to the readers.
+    /// Publishes the current log to the readers.
     pub(crate) fn publish(&self) {
         self.published.store(Arc::new(self.log.clone()));
     }

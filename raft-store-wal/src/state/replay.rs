@@ -1,4 +1,8 @@
-//! Computes the state from the segments, and finds where a crash has cut the log off.
+//! Replays a lone node's log at the start, to compute its state.
+//!
+//! A crash may tear the last commit, which was then never acknowledged and is dropped. A gap
+//! anywhere else is corruption. The replay tells them apart by looking for intact frames of later
+//! commits.
 
 use std::path::Path;
 
@@ -100,8 +104,8 @@ fn last_in(body: &[u8]) -> Option<(GroupId, LogIndex)> {
     Some((log.group, bounds.last.id.index))
 }
 
-/// The newest segment and the unbroken sequence before it. Segments before a gap were given back, and a
-/// crash has restored their names.
+/// The newest segment and the unbroken sequence before it. Segments before a gap were released, and
+/// a crash has restored their names.
 fn chain(directory: &Path) -> Result<Vec<u64>, StoreError> {
     let mut chain: Vec<u64> = Vec::new();
     for number in segment::list(directory)?.into_iter().rev() {
@@ -123,8 +127,8 @@ fn read(directory: &Path, number: u64, memory: Vec<u8>) -> Result<Segment, Store
     Segment::read(directory, number, memory)?.ok_or_else(damaged)
 }
 
-/// Begins with a segment. Each segment starts with the state of everything before it: the first one sets
-/// the state, and later ones must agree with it.
+/// Applies the first frame of a segment, which holds the state after all earlier segments. The
+/// oldest segment sets the state, and later ones must agree with it.
 fn begin(segment: &Segment, before: Option<Replayed>, place: &str) -> Result<Replayed, StoreError> {
     let damaged = |detail: &str| StoreError::damaged(place, "the first frame", &detail);
     let Some((header, body)) = segment.frame(HEAD_BYTES) else {

@@ -1,4 +1,5 @@
-//! The changes of a lone node in a commit.
+//! Encodes a lone node's changes as the frames of one commit. The writer seals them when it knows
+//! the commit's number and segment.
 
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, GroupId, LogIndex};
@@ -52,7 +53,7 @@ impl Draft {
         self.add(place, length, (None, None))
     }
 
-    /// Adds new bounds of the log. `entries` are new, and its end; there may be none.
+    /// Adds the log's new bounds, and the `entries` appended at its end, if any.
     pub(crate) fn set_log(
         &mut self,
         place: &str,

@@ -1,4 +1,8 @@
-//! Writes commits to the newest segment, begins new segments, and uses old files again.
+//! Writes commits to the newest segment, for lone nodes and hosts.
+//!
+//! A commit should cost one disk write, and a full disk must not stop votes and purges. So the
+//! writer allocates space ahead (`room`), reuses the files of purged segments (`spares`), and keeps
+//! a reserve at the end of each segment that entries may not use.
 
 pub(crate) mod draft;
 mod room;
@@ -38,7 +42,7 @@ pub(crate) struct Writer {
     room: Room,
     /// The size up to which the newest segment takes entries.
     limit: u64,
-    /// Whether a segment was begun since segments were last given back.
+    /// Whether a segment was begun since segments were last released.
     has_begun: bool,
 }
 
@@ -55,7 +59,8 @@ pub(crate) struct Tail {
 
 /// Room for 128 votes, each in a block of its own. A smaller segment has less.
 const RESERVE_BYTES: u64 = 512 << 10;
-/// A larger commit leaves the last part of the node's reserve to votes and restarts.
+/// A commit above this size may not use the last part of the node's disk reserve, which is kept for
+/// votes and restarts.
 const SMALL_COMMIT_BYTES: usize = 64 << 10;
 
 impl Writer {
@@ -87,8 +92,8 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Takes the disk space for the rest of the newest segment, and for a spare one. A disk that is full already is no
-    /// error: the log goes on in the space that it has, and tries again after the next purge.
+    /// Preallocates the rest of the newest segment, and a spare one. A full disk is not an error:
+    /// the log continues in the space that it has, and tries again after the next purge.
     fn allocate_ahead(&self) {
         let allocate = |path: PathBuf| spares::allocate(&path, self.full_bytes());
         let newest = allocate(self.newest_path());
@@ -195,8 +200,8 @@ impl Writer {
         Ok(content.into())
     }
 
-    /// Marks the frames of a commit, which begin at `start` of `content`. That will be written at the end of
-    /// the log.
+    /// Seals the frames of a commit, which begin at `start` of `content`, and returns their
+    /// positions. `content` must be written at the end of the log.
     fn seal(
         &mut self,
         commit: u64,
@@ -256,8 +261,9 @@ impl Writer {
         self.grow_to(end)
     }
 
-    /// Takes the space for a commit of this size, in the spare file or else in the newest segment. Returns false if the disk
-    /// lacks it. So work that frees a full disk never makes a commit fail.
+    /// Allocates the space for a commit of this size, in the spare file or else in the newest
+    /// segment. Returns false if the disk lacks it. Reclaiming calls this first, so that its own
+    /// commits never fail on a full disk.
     pub(crate) fn secure_room(&mut self, bytes: u64) -> Result<bool, StoreError> {
         let needed = bytes + self.reserve();
         let begins_segment = self.end + bytes > self.limit;
@@ -332,8 +338,8 @@ impl Writer {
                 .room
                 .grow_ahead(&mut self.file, end + reserve, end - self.end, full);
             grown.map_err(failed("write"))?;
-            // Some versions of Linux (5.5 to 6.6) do not store the new size of an ext4 file even with a synced write past the
-            // cache.
+            // Linux 5.5 to 6.6 does not persist the new size of an ext4 file, even after a
+            // synchronous direct write.
             self.file.sync().map_err(failed("sync"))
         })?;
         self.end = end;
@@ -357,8 +363,8 @@ impl Writer {
         sync_directory(&self.directory)
     }
 
-    /// Whether a segment was begun since segments were last given back. If so, older ones may have become
-    /// unnecessary.
+    /// Whether a segment was begun since segments were last released. If so, older ones may have
+    /// become unnecessary.
     pub(crate) fn has_begun(&self) -> bool {
         self.has_begun
     }
@@ -371,8 +377,8 @@ impl Writer {
         })
     }
 
-    /// Gives back the segments before `first`, or all but the newest if that is `None`. Their files are kept
-    /// for the next segments, so that a full disk has room for those.
+    /// Releases the segments before `first`, or all but the newest if that is `None`. Their files
+    /// are kept as spares, so that the next segments have room even on a full disk.
     pub(crate) fn drop_before(&mut self, first: Option<u64>) -> Result<(), StoreError> {
         self.has_begun = false;
         let first = first.unwrap_or(self.head.number);
@@ -388,7 +394,8 @@ impl Writer {
     }
 }
 
-/// Names a segment in an error. A commit that succeeds does not pay for the text.
+/// Names a segment in an error. The text is built lazily, so a successful commit does not pay for
+/// it.
 fn failed(
     directory: &Path,
     segment: u64,

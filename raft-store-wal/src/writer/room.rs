@@ -1,12 +1,14 @@
-//! The space after the end of the newest segment, and how it grows.
+//! Manages the free space at the end of the newest segment, so that a commit seldom has to grow the
+//! file.
 //!
 //! ```text
 //!  | commits | zeros, or old commits | allocated, and never written |
 //!            end                     written                        size
 //! ```
 //!
-//! The first write to a block also updates the file system's metadata. That takes about as long as a commit of one block,
-//! so a thread writes zeros ahead of a run of those. For larger commits the zeros would cost more than they save.
+//! The first write to a block also updates the file system's metadata, which takes about as long as
+//! a one-block commit. So during a run of such small commits, a thread writes zeros ahead of them.
+//! For larger commits the zeros would cost more than they save.
 
 use std::io;
 use std::ops::Range;
@@ -18,7 +20,8 @@ use crate::writer::synced_file::SyncedFile;
 const SMALL_COMMITS_MIN: u32 = 16;
 /// Zeros begin this far after the end of the log, so that they are on the disk before a commit reaches them.
 const ZEROS_LEAD_BYTES: u64 = 256 << 10;
-/// A commit can wait in the disk's queue behind the zeros, so they take little longer than a commit.
+/// The size of one write of zeros. It is small, because a commit can wait behind it in the disk's
+/// queue.
 const ZEROS_BYTES: u64 = 64 << 10;
 /// Without preallocation, a file grows by writes of zeros within these bounds.
 const GROWTH_BYTES_MIN: u64 = 128 << 10;
@@ -31,7 +34,8 @@ const COMMITS_PER_GROWTH: u64 = 8;
 pub(super) struct Room {
     /// The file has its disk space up to here, and a write before it need not store a new size.
     pub(super) size: u64,
-    /// Only speed depends on this, so it may be an estimate.
+    /// The end of the part that was written before. Only speed depends on it, so it may be an
+    /// estimate.
     written: u64,
     /// The number of commits since the last one of more than a block.
     small_commits: u32,

@@ -1,7 +1,9 @@
-//! The files that become the next segments: those of purged segments, or else an empty one whose space is allocated.
+//! Spare files, which become the next segments: the files of purged segments, or else a
+//! preallocated empty one.
 //!
-//! Writes to a used file are faster (`room`). A purge frees all segments since the snapshot before, and as many are needed
-//! until the next one, so one spare file would not be enough.
+//! Overwriting a used file is faster than writing a new one (see `room`). A purge frees all
+//! segments since the previous snapshot, and the log needs as many until the next one, so several
+//! spares are kept.
 
 use std::fs;
 use std::io;
@@ -39,7 +41,7 @@ pub(crate) fn allocate(path: &Path, bytes: u64) -> Result<(), StoreError> {
         .parent()
         .map(data_directory)
         .is_some_and(is_reserve_in_use);
-    // An allocation that fails would keep all the space that it has found.
+    // Check first, because a failed allocation keeps all the space that it has taken.
     let allocated = match free_bytes(path)? {
         _ if is_full => Err(io::ErrorKind::StorageFull.into()),
         Some(free) if free / 2 < missing => Err(io::ErrorKind::StorageFull.into()),

@@ -1,7 +1,9 @@
-//! A file whose writes are durable when they return, unless they make it larger.
+//! A file whose writes are durable when they return. Only a write that enlarges the file also needs
+//! [`SyncedFile::sync`].
 //!
-//! On Linux they go past the system's cache if the file system permits it. Then a commit is one call to the system, and
-//! the disk stores its blocks and nothing else. Elsewhere a write is followed by a sync.
+//! On Linux it uses `O_DSYNC`, and direct I/O if the file system permits it. A commit is then one
+//! system call, and the disk writes nothing but its blocks. Elsewhere each write is followed by an
+//! fsync.
 
 use std::fs::File;
 use std::io;
@@ -20,7 +22,7 @@ use crate::writer::zeroing::Zeroing;
 #[derive(Debug)]
 pub(crate) struct SyncedFile {
     file: File,
-    /// Whether writes go past the cache.
+    /// Whether writes bypass the page cache (`O_DIRECT`).
     is_direct: bool,
     simulated: Option<Arc<dyn Device>>,
     zeroing: Option<Zeroing>,
@@ -73,7 +75,7 @@ impl SyncedFile {
             return device.write(&self.file, blocks, at);
         }
         let written = match system::write(&self.file, blocks, at) {
-            // The disk has larger blocks, or the file system cannot do it after all.
+            // The disk has larger blocks, or the file system does not support direct I/O after all.
             Err(error) if self.is_direct && error.kind() == io::ErrorKind::InvalidInput => {
                 self.is_direct = false;
                 system::use_cache(&self.file)?;

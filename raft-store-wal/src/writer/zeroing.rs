@@ -1,4 +1,5 @@
-//! Zeros that a thread writes ahead of the commits.
+//! The background thread that writes zeros ahead of the commits. `room` explains why that makes
+//! small commits faster.
 
 use std::io;
 use std::thread::{self, JoinHandle};

@@ -1,4 +1,7 @@
-//! The records that list the groups of a host. Numbers are little-endian.
+//! The catalog: the database records that list a host's groups.
+//!
+//! Each group has one record. A head record counts them, so that a lost record is detected. Numbers
+//! are little-endian.
 
 use std::path::Path;
 
@@ -18,7 +21,7 @@ const PREFIX: &str = "group/";
 /// The first name after those with the prefix.
 const END: &str = "group0";
 
-/// The record with the group that has [`LONE_KEY`], and the number of groups.
+/// Encodes the head record: the group that has [`LONE_KEY`], and the number of groups.
 pub(super) fn head(first: GroupId, count: usize) -> (String, Vec<u8>) {
     let value = [first.get(), count as u64].map(u64::to_le_bytes).concat();
     (HEAD.to_owned(), seal_record(HEAD, value))
@@ -38,7 +41,8 @@ pub(super) fn entry(group: GroupId, record: &[u8]) -> (String, Vec<u8>) {
 /// The group that has [`LONE_KEY`], and all groups with their records.
 type Listed = (GroupId, Vec<(GroupId, Bytes)>);
 
-/// The layout of a database and its groups, also if a lone node has written it. `snapshots` is the directory of that node's.
+/// Reads the layout of a database and its groups. A lone node's database has no catalog, and is
+/// listed as one group. `snapshots` is that node's snapshot directory.
 pub(super) fn find(
     database: &impl KeyedDatabase,
     snapshots: &Path,
@@ -94,10 +98,12 @@ fn decode_entry(place: &str, name: &str, sealed: &[u8]) -> Result<(GroupId, Byte
     Ok((GroupId::new(id), record))
 }
 
-/// The group of the lone node whose database this is. `None` if it has no data, and group 0 if they do not tell.
+/// The group of the lone node that wrote this database. `None` if the database has no data, and
+/// group 0 if the data names no group.
 ///
 /// # Errors
-/// Also fails for data that no node may start on, because they were moved or are an unfinished copy.
+/// Also fails for data that no node may start on, because it was migrated away or is an unfinished
+/// copy.
 fn lone_group(
     database: &impl KeyedDatabase,
     snapshots: &Path,

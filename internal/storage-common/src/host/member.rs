@@ -1,4 +1,5 @@
-//! One group's part of a host's database, on which its log store and its stable store run.
+//! Presents one group's part of a host's database as an [`Engine`], so that the group gets the same
+//! log store and stable store as a lone node.
 
 use std::ops::Range;
 use std::sync::Arc;

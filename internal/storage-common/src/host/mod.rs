@@ -6,8 +6,10 @@
 //! | `group/ID` | the group's record in the catalog |
 //! | `log/KEY`, `stable/KEY` | as for a lone node |
 //!
-//! A group's key is its id. The exception is an adopted group, whose data stay under key 0: group 0 gets its key instead.
-//! The three records of a group are written with its first `put`, and are never removed. So a missing one is corruption.
+//! A group's key is its ID, with one exception. When a host adopts a lone node's database, that
+//! group's data stays under key 0, and group 0 uses the adopted group's ID as its key. The three
+//! records of a group are written with its first `put`, and are never removed. So a missing one is
+//! corruption.
 //!
 //! The database of a lone node becomes that of a host in the host's first commit. Until then the lone node can still open
 //! it, for example after a host with the wrong id has rejected it.
@@ -40,13 +42,14 @@ pub struct HostDatabase<D> {
     shared: Arc<Shared<D>>,
     /// The groups that have a record.
     groups: BTreeSet<GroupId>,
-    /// Whether the opening has found the data of a lone node.
+    /// Whether the database held a lone node's data when it was opened.
     adopts: bool,
     pub(crate) may_repair: bool,
 }
 
 impl<D: KeyedDatabase> HostDatabase<D> {
-    /// `database` was opened for [`Layout::Host`] in `directory`, and `snapshots` is the directory of a lone node's.
+    /// Builds the store on `database`, which was opened for [`Layout::Host`] in `directory`.
+    /// `snapshots` is the root directory of the snapshots.
     pub(crate) fn open(
         database: D,
         directory: &Path,

@@ -25,8 +25,8 @@ struct Opened<D> {
 
 struct Reader<D>(Arc<Opened<D>>, GroupId);
 
-/// The groups in `database`, which is never written. `root` is the directory of the snapshots, and `kept` lasts until the
-/// database is closed.
+/// Builds a read-only store on `database`. `root` is the snapshot directory. `kept`, such as a
+/// lock, is dropped after the database is closed.
 ///
 /// # Errors
 /// [`StoreError::Damaged`] if the catalog is corrupt, [`StoreError::Io`].

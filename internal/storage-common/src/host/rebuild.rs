@@ -1,4 +1,9 @@
-//! Replaces the corrupt database of a host by a copy of its intact groups. The others begin a new incarnation.
+//! Rebuilds a host's corrupt database, so that corruption in some groups does not cost the data of
+//! all.
+//!
+//! The intact groups are copied to a new database. The others get empty stores, start a new
+//! incarnation, and are repaired from their peers. The swap of the files survives a crash at any
+//! step:
 //!
 //! | step | what the next opening does after a crash |
 //! |---|---|

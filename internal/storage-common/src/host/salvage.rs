@@ -1,5 +1,7 @@
-//! Finds the intact groups in the corrupt database of a host, and what is left of the others. A rebuild and the offline
-//! tools both read it from here, so the tools foretell the rebuild.
+//! Reads a host's corrupt database: finds the intact groups, and what is left of the others.
+//!
+//! The rebuild and the offline tools share this code, so the tools show exactly what a rebuild
+//! would keep.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -28,7 +30,7 @@ use crate::loss::{Loss, affected_group};
 pub struct SalvagedDatabase {
     /// The records, of which some may be corrupt or outdated.
     pub records: Records,
-    /// The names of those records that certainly have their value of the newest commit.
+    /// The names of the records that are known to have their value of the newest commit.
     pub current: BTreeSet<String>,
     /// Reads the intact entries of a key, in the order of their indexes.
     pub entries: ReadEntries,
@@ -40,7 +42,7 @@ type ReadEntries = Box<dyn Fn(GroupId) -> Result<Vec<FoundEntry>, StoreError> + 
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum FoundEntry {
-    /// The database vouches for the entry's key.
+    /// The entry's key is verified too.
     Certain(Entry),
     /// The key may be corrupt, so the entry may be that of a different group.
     Doubtful(Entry),
@@ -51,11 +53,11 @@ pub(crate) struct CorruptHost {
     place: String,
     snapshots: PathBuf,
     database: SalvagedDatabase,
-    /// The group that has key 0. `None` if the record that tells the keys is lost.
+    /// The group that has key 0. `None` if the catalog's head record is lost.
     first: Option<GroupId>,
-    /// The commits that may be missing at the end.
+    /// How many commits may be missing at the end.
     pub(super) lost_end: Loss,
-    /// The loss of the whole store.
+    /// The worst loss anywhere in the store.
     pub(super) loss: Loss,
     /// Every group that has left a trace, with its newest intact record.
     pub(super) catalog: BTreeMap<GroupId, Bytes>,
@@ -166,7 +168,8 @@ impl CorruptHost {
         })
     }
 
-    /// The directory of a group's snapshots. Without the record of the keys it is one that does not exist.
+    /// The directory of a group's snapshots. If the catalog's head record is lost, the group's key
+    /// is unknown, and this returns a path that does not exist.
     pub(super) fn snapshots_of(&self, group: GroupId) -> PathBuf {
         match self.key(group) {
             Ok(key) => snapshots::directory(&self.snapshots, key),
@@ -269,8 +272,8 @@ impl fmt::Debug for SalvagedDatabase {
     }
 }
 
-/// Compares the number of commits with the watermark. If either is unreadable, nothing shows that the end is intact, and
-/// nothing that much is lost.
+/// Estimates the loss at the end by comparing the number of commits with the watermark. If either
+/// is unreadable, the last commits may be missing, but nothing suggests a larger loss.
 fn lost_end(paths: &Paths, found: &Records) -> Result<Loss, StoreError> {
     let (Some(sealed), true) = (found.get(records::STORE), exists(&paths.watermark)?) else {
         return Ok(Loss::Isolated);

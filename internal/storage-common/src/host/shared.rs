@@ -1,4 +1,7 @@
-//! The database of a host, and the changes that wait for its next commit.
+//! Group commit for a host's database.
+//!
+//! An fsync for each group would limit a host to few groups. So all groups stage their changes
+//! here, and the next commit writes them in one transaction.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -34,11 +37,12 @@ pub(super) struct Pending {
     records: Records,
     /// The keys that have staged writes, or are erased.
     changed: BTreeSet<GroupId>,
-    /// Whether a commit of this opening has given the directory the format of a host.
+    /// Whether a commit since the database was opened has marked the directory as a host's.
     is_marked: bool,
     /// Whether the database was shrunk, and no entry was purged or erased since.
     pub(super) is_shrunk: bool,
-    /// A group's own commit may fail on a different thread, and lose the changes of all groups.
+    /// Whether a commit has failed. It may have been one group's commit on a different thread, but
+    /// it has lost the staged changes of all groups.
     has_failed: bool,
 }
 
@@ -89,7 +93,8 @@ impl<D: KeyedDatabase> Shared<D> {
         };
         self.database.write(operation, &commit)?;
 
-        // Only now are the records durable that tell the next start to repeat an erasure.
+        // Snapshots are removed only after the commit, whose records tell the next start to repeat
+        // an interrupted erasure.
         snapshots::remove(&self.snapshots, &pending.cleared)?;
         let removes = !commit.cleared.is_empty() || commit.logs.iter().any(|(_, log)| log.purges());
         *pending = Pending {
@@ -100,7 +105,7 @@ impl<D: KeyedDatabase> Shared<D> {
         Ok(())
     }
 
-    /// Commits if the database is not up to date for this key.
+    /// Commits if this key has staged changes, so that the database can be read.
     pub(super) fn settle(&self, key: GroupId) -> Result<MutexGuard<'_, Pending>, StoreError> {
         let mut pending = self.pending();
         if pending.has_failed || pending.changed.contains(&key) {
@@ -124,7 +129,7 @@ impl Pending {
         self.records.insert(name, sealed);
     }
 
-    /// Gives a key the records of an empty group.
+    /// Stages the records of an empty group for this key.
     pub(super) fn reset(&mut self, place: &str, key: GroupId) -> Result<(), StoreError> {
         let stable = records::encode_stable(place, key, &StableRecords::new())?;
         self.set((records::stable_name(key), stable));
@@ -133,12 +138,13 @@ impl Pending {
         Ok(())
     }
 
-    /// Whether the key waits for the records of an empty group.
+    /// Whether the records of an empty group are staged for this key.
     pub(super) fn is_reset(&self, key: GroupId) -> bool {
         self.records.contains_key(&records::log_name(key))
     }
 
-    /// The key's next opening commits, so no later write of it is in the same transaction.
+    /// Stages the removal of the key's data. Opening the key again commits first, so no later write
+    /// to it shares this transaction.
     pub(super) fn erase(&mut self, place: &str, key: GroupId) -> Result<(), StoreError> {
         self.changed.insert(key);
         self.cleared.push(key);

@@ -1,6 +1,10 @@
-//! The snapshots of one group, in a directory that is made for the first of them.
+//! The snapshot store of one group in a host's database.
 //!
-//! The directory is `snapshots/<key mod 256>/<key>`. That of key 0 is `snapshots` itself, as for a lone node.
+//! A host may have very many groups without a snapshot, so a group's directory is created only with
+//! its first snapshot.
+//!
+//! The directory is `snapshots/<key mod 256>/<key>`. Key 0 uses `snapshots` itself, as a lone node
+//! does.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -136,7 +140,7 @@ pub(super) fn remove(root: &Path, keys: &[GroupId]) -> Result<(), StoreError> {
     parents.iter().try_for_each(|it| sync_directory(it))
 }
 
-/// Leaves the directories within, which belong to the other groups.
+/// Removes the files in `directory`. Its subdirectories belong to the other groups, and stay.
 fn remove_files(directory: &Path) -> io::Result<()> {
     for item in fs::read_dir(directory)? {
         let path = item?.path();
