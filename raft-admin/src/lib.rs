@@ -73,6 +73,7 @@ pub use cli::online;
 #[cfg(feature = "client")]
 pub use cli::raftctl::Raftctl;
 pub use cli::{failure, terminal};
-use raft_cluster::internal::{erased, group_name, printable};
+use raft_base::{erased, printable};
+use raft_cluster::internal::group_name;
 #[cfg(feature = "server")]
 pub use server::host_router;

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use raft_admin::Raftctl;
 use raft_admin::terminal::say;
-use raft_cluster::internal::erased::spawn_blocking;
+use raft_base::erased::spawn_blocking;
 use serde::de::DeserializeOwned;
 
 use crate::boxed::Boxed;

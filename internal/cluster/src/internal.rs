@@ -34,12 +34,6 @@ pub mod cluster {
     };
 }
 
-pub mod erased {
-    pub use crate::erased::{IntoTree, sort_by, sort_by_key};
-    #[cfg(feature = "server")]
-    pub use crate::erased::{boxed, join_all, keep_running, spawn_blocking};
-}
-
 pub mod group_name {
     pub use crate::group_name::{ids_of, is_name_of, may_be_named};
 }
@@ -71,10 +65,6 @@ pub mod join {
 pub mod previous_release {
     pub use crate::previous_release::commands::{cannot_serve, is_unknown_command};
     pub use crate::previous_release::reports::{add_condition_events, mark_clusters};
-}
-
-pub mod printable {
-    pub use crate::printable::{line, lines};
 }
 
 #[cfg(feature = "server")]

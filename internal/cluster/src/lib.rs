@@ -47,7 +47,6 @@ pub mod autopilot;
 #[cfg(feature = "server")]
 mod cluster;
 mod directory_id;
-mod erased;
 mod group_name;
 #[cfg(feature = "server")]
 pub mod health;
@@ -57,7 +56,6 @@ pub mod internal;
 mod join;
 #[cfg(feature = "server")]
 mod previous_release;
-mod printable;
 #[cfg(test)]
 #[cfg(feature = "server")]
 mod simulation;

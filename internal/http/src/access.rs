@@ -14,7 +14,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::future::{BoxFuture, select_all};
 use hyper::body::Frame;
-use raft_cluster::api::Problem;
+use raft_base::Problem;
 use raft_core::id::ClusterId;
 use raft_transport_stream::tls::secret_lines;
 use serde::de::Error as _;

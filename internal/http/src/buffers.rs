@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use raft_cluster::api::Problem;
+use raft_base::Problem;
 use raft_core::units::ByteSize;
 use tokio::sync::watch;
 

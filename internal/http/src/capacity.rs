@@ -22,7 +22,7 @@ use axum::extract::Request;
 use axum::http::HeaderName;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse as _, Response};
-use raft_cluster::api::Problem;
+use raft_base::Problem;
 use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 

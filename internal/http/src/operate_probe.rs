@@ -9,7 +9,7 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use raft_cluster::api::Problem;
+use raft_base::Problem;
 use tokio::time::timeout;
 
 use crate::client::HttpClient;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use raft_cluster::internal::erased::boxed;
+use raft_base::erased::boxed;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 

@@ -8,7 +8,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
-use raft_cluster::internal::erased::boxed;
+use raft_base::erased::boxed;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
-use raft_cluster::api::Problem;
+use raft_base::Problem;
 
 /// Evaluates `If-Match` and `If-None-Match` for routes whose resources always exist and have no `ETag`. No tag matches
 /// such a resource, and `*` does. Without this, a request with a false condition would be carried out.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::Router;
 use futures_util::FutureExt as _;
-use raft_cluster::internal::erased::boxed;
+use raft_base::erased::boxed;
 use raft_transport_stream::CredentialExpiry;
 use raft_transport_stream::tls::Credentials;
 use socket2::SockRef;

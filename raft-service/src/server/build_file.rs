@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use raft_cluster::internal::erased::spawn_blocking;
+use raft_base::erased::spawn_blocking;
 use raft_core::internal::cluster::{BuildId, BuildLedger, fingerprint};
 use raft_core::store::publish;
 

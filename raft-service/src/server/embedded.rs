@@ -11,7 +11,7 @@ use raft_admin::failure::Failure;
 use raft_admin::http::{HttpServer, PeerProof, PeerRoute};
 use raft_admin::reload::Reloaded;
 use raft_admin::server::Problem;
-use raft_cluster::internal::erased::boxed;
+use raft_base::erased::boxed;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};

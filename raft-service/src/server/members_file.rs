@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft_admin::server::{KnownMembers, LastMembers};
-use raft_cluster::internal::erased::spawn_blocking;
+use raft_base::erased::spawn_blocking;
 use raft_core::store::publish;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;

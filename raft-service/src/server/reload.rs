@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::reload::{Reloaded, line};
-use raft_cluster::internal::erased::spawn_blocking;
+use raft_base::erased::spawn_blocking;
 use tokio::sync::{mpsc, oneshot};
 use toml::Value;
 

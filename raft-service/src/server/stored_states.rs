@@ -11,7 +11,7 @@ use axum::routing::post;
 use axum::{Json, Router};
 use raft_admin::failure::{Failure, OrFail as _};
 use raft_admin::server::Problem;
-use raft_cluster::internal::erased::spawn_blocking;
+use raft_base::erased::spawn_blocking;
 use raft_core::id::GroupId;
 use raft_core::internal::states::snapshots_in;
 use raft_core::snapshot::SnapshotMeta;

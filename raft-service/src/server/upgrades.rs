@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_cluster::internal::erased::boxed;
+use raft_base::erased::boxed;
 use raft_core::Config;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::{BuildLedger, require_verification};

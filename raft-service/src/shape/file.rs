@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use raft_admin::failure::{Failure, OrFail};
-use raft_cluster::internal::erased::IntoTree as _;
+use raft_base::erased::IntoTree as _;
 use raft_core::id::NodeId;
 use raft_core::store::publish;
 use serde::{Deserialize, Serialize};

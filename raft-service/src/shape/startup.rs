@@ -13,7 +13,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use raft_admin::failure::Failure;
 use raft_admin::http::{AsLocalOperator, HttpClient};
-use raft_cluster::internal::erased::spawn_blocking;
+use raft_base::erased::spawn_blocking;
 use raft_core::codec::CONTROL_BYTES_MAX;
 use raft_core::internal::program::{Mismatch, RealSamples};
 use serde::{Deserialize, Serialize};

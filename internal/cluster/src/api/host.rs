@@ -1,5 +1,6 @@
 //! The reports of a host about itself and its groups, and the requests to it.
 
+use raft_base::printable;
 use raft_core::host::{
     GroupCounts, GroupPage, GroupState, GroupSummary, HostCounters, HostStatus, LinkState, PeerHost,
 };
@@ -10,7 +11,6 @@ use super::host_health::{GroupVerdict, HostVerdict, name};
 use super::members::NewMember;
 use super::migrations::MigrationFailure;
 use super::node::{EventReport, MemberReport, millis};
-use crate::printable;
 
 /// The state of a host. Its size does not grow with the number of groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

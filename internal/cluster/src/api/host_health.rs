@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use raft_base::erased::IntoTree as _;
+use raft_base::printable;
 use raft_core::host::{Finding, GroupHealth, HostStatus};
 use raft_core::id::NodeId;
 use raft_core::internal::cluster::Fault;
@@ -10,8 +12,6 @@ use raft_core::node::Healed;
 use serde::{Deserialize, Serialize};
 
 use super::node::millis;
-use crate::erased::IntoTree as _;
-use crate::printable;
 
 /// The sums of the verdicts of a host's replicas, and the problems of the host itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

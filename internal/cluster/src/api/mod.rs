@@ -2,14 +2,11 @@
 
 mod conditions;
 pub(crate) mod directory;
-#[cfg(feature = "grpc")]
-mod grpc;
 pub(crate) mod host;
 pub(crate) mod host_health;
 mod members;
 pub(crate) mod migrations;
 pub(crate) mod node;
-mod problem;
 mod progress;
 pub(crate) mod restore;
 pub(crate) mod samples;
@@ -24,7 +21,7 @@ pub use members::{ChangeRequest, Changed, NewMember, TransferRequest, Transferre
 pub use migrations::MigrationFailure;
 pub(crate) use node::now;
 pub use node::{EventReport, MemberReport, NodeReport, NodeView, ProgressReport, RestoreProgress};
-pub use problem::Problem;
 pub use progress::{MemberFault, ProgressState, ReplicationMode};
+pub use raft_base::Problem;
 pub use settings::{SettingReport, SettingValues, SettingsChanged, SettingsReport};
 pub use stranger::Stranger;

@@ -2,6 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use raft_base::printable;
 use raft_core::Identity;
 use raft_core::consensus::{PeerStatus, RaftStatus};
 use raft_core::id::{Incarnation, LogId, NodeId};
@@ -12,7 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use super::conditions::{Backups, ConditionKind, NodeCondition};
 use super::progress::{MemberFault, ProgressState, ReplicationMode};
-use crate::printable;
 
 /// The state of a node. Times are in milliseconds. A field that the JSON lacks has its default value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use raft_base::erased::IntoTree as _;
 use raft_core::host::LinkState;
 use serde::{Deserialize, Serialize};
 
 use super::{Autopilot, LOOK_EVERY};
 use crate::api::HostReport;
-use crate::erased::IntoTree as _;
 use crate::health::SILENT_MILLIS;
 
 /// The state of a host and its links.

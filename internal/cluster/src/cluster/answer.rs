@@ -1,5 +1,6 @@
 //! Answers the requests of other hosts.
 
+use raft_base::erased::boxed;
 use raft_core::internal::cluster::Holding;
 
 use super::creation::{bootstrap, has_room};
@@ -15,7 +16,6 @@ use super::state::{Command, HostChange, Profile};
 use crate::api::Problem;
 use crate::api::directory::HostState;
 use crate::autopilot::dead_hosts::HostObservation;
-use crate::erased::boxed;
 
 pub(super) async fn answer(local: &Local, request: Request) -> Answer {
     // A different program may have taken over the URL.

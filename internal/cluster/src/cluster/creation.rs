@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use raft_base::erased::join_all;
 use raft_core::host::{GroupError, LABEL_BYTES_MAX};
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::Holding;
@@ -22,7 +23,6 @@ use super::reserved::check_creation;
 use super::state::{Command, GroupChange, GroupEntry, Phase, State};
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, HostState, NewPlacedGroup};
-use crate::erased::join_all;
 use crate::group_name::is_name_of;
 
 /// A caller gives up an attempt that has made no leader for this long, although all its hosts seem well.

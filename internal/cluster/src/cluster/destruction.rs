@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use raft_base::erased::join_all;
 use raft_core::Node;
 use raft_core::host::GroupState;
 use raft_core::id::{FoundingId, GroupId};
@@ -18,7 +19,6 @@ use super::report::is_reachable;
 use super::state::{Command, GroupChange, GroupEntry, Phase};
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, HostState};
-use crate::erased::join_all;
 
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(250);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use futures_util::future::BoxFuture;
+use raft_base::erased::join_all;
 use raft_core::host::{Host, HostStatus};
 use raft_core::id::{FoundingId, GroupId, NodeId};
 use raft_core::internal::cluster::Holding;
@@ -41,7 +42,6 @@ use crate::api::directory::{
 use crate::api::restore::RestoreStep;
 use crate::api::{HostVerdict, Problem};
 use crate::autopilot::Autopilot;
-use crate::erased::join_all;
 
 /// The directory of a cluster's hosts and groups, from `raft_admin::server::HostAdmin::directory`. A clone is
 /// a handle to the same directory.

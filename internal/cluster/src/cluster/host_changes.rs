@@ -1,5 +1,6 @@
 //! Checks an operator's change of the hosts as a whole.
 
+use raft_base::erased::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::local::{ANSWER_WITHIN, Current, Local, invalid, rejected};
@@ -8,7 +9,6 @@ use super::report::scan;
 use super::state::HostChange;
 use crate::api::Problem;
 use crate::api::directory::{HostState, NewHost};
-use crate::erased::join_all;
 
 /// No cluster has more hosts.
 const REMOVALS_MAX: usize = 1_000;

@@ -5,6 +5,7 @@
 use std::pin::pin;
 
 use futures_util::future::{Either, select};
+use raft_base::erased::sort_by_key;
 use raft_core::host::GroupError;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::{LOSS_HOOK_WITHIN, StateLoss};
@@ -15,7 +16,6 @@ use super::messages::{Answer, Question};
 use super::placement::without;
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, RecordState};
-use crate::erased::sort_by_key;
 
 /// One attempt, which does nothing unless this host has a backup schedule. All hosts have the same one.
 ///

@@ -3,6 +3,7 @@
 //! The leader removes the member and adds it again in one change. That deletes nothing: the replica keeps its log, and gets the
 //! vote when it has caught up. A quorum without the other disk must commit the change, so no write depends on that disk afterwards.
 
+use raft_base::erased::join_all;
 use raft_core::MembershipChange;
 use raft_core::id::NodeId;
 use raft_core::internal::cluster::{Holding, ReplicaView};
@@ -11,7 +12,6 @@ use tokio::time::timeout;
 use super::local::{Local, SLICE};
 use super::messages::{Answer, LostVote};
 use crate::api::Problem;
-use crate::erased::join_all;
 
 /// Whether the membership gives the vote of this running replica to a different incarnation.
 pub(super) fn is_superseded(local: &Local, view: &ReplicaView) -> bool {

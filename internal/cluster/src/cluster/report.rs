@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use raft_base::erased::{IntoTree as _, join_all, sort_by_key};
 use raft_core::id::GroupId;
 use tokio::sync::Mutex;
 use tokio::task::yield_now;
@@ -20,7 +21,6 @@ use crate::api::directory::{
     DirectoryReport, DirectoryState, GroupRecord, HostRecord, HostShare, HostState, MoveList,
     MoveReport, WaitReport, ZoneReport,
 };
-use crate::erased::{IntoTree as _, join_all, sort_by_key};
 
 const REASONS_MAX: usize = 20;
 const WAITS_WITHIN: Duration = Duration::from_secs(1);

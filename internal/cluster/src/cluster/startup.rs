@@ -4,13 +4,13 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use raft_base::erased::boxed;
 use raft_core::host::GroupState;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::local::Local;
 use super::messages::Hello;
 use crate::directory_id::is_rebuilt;
-use crate::erased::boxed;
 
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// A host that has just started counts as missing until the next greetings.

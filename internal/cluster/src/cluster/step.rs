@@ -2,9 +2,10 @@
 //!
 //! A change replaces at most one voter, and the new one catches up before the old one leaves.
 
+use raft_base::erased::sort_by_key;
+
 use super::placement::{host, in_zone, is_removed, is_silent, moves_pinned, target, without};
 use crate::api::directory::{GroupRecord, HostRecord, HostState};
-use crate::erased::sort_by_key;
 
 /// The difference between a group's members and its target.
 #[derive(Clone, Debug)]

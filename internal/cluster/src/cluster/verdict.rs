@@ -4,6 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
+use raft_base::erased::spawn_blocking;
 use raft_core::host::HostStatus;
 use raft_core::internal::cluster::Holding;
 use raft_core::store::{StoreError, publish};
@@ -15,7 +16,6 @@ use super::state::Phase;
 use crate::api::directory::HostState;
 use crate::api::{HostVerdict, Problem};
 use crate::directory_id;
-use crate::erased::spawn_blocking;
 
 /// Adds the facts that only the directory's layer knows.
 pub(super) fn complete(local: &Local, status: &HostStatus, verdict: &mut HostVerdict) {

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use raft_base::printable;
 use raft_core::internal::cluster::SLOW_MACHINE_MILLIS;
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +10,6 @@ use super::foreign::clusters;
 use super::healings::{self, HEALED, group_flag};
 use super::verdict::{Fault, Verdict, can_lose};
 use crate::api::{ConditionKind, MemberReport, NodeReport, NodeView, now};
-use crate::printable;
 
 /// The health of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

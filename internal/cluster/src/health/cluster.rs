@@ -1,5 +1,6 @@
 //! The reports of all nodes, and the health that follows from them.
 
+use raft_base::erased::sort_by_key;
 use serde::{Deserialize, Serialize};
 
 use super::advice::Health;
@@ -11,7 +12,6 @@ use super::strangers;
 use super::tasks::add_task_panics;
 use super::verdict::{StopVerdict, newest_report};
 use crate::api::{NodeReport, NodeView};
-use crate::erased::sort_by_key;
 
 /// The group, as far as its nodes answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

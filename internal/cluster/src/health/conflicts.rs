@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use raft_base::printable;
+
 use crate::api::directory::DirectoryReport;
 use crate::api::{HostReport, HostView};
-use crate::printable;
 
 /// The id of a host's cluster directory, whether or not that is ready.
 pub(super) fn held_directory(host: &HostReport) -> Option<u64> {

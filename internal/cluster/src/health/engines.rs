@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use raft_base::printable;
+
 use super::advice::Health;
 use crate::api::{HostReport, NodeView};
-use crate::printable;
 
 /// Adds a difference between the nodes that answer to the health of their group.
 pub(super) fn compare_engines(health: &mut Health, nodes: &[NodeView]) {

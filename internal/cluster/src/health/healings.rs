@@ -2,12 +2,12 @@
 //!
 //! A healed group has no fault, so all of this is a warning. It must not hold up the rollout of the fix.
 
+use raft_base::printable;
 use raft_core::host::Finding;
 use raft_core::node::Healed;
 
 use super::verdict::{Fault, Verdict};
 use crate::api::{HostReport, NodeReport, NodeView};
-use crate::printable;
 
 /// The section of the manual.
 pub const AFTER_A_MISMATCH: &str = "docs/operate/repair.md#after-a-mismatch";

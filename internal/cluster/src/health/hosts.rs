@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use raft_base::erased::sort_by_key;
 use raft_core::host::Finding;
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +22,6 @@ use super::verdict::Fault;
 use super::zones::has_unclear_zones;
 use crate::api::directory::{DirectoryReport, DirectoryState, HostState};
 use crate::api::{HostReport, HostView};
-use crate::erased::sort_by_key;
 
 /// The response to `GET /hosts`.
 #[derive(Clone, Debug, Serialize, Deserialize)]

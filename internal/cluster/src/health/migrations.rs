@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use raft_base::printable;
+
 use super::advice::Health;
 use crate::api::migrations::LISTED_MAX;
 use crate::api::{HostReport, MigrationFailure, NodeReport, NodeView};
-use crate::printable;
 
 /// Adds the failures of the nodes that answer to the health of their group.
 pub(super) fn add_migration_failures(health: &mut Health, nodes: &[NodeView]) {

@@ -1,5 +1,7 @@
 //! The part of the hosts' health that only the directory knows: groups without an answering replica, zones, and moves.
 
+use raft_base::printable;
+
 use super::conflicts::remedy_for_groups;
 use super::host_advice::{RECOVER, counted, faults_of};
 use super::zones::ambiguities;
@@ -7,7 +9,6 @@ use crate::api::HostReport;
 use crate::api::directory::{
     DirectoryReport, DirectoryState, GroupSample, HostRecord, HostState, ZoneReport,
 };
-use crate::printable;
 
 /// The directory's report, beside those of the hosts that answer.
 pub(super) struct Placement<'a> {

@@ -1,8 +1,9 @@
 //! The restores that have groups left. The cluster cannot tell one that runs from one whose operator is gone.
 
+use raft_base::printable;
+
 use super::host_advice::counted;
 use crate::api::directory::DirectoryReport;
-use crate::printable;
 
 /// The number of groups that answer 503 until they are restored.
 pub(super) fn reserved_groups(directory: &DirectoryReport) -> usize {

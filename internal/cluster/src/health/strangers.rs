@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use raft_base::printable;
 use raft_core::id::GroupId;
 
 use super::conflicts::held_directory;
@@ -14,7 +15,6 @@ use super::placement::expected_hosts;
 use crate::api::directory::DirectoryReport;
 use crate::api::{HostReport, HostView, NodeReport, NodeView, Stranger};
 use crate::directory_id::are_related;
-use crate::printable;
 
 /// Moves the strangers among `others` into the view of the node that has asked them. `configured` has the URLs that it was given.
 pub fn set_strangers_apart(own: &mut NodeView, others: &mut Vec<NodeView>, configured: &[String]) {

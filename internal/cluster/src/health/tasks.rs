@@ -1,8 +1,9 @@
 //! Reports the nodes and hosts on which a background task has lately panicked.
 
+use raft_base::printable;
+
 use super::advice::Health;
 use crate::api::NodeView;
-use crate::printable;
 
 /// The kind of the event that tells of such a panic.
 pub const TASK_PANICKED: &str = "task_panicked";

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use raft_base::erased::IntoTree as _;
 use raft_core::consensus::RaftStatus;
 use raft_core::internal::cluster::{Evidence, commits, serves, spare_voters};
 pub use raft_core::internal::cluster::{Fault, SILENT_MILLIS};
@@ -14,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use super::foreign::{cluster_of, clusters, seen_by};
 use super::unmigrated::Unmigrated;
 use crate::api::{MemberFault, MemberReport, NodeReport, NodeView, ProgressState, ReplicationMode};
-use crate::erased::IntoTree as _;
 
 /// The state of a group that has a leader.
 #[derive(Debug)]

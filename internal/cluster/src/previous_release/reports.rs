@@ -4,13 +4,13 @@
 //! whose new fields a node of 0.1.8 has dropped while relaying it. The attribute `remote = "Self"` turns the derived code of these
 //! types into inherent functions, and goes together with this file.
 
+use raft_base::printable;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
 use crate::api::{ConditionKind, EventReport, NodeReport, NodeView, now};
 use crate::health::foreign::{cluster_of, clusters};
-use crate::printable;
 
 /// The beginning of a stalled leader's obstacle.
 const STALLS: &str = "no write commits";

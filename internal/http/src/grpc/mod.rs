@@ -18,7 +18,7 @@ use axum::http::{HeaderMap, StatusCode, Version};
 use axum::response::Response;
 use bytes::Bytes;
 use hyper::body::Frame;
-use raft_cluster::api::Problem;
+use raft_base::Problem;
 use tokio::time::{Sleep, sleep};
 use tonic::{Code, Status};
 use tower_service::Service as _;

@@ -1,7 +1,7 @@
 //! The statuses with which the server ends a call that has begun.
 
 use axum::http::{HeaderMap, StatusCode};
-use raft_cluster::api::Problem;
+use raft_base::Problem;
 use tonic::Status;
 
 /// The trailers of a call whose response has failed half way.

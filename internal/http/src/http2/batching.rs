@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Wake, Waker};
 
 use futures_util::future::BoxFuture;
-use raft_cluster::internal::erased::boxed;
+use raft_base::erased::boxed;
 use raft_core::internal::tasks::go_to_end_of_queue;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;

@@ -11,7 +11,6 @@ use axum::response::Response;
 use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{Reason, SendStream};
-use raft_cluster::internal::api::now;
 use tokio::task::coop::consume_budget;
 use tokio::time::timeout;
 use tonic::Status;
@@ -115,7 +114,8 @@ fn complete_headers(headers: &mut HeaderMap) {
         headers.remove(name);
     }
 
-    let now = SystemTime::UNIX_EPOCH + Duration::from_millis(now());
+    #[expect(clippy::disallowed_methods, reason = "HTTP requires the date")]
+    let now = SystemTime::now();
     if let Ok(date) = httpdate::fmt_http_date(now).try_into() {
         headers.entry(DATE).or_insert(date);
     }

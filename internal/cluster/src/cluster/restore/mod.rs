@@ -14,6 +14,7 @@ mod prepare;
 mod set_aside;
 
 use futures_util::future::BoxFuture;
+use raft_base::erased::join_all;
 use raft_core::Node;
 use raft_core::id::{GroupId, LogId};
 
@@ -32,7 +33,6 @@ use crate::api::restore::{
     NewRestore, PendingGroup, RESERVATIONS_PER_REQUEST_MAX, RestoreReport, RestoreStep,
     RestoreTarget, Subject,
 };
-use crate::erased::join_all;
 
 const TEXT_BYTES_MAX: usize = 4_096;
 

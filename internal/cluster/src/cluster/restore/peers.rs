@@ -1,5 +1,6 @@
 //! Both ends of the questions that a restore asks other hosts.
 
+use raft_base::erased::join_all;
 use raft_core::host::GroupState;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::Holding;
@@ -10,7 +11,6 @@ use crate::api::directory::HostState;
 use crate::cluster::local::{ANSWER_WITHIN, Local};
 use crate::cluster::messages::{Answer, Question, RestoreQuestion};
 use crate::cluster::state::Lineage;
-use crate::erased::join_all;
 
 /// A host serves from its own copy, and after a restart from that copy's snapshot. A host that fails here learns of the
 /// reservations when its copy catches up.

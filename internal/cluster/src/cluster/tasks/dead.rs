@@ -1,5 +1,6 @@
 //! The autopilot for whole hosts: the directory's leader removes a dead one, and placement replaces its replicas.
 
+use raft_base::erased::join_all;
 use tokio::time::Instant;
 
 use crate::api::Problem;
@@ -10,7 +11,6 @@ use crate::cluster::answer::observe;
 use crate::cluster::local::{ANSWER_WITHIN, Local};
 use crate::cluster::messages::{Answer, Question};
 use crate::cluster::state::{Command, HostChange};
-use crate::erased::join_all;
 
 pub(super) struct DeadWatch {
     hosts: DeadHosts,

@@ -8,6 +8,7 @@ use std::slice::from_ref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_base::erased::join_all;
 use raft_core::membership::Membership;
 use tokio::time::{Instant, sleep};
 
@@ -22,7 +23,6 @@ use crate::cluster::local::{
 use crate::cluster::messages::{Answer, Hello, Question};
 use crate::cluster::state::{Command, HostChange};
 use crate::directory_id::{self, are_related};
-use crate::erased::join_all;
 
 /// The pause between greetings doubles between these bounds.
 const PAUSE_MIN: Duration = Duration::from_millis(50);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use raft_base::erased::join_all;
 use raft_core::host::{Finding, HostStatus};
 use tokio::time::{Instant, sleep};
 
@@ -15,7 +16,6 @@ use crate::api::{HostVerdict, Problem};
 use crate::cluster::local::{ANSWER_WITHIN, Local};
 use crate::cluster::messages::{Answer, Question};
 use crate::cluster::report::condition;
-use crate::erased::join_all;
 
 /// All replicas must be ready for this long, so that a host which fails again at once gets no leadership.
 const STEADY_FOR: Duration = Duration::from_secs(5);

@@ -30,6 +30,7 @@ mod watch;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, select};
+use raft_base::erased::{boxed, keep_running};
 use tokio::task::JoinSet;
 
 pub(super) use self::formation::rebuild;
@@ -37,7 +38,6 @@ use self::task::{Task, run};
 use super::local::Local;
 use super::state::Backlog;
 use crate::autopilot::Autopilot;
-use crate::erased::{boxed, keep_running};
 use crate::health::tasks::TASK_PANICKED;
 
 pub(super) fn start(local: &Arc<Local>, autopilot: Autopilot) -> JoinSet<()> {

@@ -8,6 +8,7 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_base::erased::{join_all, sort_by_key};
 use raft_core::MembershipChange;
 use raft_core::consensus::TransferTarget;
 use raft_core::host::{GroupState, Host};
@@ -26,7 +27,6 @@ use crate::cluster::placement::{host, is_silent};
 use crate::cluster::report::scan;
 use crate::cluster::state::{Backlog, GroupEntry, Members, Phase};
 use crate::cluster::step::{Gap, Step};
-use crate::erased::{join_all, sort_by_key};
 
 /// Not every end of an obstacle is signalled, so all unfinished moves are planned again at this interval.
 const REVIEW_EVERY: Duration = Duration::from_secs(5);

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_base::erased::join_all;
 use raft_core::host::GroupState;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::{Holding, INTERNAL_LABEL, ReplicaView};
@@ -23,7 +24,6 @@ use crate::cluster::state::{
     Backlog, Command, GroupChange, GroupEntry, HostChange, HostEntry, Members, Note, Phase, State,
 };
 use crate::cluster::verdict::note_report;
-use crate::erased::join_all;
 
 /// A difference that usually ends by itself counts after this time.
 const GRACE: Duration = Duration::from_secs(5);

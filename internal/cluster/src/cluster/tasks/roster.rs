@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_base::erased::IntoTree as _;
 use raft_core::MembershipChange;
 use raft_core::id::{GroupId, NodeId, Term};
 use raft_core::internal::cluster::{Holding, ReplicaView};
@@ -20,7 +21,6 @@ use crate::cluster::report::scan;
 use crate::cluster::state::{
     Backlog, Command, GroupChange, GroupEntry, HostChange, Members, Phase,
 };
-use crate::erased::IntoTree as _;
 
 /// A silent voter of the directory gives its vote to a learner after this time. That moves no data.
 const SILENT_VOTER_LASTS: Duration = Duration::from_secs(30);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_base::erased::join_all;
 use raft_core::host::{Finding, GroupQuery};
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::Holding;
@@ -13,7 +14,6 @@ use crate::api::Problem;
 use crate::cluster::local::{Inbox, Inboxes, Local, SLICE};
 use crate::cluster::messages::{LostVote, Question};
 use crate::cluster::readmission::is_superseded;
-use crate::erased::join_all;
 
 #[derive(Default)]
 pub(super) struct Votes {

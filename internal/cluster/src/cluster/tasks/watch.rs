@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_base::erased::IntoTree as _;
 use raft_core::host::{GroupState, LinkState};
 use raft_core::id::{GroupId, LogId};
 use tokio::time::sleep;
 
 use crate::cluster::local::{Local, View};
 use crate::cluster::state::{Backlog, HostEntry};
-use crate::erased::IntoTree as _;
 
 const PAUSE: Duration = Duration::from_millis(10);
 

@@ -20,7 +20,7 @@ use axum::routing::any;
 use futures_util::stream::once;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use raft_cluster::api::Problem;
+use raft_base::Problem;
 use raft_core::units::HumanDuration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use raft_core::node::Outcome;
 use tonic::{Code, Status};
 
-use super::problem::Problem;
+use super::Problem;
 
 /// Lets a tonic handler return a [`Problem`] with `?`. The metadata `raft-code` has [`Problem::code`], and `raft-leader-id` has
 /// [`Problem::leader`].

@@ -1,5 +1,8 @@
 //! The error of a request.
 
+#[cfg(feature = "grpc")]
+mod grpc;
+
 use std::fmt::Display;
 
 use axum::Json;
@@ -146,7 +149,8 @@ impl Problem {
     }
 
     /// The request may have been carried out, or may still be.
-    pub(crate) fn unknown(error: &dyn Display) -> Self {
+    #[doc(hidden)]
+    pub fn unknown(error: &dyn Display) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "unknown", error)
     }
 }
