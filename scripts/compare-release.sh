@@ -20,6 +20,8 @@ arguments=" $* "
 # build SOURCES TARGET_DIRECTORY
 build() {
   local programs=(--bin bench)
+  # Up to 0.1.8 this program belongs to the examples.
+  [ -e "$1/examples/src/bin/bench.rs" ] || programs+=(-p raft-bench)
   if [[ "$arguments" == *" service "* ]]; then
     programs+=(--bin kv --bin counter)
     if grep -q '^sqlite =' "$1/examples/Cargo.toml"; then programs+=(--bin sqlite --features sqlite); fi

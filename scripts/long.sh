@@ -155,7 +155,7 @@ step_complete() {
   need_promtool
   need_proxies
   RAFT_LONG=1 run_tests
-  RAFT_LONG=1 run_tests --run-ignored only -E 'package(raft-examples) & test(/^(bench|demo)::/)'
+  RAFT_LONG=1 run_tests --run-ignored only -E 'package(raft-bench) | package(raft-examples) & test(/^demo::/)'
 }
 
 step_loom() {

@@ -90,7 +90,7 @@ rename_package
 rename_in_texts
 add_repository
 add_licences
-cargo package --quiet --locked --workspace --exclude 'raft-test-*' --exclude job-queue --exclude tally --no-verify --target-dir target
+cargo package --quiet --locked --workspace --exclude 'raft-test-*' --exclude raft-bench --exclude job-queue --exclude tally --no-verify --target-dir target
 
 echo "The packages are in $PWD/target/package. Nothing was uploaded."
 if [ -z "$(git -C "$checkout" status --porcelain)" ]; then

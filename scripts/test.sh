@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Runs the tests of every crate except raft-store-rocksdb, documentation examples included, with fixed seeds.
+# Runs the tests of every crate except raft-store-rocksdb and the benchmark, documentation examples included, with fixed seeds.
 # Leaves the slowest tests to the gate. Installs nothing. Uses cargo-nextest if it is installed.
 #
 # With arguments it runs `cargo test` with them, slow tests included, and compiles incrementally: scripts/test.sh -p raft-core elections
-# With RAFT_ALL_FEATURES=1, as in the gate, it adds the slowest tests, RocksDB, S3 and fjall, and installs what RocksDB needs.
+# With RAFT_ALL_FEATURES=1, as in the gate, it adds the slowest tests, the benchmark, RocksDB, S3 and fjall, and installs what RocksDB needs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
@@ -12,7 +12,7 @@ cd "$(dirname "$0")/.."
 # Parts of the names of the slowest tests.
 slowest=(
   # Long procedures with real processes.
-  operating:: deploy:: matrix:: links:: wrong_majority:: tenants:: shards:: sqlite::cluster:: linearizable:: bench:: own_backends::
+  operating:: deploy:: matrix:: links:: wrong_majority:: tenants:: shards:: sqlite::cluster:: linearizable:: own_backends::
   contract:: released_data:: releases::
   # Clusters of many hosts.
   whole_cluster:: simulation::cluster:: simulation::large_state::
@@ -25,7 +25,7 @@ slowest=(
 # The features of a package, without those that only the gate tests. Cargo refuses features of packages that are not selected.
 features_of() {
   case "$1" in
-    raft-examples) echo "$1/redb,$1/quic,$1/grpc,$1/sqlite," ;;
+    raft-examples | raft-bench) echo "$1/redb,$1/quic,$1/grpc,$1/sqlite," ;;
     raft-kv | raft-service | raft-backends) echo "$1/redb,$1/quic,$1/grpc," ;;
     raft-admin) echo "$1/metrics,$1/http2," ;;
     raft-transport-stream) echo "$1/tcp,$1/tls," ;;
@@ -49,7 +49,7 @@ for argument in "$@"; do
   previous="$argument"
 done
 options=(--locked)
-left_out="Left out: RocksDB, S3 and the sample store on fjall, which .ci/run tests, and the long checks of scripts/long.sh."
+left_out="Left out: the benchmark, RocksDB, S3 and the sample store on fjall, which .ci/run tests, and the long checks of scripts/long.sh."
 if [ -n "${RAFT_ALL_FEATURES:-}" ]; then
   need_rocksdb
   left_out="Left out: the long checks of scripts/long.sh."
@@ -59,7 +59,7 @@ else
   if [ "${#packages[@]}" = 0 ]; then
     packages=(raft-examples raft-admin)
     # The default members lack raft-sqlite.
-    [[ " $* " == *" --workspace "* ]] || options+=(--workspace --exclude '*rocksdb*')
+    [[ " $* " == *" --workspace "* ]] || options+=(--workspace --exclude '*rocksdb*' --exclude raft-bench)
   fi
   features=""
   for package in "${packages[@]}"; do features+="$(features_of "$package")"; done

@@ -13,7 +13,7 @@
 //! | [`own`], `src/bin/tickets.rs` | a store and a transport of your own, and a service whose file chooses them |
 //! | `src/own/fjall_store.rs` | a store in three methods, on the key-value engine fjall; needs the feature `fjall` |
 //!
-//! This package also builds the programs `kv` and `bench`, whose code is in [`raft_kv`] and [`raft_bench`].
+//! This package also builds the program `kv`, whose code is in [`raft_kv`].
 
 #[doc(hidden)]
 pub mod local_demo;

@@ -13,8 +13,6 @@ mod addresses;
 mod admin;
 mod api;
 mod bad_input;
-#[cfg(all(feature = "wal", feature = "tcp"))]
-mod bench;
 mod changes;
 mod cluster;
 mod commands;

@@ -381,7 +381,7 @@ impl Report {
 pub(super) fn command() -> String {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let command = format!(
-        "cargo run --release -p raft-examples --bin bench -- {}",
+        "cargo run --release -p raft-bench -- {}",
         arguments.join(" ")
     );
     command.trim_end_matches([' ', '-']).to_owned()

@@ -74,7 +74,7 @@ fn command(line: &str) -> Command {
     let program = Path::new(KV).with_file_name(words.next().unwrap());
     assert!(
         program.exists(),
-        "build {program:?} first: cargo build -p raft-admin -p raft-sim"
+        "build {program:?} first: cargo build -p raft-admin -p raft-bench -p raft-sim"
     );
     let mut command = Command::new(program);
     command.args(words);

@@ -302,7 +302,7 @@ impl Server {
     fn advice(self) -> &'static str {
         match self {
             Self::Kv | Self::Sqlite | Self::Counter => {
-                "run `cargo build --release -p raft-examples --features sqlite,grpc`"
+                "run `cargo build --release -p raft-bench -p raft-examples --features sqlite,grpc`"
             }
             Self::Etcd => {
                 "install it (conda-forge: etcd; Debian: etcd-server), or name it with --etcd"

@@ -323,7 +323,7 @@ impl Facts<'_> {
 fn existing(program: &Path) -> Result<PathBuf, Failure> {
     program.canonicalize().or_fail(|| {
         format!(
-            "cannot find {} (build it with `cargo build --release -p raft-admin -p raft-examples --features raft-examples/sqlite`)",
+            "cannot find {} (build it with `cargo build --release -p raft-admin -p raft-bench -p raft-examples --features sqlite`)",
             program.display()
         )
     })

@@ -8,4 +8,6 @@
 
 mod costs;
 mod host;
+#[cfg(all(feature = "wal", feature = "tcp"))]
+mod program;
 mod service;

@@ -222,11 +222,15 @@ fn a_different_transport_has_a_row_of_its_own() {
 #[ignore = "takes long; scripts/long.sh runs it"]
 fn servers_are_measured_and_a_missing_one_is_skipped() {
     let programs = tempfile::tempdir().unwrap();
-    let link = |name, program| std::os::unix::fs::symlink(program, programs.path().join(name));
-    link("kv", env!("CARGO_BIN_EXE_kv")).unwrap();
+    // A test of the whole workspace builds the examples beside the benchmark.
+    let link = |name| {
+        let program = std::path::Path::new(env!("CARGO_BIN_EXE_bench")).with_file_name(name);
+        std::os::unix::fs::symlink(program, programs.path().join(name))
+    };
+    link("kv").unwrap();
     #[cfg(feature = "sqlite")]
-    link("sqlite", env!("CARGO_BIN_EXE_sqlite")).unwrap();
-    link("counter", env!("CARGO_BIN_EXE_counter")).unwrap();
+    link("sqlite").unwrap();
+    link("counter").unwrap();
     let directory = programs.path().to_str().unwrap();
     let more = [
         "--programs",
