@@ -19,7 +19,7 @@ slowest=(
   # Thousands of repetitions, or minutes of heartbeats on a paused clock.
   node::healing:: node::schedule:: year:: oracle:: thousands_of_reconnects broken_stores::disk:: round_trips:: corrupt_state::
   # Further runs of a conformance suite on the same backend.
-  conformance::hosted:: conformance::mounted:: conformance::plaintext:: small_segments::
+  conformance::hosted:: small_segments::
 )
 
 # The features of a package, without those that only the gate tests. Cargo refuses features of packages that are not selected.
@@ -69,8 +69,11 @@ fi
 skipped=(${separator:+"$separator"} --skip ::long::)
 if [ $# = 0 ] && [ -z "${RAFT_ALL_FEATURES:-}${RAFT_LONG:-}" ]; then
   for name in "${slowest[@]}"; do skipped+=(--skip "$name"); done
+  left_out+=$'\nLeft out: the slowest tests. .ci/run has them too.'
+fi
+if [ $# = 0 ] && [ -z "${RAFT_LONG:-}" ]; then
   export RAFT_SINGLE_VARIANT=1
-  left_out+=$'\nLeft out: the slowest tests, and the second variant (lone or hosted) of each cluster test. .ci/run has them too.'
+  left_out+=$'\nLeft out: the further variants (lone or hosted, and the stores) of each cluster test. scripts/long.sh complete has them.'
 fi
 if ! command -v chromedriver >/dev/null; then
   skipped+=(--skip in_a_browser::)

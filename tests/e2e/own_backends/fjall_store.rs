@@ -6,8 +6,12 @@ use raft_service::backends::{KeyValueStore, register_store};
 use raft_test_backends::shortened;
 use raft_test_support::sampled;
 
-raft_conformance::full_store_conformance!({
-    let name =
-        register_store("fjall", KeyValueStore::<Fjall>::default()).expect("the name is free");
-    shortened(RegisteredStore::new(name)).runs(sampled(16, 200))
-});
+mod long {
+    use super::*;
+
+    raft_conformance::full_store_conformance!({
+        let name =
+            register_store("fjall", KeyValueStore::<Fjall>::default()).expect("the name is free");
+        shortened(RegisteredStore::new(name)).runs(sampled(16, 200))
+    });
+}

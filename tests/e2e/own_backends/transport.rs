@@ -6,10 +6,14 @@ use raft_service::backends::register_transport;
 use raft_transport_stream::TransportConfig;
 use tempfile::TempDir;
 
-raft_conformance::full_transport_conformance!({
-    let name = register_transport("unix", UnixTransport::default()).expect("the name is free");
-    RegisteredTransport::new(name).on_streams()
-});
+mod long {
+    use super::*;
+
+    raft_conformance::full_transport_conformance!({
+        let name = register_transport("unix", UnixTransport::default()).expect("the name is free");
+        RegisteredTransport::new(name).on_streams()
+    });
+}
 
 /// Any file that is no socket belongs to someone else.
 #[test]

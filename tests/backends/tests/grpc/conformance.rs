@@ -16,7 +16,8 @@ mod alone {
     );
 }
 
-mod mounted {
+/// In a tonic server. It shares the code that the suite checks on its own port.
+mod long {
     use super::*;
 
     raft_conformance::full_transport_conformance!(

@@ -11,7 +11,8 @@ use self::rough::Rough;
 use crate::loopback::kind::Carrier;
 use crate::loopback::unhurried;
 
-mod plaintext {
+/// In plain text. It shares the code that the suite checks with TLS.
+mod long {
     use super::*;
     use crate::loopback::kind::bind;
 
