@@ -1,8 +1,8 @@
-//! The rules for the addresses of members.
+//! Validates members' addresses, so that a typo is rejected before it gets into the log.
 //!
-//! An address is checked where it enters a group: in an initial membership, in a membership change, and when
-//! a member states its own. An address that a stored membership already has is never checked, so such a
-//! membership still opens, and its members can be moved or removed.
+//! An address is checked where it enters a group: in an initial membership, in a membership change,
+//! and when a member announces its own. Addresses in a stored membership are never checked, so a
+//! node with an invalid one still starts, and its members can be moved or removed.
 
 mod host;
 
@@ -27,7 +27,7 @@ pub enum AddressForm {
     HostPort,
 }
 
-/// An address that a member cannot have.
+/// An invalid address of a member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("node {node} cannot have the address {excerpt:?}: {reason}")]
 pub struct AddressError {
@@ -38,7 +38,7 @@ pub struct AddressError {
 }
 
 const OPAQUE_BYTES_MAX: usize = 4_096;
-/// The number of characters of an address that an error repeats.
+/// An error quotes at most this many characters of the address.
 const EXCERPT_CHARS: usize = 64;
 
 impl AddressForm {
@@ -59,7 +59,8 @@ impl AddressForm {
         }
     }
 
-    /// Checks the addresses that `next` has or leads to, except those that the same members have in `current`.
+    /// Checks the addresses in `next` and in its goal. Skips those that the same members already
+    /// have in `current`.
     ///
     /// # Errors
     /// [`AddressError`] for the first address that is malformed, or is the address of a different member.
@@ -101,7 +102,8 @@ impl AddressForm {
         Ok(())
     }
 
-    /// The same text for all spellings of an address. `None` if members may share an address.
+    /// The canonical spelling of an address, for finding duplicates. `None` if members may share an
+    /// address.
     fn unique_form(self, address: &str) -> Option<String> {
         match self {
             Self::Opaque => None,
@@ -121,7 +123,7 @@ impl AddressForm {
 }
 
 impl AddressError {
-    /// The member that was to have the address.
+    /// The member whose address is invalid.
     pub fn node(&self) -> NodeId {
         self.node
     }

@@ -1,4 +1,5 @@
-//! The identity of a program's code.
+//! Identifies the build of the running program. Two builds may give the same command different
+//! results, so the node tracks which one has applied its entries.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,12 +8,12 @@ use serde::{Deserialize, Serialize};
 pub struct BuildId(u64);
 
 impl BuildId {
-    /// The build that these bytes name or summarize.
+    /// Hashes the bytes that identify a build.
     pub fn of(bytes: &[u8]) -> Self {
         Self(xxhash_rust::xxh3::xxh3_64(bytes))
     }
 
-    /// A shorter number that differs between builds too.
+    /// A 32-bit hash of the ID.
     pub(crate) fn short(self) -> u32 {
         crc32c::crc32c(&self.0.to_le_bytes())
     }

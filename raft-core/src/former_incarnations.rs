@@ -1,4 +1,7 @@
-//! The record that rebuilt stores keep of the corrupt stores before them.
+//! Keeps a node that has lost its data from breaking the promises that it has forgotten.
+//!
+//! Such a node may have voted, or acknowledged entries. So it continues under a new incarnation,
+//! and its new stores record which incarnations have ended.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,30 +10,32 @@ use crate::id::Incarnation;
 
 /// The earlier incarnations of a node whose stores were found corrupt.
 ///
-/// Their promises are forgotten, so they no longer count. The node continues under a new incarnation with
-/// rebuilt stores and gets the lost data from the other members. It takes no part in elections where a vote
-/// in its name could contradict a forgotten promise, until the group has recorded the new incarnation.
+/// Their votes and acknowledgements are forgotten, so they no longer count. The node continues
+/// under a new incarnation with rebuilt stores and gets the lost data from the other members. It
+/// takes no part in elections where a vote in its name could contradict a forgotten one, until the
+/// group has recorded the new incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct FormerIncarnations {
     /// The owner of the corrupt data, if it could still be read.
     pub identity: Option<Identity>,
-    /// Incarnations before that one. Their stores were corrupt too, and the group may not know yet that
-    /// they are over.
+    /// Incarnations before that one. Their stores were corrupt too, and the group may not know yet
+    /// that they have ended.
     pub earlier: Vec<Incarnation>,
-    /// Whether earlier incarnations could not be read, so that every incarnation but the current one is over.
+    /// Whether the earlier incarnations could not be read. Then every incarnation but the current
+    /// one counts as ended.
     pub unknown: bool,
     /// The corruption that was found, as human-readable text.
     pub reason: String,
     /// The group has recorded the new incarnation, and this record no longer has any effect.
     pub is_repaired: bool,
-    /// The stores were empty when this incarnation began, and no corruption was found. The node may be new, or
-    /// its disk was replaced or is missing: only the group can tell. Every other incarnation of the node is
-    /// over.
+    /// The stores were empty when this incarnation began, and no corruption was found. The node may
+    /// be new, or its disk was replaced or is missing: only the group can tell. Every other
+    /// incarnation of the node has ended.
     pub stores_were_empty: bool,
 }
 
-/// The number of earlier incarnations that are listed. If there were more, every incarnation but the
-/// present one is over.
+/// The largest number of earlier incarnations that are listed. With more, every incarnation but the
+/// current one counts as ended.
 const EARLIER_MAX: usize = 16;
 
 impl FormerIncarnations {
@@ -43,7 +48,7 @@ impl FormerIncarnations {
     ) -> Self {
         let mut earlier = Vec::new();
         let mut unknown = identity.is_none();
-        // The owner stays the same, also if it has not been stated since the last rebuild.
+        // Keep the earlier owner if the stores have not recorded one since the last rebuild.
         let whose = before.as_ref().and_then(|before| before.identity);
         let before = before.filter(|before| !before.is_repaired);
         if let Some(before) = before {
@@ -73,7 +78,7 @@ impl FormerIncarnations {
         }
     }
 
-    /// Whether `incarnation`, another one of this node, is known to be over.
+    /// Whether `incarnation`, which is not this node's current one, is known to have ended.
     pub fn include(&self, incarnation: Incarnation) -> bool {
         let latest = self.identity.map(|identity| identity.incarnation);
         self.unknown || latest == Some(incarnation) || self.earlier.contains(&incarnation)

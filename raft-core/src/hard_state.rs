@@ -1,4 +1,4 @@
-//! The two values a node must never forget, kept as one record.
+//! What a node must never forget besides its log: its term and vote, and its own identity.
 
 use std::fmt;
 
@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{ClusterId, GroupId, Incarnation, NodeId, RecoveryEpoch, Term};
 
-/// Term and vote: durable, and in one record, before anything that depends on them is sent
-/// (thesis §3.8, figure 3.1).
+/// The current term and vote. They are stored atomically, and made durable before any message that
+/// depends on them is sent (thesis §3.8, figure 3.1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct HardState {
     /// The latest term the node has seen.
@@ -17,9 +17,9 @@ pub struct HardState {
 }
 
 impl HardState {
-    /// The least that holds for a node whose log ends with an entry of `term`. The term is on disk before
-    /// its entries, except at bootstrap and where a snapshot arrived first. In either case the node has
-    /// voted for nobody in that term.
+    /// Raises the term to `term`, that of the log's last entry, if it is lower. A term is normally
+    /// stored before its entries. The exceptions are the bootstrap, and a snapshot that arrived
+    /// first. In both cases the node has not voted in that term.
     pub(crate) fn at_least(self, term: Term) -> Self {
         match self.term >= term {
             true => self,
@@ -28,8 +28,8 @@ impl HardState {
     }
 }
 
-/// Names the owner of the data in a node's stores. Written when the stores are first used, and by a
-/// recovery of the group; checked at every start and in every handshake.
+/// Identifies the owner of the data in a node's stores. Written when the stores are first used, and
+/// by a recovery of the group; checked at every start and in every handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Identity {
     /// The cluster.

@@ -1,31 +1,36 @@
-//! The numbers of the protocol. Each has a type of its own, so that one cannot be passed for another.
+//! The IDs and counters of the protocol. Each has a type of its own, so that one cannot be passed
+//! for another.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Names a node within its cluster. Never reused for a different machine (see [`Incarnation`]).
+/// Identifies a node within its cluster. Never reused for a different machine (see
+/// [`Incarnation`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct NodeId(u64);
 
-/// Names one Raft group. Several groups may share a process, its connections and its stores.
+/// Identifies one Raft group. Several groups may share a process, its connections and its stores.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(transparent)]
 pub struct GroupId(u64);
 
-/// Names a cluster. Nodes and stores of different clusters reject each other by it.
+/// Identifies a cluster. Nodes reject peers and stores with a different cluster ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterId(u128);
 
-/// Tells a node with its disk from an earlier node of the same name whose disk was lost.
+/// Distinguishes a node from its earlier self, with the same ID and a disk that was lost.
 ///
-/// An incarnation is chosen once, when the stores are first used, and kept in them. The group records one
-/// incarnation of each voter ([`crate::membership::Member::incarnation`]); no other incarnation has that
-/// vote.
+/// A node that has lost its disk has forgotten its votes and its entries, so it must not count as
+/// the same voter.
+///
+/// So a node picks a random incarnation when its stores are first used, and keeps it there. The
+/// group records one incarnation of each voter ([`crate::membership::Member::incarnation`]); only
+/// that incarnation may vote.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -42,8 +47,9 @@ pub struct Incarnation(u64);
 #[doc(alias = "BootstrapId")]
 pub struct FoundingId(u64);
 
-/// Names the latest recovery of a group from the loss of its quorum; zero if there was none. Nodes of
-/// different epochs reject each other, as nodes of different clusters do.
+/// Identifies the latest [recovery](crate::recover) of a group from the loss of its quorum. Zero if
+/// there was none. Nodes of different epochs reject each other, which keeps members from before the
+/// recovery out of the group.
 ///
 /// The number is the [first term](RecoveryEpoch::first_term) of the recovered group. It is chosen at random
 /// above all earlier terms, so that two independent recoveries of one group differ.
@@ -81,10 +87,10 @@ pub struct LogId {
     pub index: LogIndex,
 }
 
-/// An entry's identity together with the checksum of its record.
+/// An entry's ID together with the checksum of its record.
 ///
-/// Every record contains the checksum of its predecessor, so equal links mean that the logs are equal
-/// through that entry. A log remembers this much of the part that it has purged.
+/// Every record contains the checksum of its predecessor, so equal links mean that the logs are
+/// equal through that entry. A log keeps the link of its last purged entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ChainLink {
     /// Which entry.
@@ -174,7 +180,7 @@ impl Term {
     /// Before the first election.
     pub const ZERO: Self = Self(0);
 
-    /// The following term. Saturates: the last term is never left (see `TERM_JUMP_MAX`).
+    /// The following term. Saturates at the largest term.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
@@ -221,12 +227,13 @@ impl LogId {
     /// The position before the first entry.
     pub const ORIGIN: Self = Self::new(Term::ZERO, LogIndex::ZERO);
 
-    /// Puts the pair together.
+    /// The ID of the entry at `index` in `term`.
     pub const fn new(term: Term, index: LogIndex) -> Self {
         Self { term, index }
     }
 
-    /// Whether a log that ends with this entry has committed more indexes than one that ends with `other` has at all.
+    /// Whether this entry is so far after `other` that even the committed part of its log must
+    /// extend beyond `other`. No log has more than [`UNCOMMITTED_MAX`] uncommitted entries.
     pub(crate) fn is_far_ahead_of(self, other: Self) -> bool {
         self.index.distance_from(other.index) > UNCOMMITTED_MAX
     }

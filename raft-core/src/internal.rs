@@ -1,4 +1,5 @@
-//! The items that this project's other crates use besides the public API, in one module for each kind of user.
+//! Items that the project's other crates need, and that are not public API. There is one module for
+//! each purpose.
 //!
 //! Only those crates of the same version may use this module. Anything in it may change in any release.
 

@@ -1,7 +1,8 @@
-//! Tells from a snapshot's header whether it can continue a replica's history (rule 227).
+//! Keeps a snapshot from a forked history from overwriting a replica's data (rule 227).
 //!
-//! An old disk that is put back can fork a group. An append of the other branch fails the consistency check, but a snapshot
-//! names no previous entry. So its last entry and its membership are compared with those that the replica has committed.
+//! A group can fork if an operator puts an old disk back. AppendEntries from the other branch fails
+//! the consistency check, but a snapshot names no previous entry. So the snapshot's last entry and
+//! its membership are compared with those that the replica has committed.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ pub struct Lineage {
     pub(crate) own_membership: Option<OwnMembership>,
 }
 
-/// A replica's place in its last committed membership.
+/// The replica as a member of its last committed membership.
 #[derive(Clone, Debug)]
 pub(crate) struct OwnMembership {
     pub(crate) node: NodeId,
@@ -31,14 +32,16 @@ pub(crate) struct OwnMembership {
 /// The reason why a snapshot must not replace a replica's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Objection {
-    /// No history has both of these entries.
+    /// The two entries cannot be in the same log.
     Fork { ours: LogId, theirs: LogId },
-    /// The sender's group has gone on without the replica. A removal and a fork look alike, so the data may be the last copy.
+    /// The sender's group has continued without this replica. That may be a removal or a fork, so
+    /// the replica may have the last copy of its data.
     LeftOut,
 }
 
 impl Lineage {
-    /// `None` also for a snapshot that replaces nothing, because all of it is committed here.
+    /// The reason to reject `snapshot`, if there is one. A snapshot that ends within the committed
+    /// log replaces nothing, and is never rejected.
     pub(crate) fn objection(&self, snapshot: &SnapshotHeader) -> Option<Objection> {
         if snapshot.last.id.index <= self.committed.index {
             return None;
@@ -73,7 +76,9 @@ impl Lineage {
 }
 
 impl OwnMembership {
-    /// A fork that has added the replica again lists it as a learner, and lacks a quorum of the voters that it knows.
+    /// Whether the snapshot's group has continued without this replica. A fork that has added the
+    /// replica again lists it as a learner, and lacks a quorum of the voters that the replica
+    /// knows.
     fn is_lost_in(&self, snapshot: &SnapshotHeader) -> bool {
         let theirs = &snapshot.membership;
         if snapshot.last.id.index <= self.log_end || theirs.is_voter(self.node) {

@@ -1,7 +1,8 @@
 //! The messages that nodes send each other.
 //!
-//! Messages may be lost, repeated, delayed and reordered, so each can be judged alone. Every message
-//! asserts its sender's term, except [`Body::PreVote`] and a granting [`Body::PreVoteReply`].
+//! Messages may be lost, repeated, delayed and reordered, so each can be handled on its own. Every
+//! message carries its sender's current term, except [`Body::PreVote`] and a granting
+//! [`Body::PreVoteReply`].
 
 use std::time::Duration;
 
@@ -18,13 +19,13 @@ pub struct Message {
     pub group: GroupId,
     /// The sender.
     pub from: NodeId,
-    /// The incarnation of the sender. A node whose disk was wiped has a new one (rule 25).
+    /// The incarnation of the sender. A node whose disk was wiped has a new one.
     pub incarnation: Incarnation,
     /// The bootstrap id of the group that the sender's data belongs to; `None` while it has no data.
     pub founding: Option<FoundingId>,
     /// The receiver.
     pub to: NodeId,
-    /// The sender's term. In a pre-vote and its grant: the term that is asked about.
+    /// The sender's term. In a pre-vote and its grant: the term that the candidate would start.
     pub term: Term,
     /// The content.
     pub body: Body,
@@ -36,22 +37,23 @@ pub struct Message {
 pub struct Round(pub u64);
 
 impl Round {
-    /// Marks a heartbeat that the link between two hosts has carried. A leader's rounds begin with 1.
+    /// Marks a heartbeat that is derived from the heartbeat between two hosts, and was not sent by
+    /// the group's leader itself. Real rounds begin with 1.
     pub(crate) const RELAYED: Self = Self(0);
 }
 
-/// Names a read barrier at the node that it was requested on.
+/// Identifies a read barrier at the node where it was requested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 
-/// Names proposals at the node that forwarded them.
+/// Identifies a batch of forwarded proposals at the follower that sent it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ForwardId(pub u64);
 
 /// The reason why a leader rejected forwarded proposals. They are in no log, and never will be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Rejection {
-    /// It no longer leads; the named node may.
+    /// The node is no longer the leader. It names the new one if it knows it.
     NotLeader(Option<NodeId>),
     /// Too many proposals are waiting there.
     Overloaded,
@@ -77,7 +79,8 @@ pub enum Rejection {
     DiskFull,
 }
 
-/// The promise that a leader relies on: the follower's log was durable through this entry.
+/// What a follower has acknowledged as durable, according to its leader. The follower compares it
+/// with its log, to detect that it has lost entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Acknowledged {
     /// The incarnation of the follower that acknowledged it.
@@ -95,16 +98,18 @@ pub enum Body {
     PreVote {
         /// The candidate's last entry.
         last: LogId,
-        /// The leader has asked the sender whether it can take over ([`Body::PrepareToLead`]). The receiver
-        /// then grants the question only if it hears the leader, and whatever the sender's log: the leader completes
-        /// that log first.
+        /// Set if the sender prepares a leadership transfer ([`Body::PrepareToLead`]). The receiver
+        /// then grants the pre-vote only if it hears from the leader. It ignores the sender's log,
+        /// because the leader brings that up to date before the transfer.
         transfer: bool,
     },
     /// The answer to [`Body::PreVote`].
     PreVoteReply {
-        /// A grant carries the term that was asked about, a rejection the receiver's own.
+        /// Whether the pre-vote is granted. A grant carries the term of the request, and a
+        /// rejection the receiver's own term.
         granted: bool,
-        /// Whether the question belonged to a transfer. Such a grant does not count in any other election.
+        /// Whether the request was for a transfer. Such a grant does not count in any other
+        /// election.
         transfer: bool,
         /// Set if the candidate was removed from the group: the committed entry whose membership does not
         /// contain it.
@@ -147,7 +152,8 @@ pub enum Body {
         /// `previous.index` nor of a greater term than `previous.term`.
         hint: LogId,
     },
-    /// The leader is alive. Never waits for a disk (rule 7).
+    /// Tells a follower that the leader is alive. It is separate from [`Body::Append`], so that it
+    /// never waits for a disk.
     Heartbeat {
         /// The round.
         round: Round,
@@ -162,18 +168,20 @@ pub enum Body {
     HeartbeatReply {
         /// The round that this answers.
         round: Round,
-        /// The last index received in this term and found to equal the leader's log. It shows the leader
-        /// that entries arrive, however slow the disk is.
+        /// The last index that the sender has received in this term and found to match the leader's
+        /// log, durable or not. It shows the leader that entries arrive, however slow the disk is.
         verified: LogIndex,
         /// Whether the sender could take over the leadership: it has a vote, its disk is working, it
         /// restores no snapshot, and it has applied all but the latest committed entries.
         may_lead: bool,
-        /// The former incarnation of the sender that still has its vote in the group, if that one is over:
-        /// its data was corrupt, and the sender's stores were rebuilt.
+        /// Set if the sender's stores were rebuilt after corruption, and the membership still
+        /// records its former incarnation as the voter. Names that incarnation.
         supersedes: Option<Incarnation>,
-        /// The index after which the sender's log lacks entries that it had acknowledged: its disk is an old copy,
-        /// or has ignored an fsync. The greatest index means instead that its disk is nearly full, and the one
-        /// before it that its state machine has not caught up.
+        /// Set if the sender has lost entries that it had acknowledged, because its disk is an old
+        /// copy or has ignored an fsync. The log is intact up to this index.
+        ///
+        /// Two special values mean something else: the largest index says that the sender's disk is
+        /// nearly full, and the one before it that its state machine has not caught up.
         lost_after: Option<LogIndex>,
         /// The latest command version that the sender's state machine knows.
         command_version: u16,
@@ -186,14 +194,16 @@ pub enum Body {
     },
     /// Become leader without waiting for the election timeout (thesis §3.10).
     TimeoutNow,
-    /// A follower asks for the index at which it may serve a linearizable read (thesis §6.4). It is sent after the
-    /// read began, so its term confirms the leader for that read, as the reply to a heartbeat would.
+    /// A follower asks for the index at which it may serve a linearizable read (thesis §6.4). The
+    /// request is sent after the read began, so the leader can count it like the sender's reply to
+    /// a heartbeat when it confirms its leadership for that read.
     ReadIndex {
         /// Names the read at the follower.
         read: ReadId,
         /// Whether the leader may answer from its lease, without a round of heartbeats.
         lease: bool,
-        /// The largest age of the entry at the index. Set if the time of that entry is read too.
+        /// Set if the read also needs the group's time. The entry at the returned index must then
+        /// be at most this old.
         time_within: Option<Duration>,
     },
     /// The answer to [`Body::ReadIndex`].
@@ -203,7 +213,8 @@ pub enum Body {
         /// The index to apply before the read is served; `None` if the sender does not lead.
         index: Option<LogIndex>,
     },
-    /// Appends these commands, in this order. Only the leader of the message's term does so.
+    /// Forwards commands from a follower to the leader, which appends them in this order. Only the
+    /// leader of the message's term does so.
     Propose {
         /// Names the commands at the sender, among all that it has forwarded.
         forward: ForwardId,
@@ -222,8 +233,8 @@ pub enum Body {
         /// The reason why the remaining commands were rejected, if there are any.
         refused: Option<Rejection>,
     },
-    /// Asks the receiver to find out whether the others would follow it, because leadership is to be
-    /// transferred to it. The leader continues as before until [`Body::ReadyToLead`].
+    /// Prepares a leadership transfer: asks the receiver to check by a pre-vote whether a majority
+    /// would elect it. The leader continues as before until it gets [`Body::ReadyToLead`].
     PrepareToLead,
     /// The answer to [`Body::PrepareToLead`]: a majority hears the sender and would follow it.
     ReadyToLead,
@@ -233,8 +244,8 @@ pub enum Body {
         /// The entries of the commands, each with the state machine's response.
         responses: Vec<(LogId, Bytes)>,
     },
-    /// A member has told the sender that it is reached at a different address than the membership says. From a
-    /// follower to its leader, which the member may not know.
+    /// Tells the leader that a member has a different address than the membership says. A follower
+    /// passes this on, because the member that has moved may not know the leader.
     MemberMoved {
         /// The member that has moved.
         node: NodeId,
@@ -244,8 +255,8 @@ pub enum Body {
 }
 
 impl Body {
-    /// Whether the message travels on the lane for heartbeats and votes, which no large message may use
-    /// (rule 7).
+    /// Whether the message travels on the lane for heartbeats and votes. No large message may use
+    /// that lane, because it could delay a heartbeat and cause an election.
     ///
     /// An append without entries is small, and still travels on the lane for entries: it asks how many of
     /// them have arrived, and must not overtake them.

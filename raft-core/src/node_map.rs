@@ -1,6 +1,7 @@
-//! A map with one value for each member of a group.
+//! A compact map with one value for each member of a group.
 //!
-//! A `BTreeMap` takes room for eleven values at once. A host keeps several such maps for each of its groups.
+//! A `BTreeMap` allocates room for eleven values at once. A host keeps several such maps for each
+//! of its groups.
 
 use crate::id::NodeId;
 

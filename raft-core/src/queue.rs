@@ -1,13 +1,14 @@
-//! A queue that seldom allocates, and functions of a `VecDeque`. Rust has `pop_front_if` and `pop_back_if` since 1.93, and
-//! this crate builds with 1.90.
+//! Helpers for queues: [`ShortQueue`], which seldom allocates, and the `pop_front_if` and
+//! `pop_back_if` that `VecDeque` has only since Rust 1.93. This crate builds with 1.90.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
 
-/// A queue that keeps its first element in place.
+/// A queue that stores its first element inline, and allocates only for more.
 ///
-/// Among many groups, each has about one write under way, which passes through a dozen queues. A buffer for each would cost
-/// a cache miss while the group is busy, and an allocation whenever it has been idle.
+/// On a host with many groups, each has about one write in flight, which passes through a dozen
+/// queues. A buffer for each would cost a cache miss while the group is busy, and an allocation
+/// whenever it has been idle.
 #[derive(Clone, Debug)]
 pub(crate) struct ShortQueue<T> {
     /// `None` only if the queue is empty.

@@ -1,4 +1,5 @@
-//! Advice that several errors share. Their code cannot tell a lone node from a replica on a host.
+//! Advice that several error messages share. The code that builds them cannot tell a lone node from
+//! a replica on a host, so the advice must fit both.
 
 /// Follows any advice to move or empty a node's directory.
 pub(crate) const ON_A_HOST: &str =

@@ -1,4 +1,5 @@
-//! The log entries that replace the state of a running group by a backup.
+//! The log entries of a restore, which replaces the state of a running group by a backup. The
+//! backup goes through the log, so that every member switches to it at the same entry.
 //!
 //! A restore is a sequence of entries of one term: a begin, the backup's bytes in chunks, and an end.
 //! No state machine changes before the end is applied. [`Gathering`](crate::consensus::Gathering) decides
@@ -37,7 +38,8 @@ pub enum Restoration {
         begin: LogIndex,
         /// The number of bytes before this chunk.
         offset: u64,
-        /// The bytes. A chunk without any says that every voter has the log through the previous such chunk.
+        /// The bytes. An empty chunk is a progress mark: it says that every voter has the log up to
+        /// the previous empty chunk.
         data: Bytes,
     },
     /// Ends the restore: the backup replaces the state.
@@ -53,8 +55,10 @@ pub enum Restoration {
         /// The entry that began the restore.
         begin: LogIndex,
     },
-    /// Ends the restore like [`Self::End`], and lets the log skip ahead: the backup becomes the state at the entry's
-    /// [landing](crate::entry::Entry::landing), and the log continues there. No proposal may follow it in its batch.
+    /// Ends the restore like [`Self::End`], and makes the log skip ahead, so that its indexes stay
+    /// above those in the backup. The backup becomes the state at the entry's
+    /// [landing](crate::entry::Entry::landing), and the log continues there. No proposal may follow
+    /// it in its batch.
     Jump {
         /// The entry that began the restore.
         begin: LogIndex,
@@ -91,7 +95,7 @@ pub(crate) const BACKUP_INDEX_MAX: LogIndex = LogIndex::new(1 << 52);
 pub const CHUNK_HEAD_BYTES: usize = 1 + 8 + 8;
 
 impl Restoration {
-    /// The bytes that travel and are stored.
+    /// The encoded part, as it is sent and stored.
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(CHUNK_HEAD_BYTES + self.data().len());
         match self {

@@ -1,4 +1,4 @@
-//! The description of a snapshot, apart from its bytes.
+//! The metadata of a snapshot: where it ends in the log, its membership, its size and its checksum.
 
 use std::fmt;
 use std::io::{self, Read, Write};
@@ -10,7 +10,7 @@ use crate::id::{ChainLink, LogId, Term};
 use crate::membership::Membership;
 use crate::time::ClusterTime;
 
-/// The part of the description that is known before the first byte is written.
+/// The part of a snapshot's metadata that is known before its first byte is written.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SnapshotHeader {
     /// The last entry that the snapshot contains. The log continues right after it.
@@ -27,7 +27,7 @@ pub struct SnapshotHeader {
     pub command_version: u16,
 }
 
-/// The description of a finished snapshot.
+/// The metadata of a finished snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SnapshotMeta {
     /// The part that was known before the first byte.
@@ -38,7 +38,8 @@ pub struct SnapshotMeta {
     pub checksum: u32,
 }
 
-/// Size and checksum of the first bytes of a snapshot: as much of it as a store or a receiver has.
+/// The size and checksum of a snapshot's first bytes, such as the part that has been received so
+/// far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ContentDigest {
     /// The number of bytes.
@@ -60,7 +61,7 @@ impl ContentDigest {
         self.size += bytes.len() as u64;
     }
 
-    /// Whether these are all the bytes of `meta`, with the checksum that it announces.
+    /// Whether this covers the whole snapshot `meta`: both size and checksum match.
     pub fn is_all_of(self, meta: &SnapshotMeta) -> bool {
         (self.size, self.checksum) == (meta.size, meta.checksum)
     }
@@ -74,7 +75,7 @@ impl SnapshotMeta {
         last.term <= term && self.header.membership_at.index <= last.index
     }
 
-    /// The last entry that the snapshot contains. Snapshots are named by it.
+    /// The last entry that the snapshot contains. It identifies the snapshot.
     pub fn id(&self) -> LogId {
         self.header.last.id
     }

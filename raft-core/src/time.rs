@@ -1,4 +1,5 @@
-//! Time as the core sees it: an argument that only grows, and the group's own time in the log.
+//! The two kinds of time: [`Timestamp`], the local monotonic clock, which the protocol gets as an
+//! argument, and [`ClusterTime`], which is replicated in the log.
 
 use std::fmt;
 use std::ops::Add;
@@ -41,7 +42,7 @@ impl Timestamp {
         self.0
     }
 
-    /// The time that lies `earlier` before this one; the clock's start if that is later.
+    /// This time minus `earlier`. Saturates at the clock's start.
     #[must_use]
     pub fn before(self, earlier: Duration) -> Self {
         let nanos = u64::try_from(earlier.as_nanos()).unwrap_or(u64::MAX);

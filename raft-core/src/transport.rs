@@ -1,9 +1,11 @@
-//! The contract of a transport, and the inbox through which it reaches the node.
+//! [`Transport`], the trait that carries messages and snapshots between nodes, and the [`Inbox`]
+//! into which it delivers them.
 //!
 //! If your network carries byte streams, implement `Streams` of the crate `raft-transport-stream`, which does all of the following.
 //! If it carries messages, implement [`Transport`]:
 //!
-//! - Keep the lanes apart. With a single queue, every snapshot causes a leader election.
+//! - Keep three *lanes* apart: heartbeats and votes, entries, and snapshots. With a single queue,
+//!   every snapshot delays the heartbeats and causes a leader election.
 //! - Bound the data that is queued for each peer, in bytes.
 //! - Encode with [`wire`](crate::wire), which verifies each frame and limits its size before it allocates. Its handshake rejects nodes
 //!   of a different cluster or group, and unexpected node ids.
@@ -39,25 +41,28 @@ use crate::message::Message;
 
 /// Carries messages between nodes.
 ///
-/// **Promise.** A message may be lost, repeated, delayed or reordered, also across restarts of either end.
-/// It is never altered, and never reaches a node of a different name, cluster or group.
+/// **Promise.** A message may be lost, repeated, delayed or reordered, also across restarts of
+/// either end. It is never altered, and never reaches a node of a different ID, cluster or group.
 ///
-/// **Order.** A transport need not keep any order, neither among lanes nor within one: Raft recognises
-/// repeated and late messages. Order still helps, because a leader that sees entries arrive out of order
-/// has to step back. The transports of this workspace deliver a message at most once, and the messages of a
-/// lane in the order in which they were sent, with gaps. Only the parts of a snapshot must arrive in order.
-/// [`IncomingSnapshot::take`] checks this: a part that is repeated, missing or early ends the stream.
+/// **Order.** A transport need not keep any order, neither among lanes nor within one: Raft
+/// recognises repeated and late messages. Order still helps, because a leader that sees entries
+/// arrive out of order has to send some again. The transports of this workspace deliver a message
+/// at most once, and the messages of a lane in the order in which they were sent, with gaps. Only
+/// the parts of a snapshot must arrive in order. [`IncomingSnapshot::take`] checks this: a part
+/// that is repeated, missing or early ends the stream.
 ///
 /// **Thread.** `start` is called once, on the node's runtime, so tasks spawned there share its thread.
 /// `send` is called on the event loop: it never blocks and never waits. If a bounded queue is full, the
 /// message is dropped and counted; Raft sends again what matters.
 ///
-/// **Connections.** A working connection delivers a message without waiting for a later one. A client that stays
-/// silent or sends garbage keeps no node from connecting. A node that joins knows no addresses yet, so a peer with an
-/// empty address is reached if it has connected to this node.
+/// **Connections.** A working connection delivers a message without waiting for a later one. A
+/// client that stays silent or sends garbage must not keep nodes from connecting. A node that joins
+/// knows no addresses yet, so the transport must reach a peer with an empty address if that peer
+/// has connected to this node.
 ///
-/// **Lanes.** Messages whose body [is control](crate::message::Body::is_control) never queue behind
-/// entries, and neither kind queues behind a snapshot (rule 7).
+/// **Lanes.** [Control messages](crate::message::Body::is_control), such as heartbeats and votes,
+/// never queue behind entries. Neither kind queues behind a snapshot. Otherwise heavy traffic would
+/// cause elections.
 #[doc(alias("RaftNetwork", "RaftNetworkFactory"))]
 pub trait Transport: Send + Sync + 'static {
     /// Begins to listen, and to deliver into `inbox`.
@@ -80,8 +85,9 @@ pub trait Transport: Send + Sync + 'static {
         Err(io::Error::new(io::ErrorKind::Unsupported, text))
     }
 
-    /// Sends for a host, and connects first if necessary. Never waits, as [`Transport::send`]. Lone nodes of one id may
-    /// listen at several addresses, one for each group, so an envelope for a different address closes no connection.
+    /// Sends an envelope for a host, and connects first if necessary. Never waits, as
+    /// [`Transport::send`]. Lone nodes of one id may listen at several addresses, one for each
+    /// group, so an envelope for a different address closes no connection.
     ///
     /// Does nothing by default, because it is called only after [`Transport::start_host`].
     fn send_envelope(&self, to: &Peer, envelope: Envelope) {
@@ -99,9 +105,10 @@ pub trait Transport: Send + Sync + 'static {
     /// Does nothing by default, which is enough for a transport that finds nodes without addresses.
     fn connect(&self, _to: &Peer) {}
 
-    /// Tells the transport the addresses in the membership: after `start`, and after each change. A transport
-    /// that reports [stated addresses](Inbox::address_stated) needs them to tell a member that has moved from a
-    /// copy of it. Never waits. Does nothing by default.
+    /// Tells the transport the addresses in the membership: after `start`, and after each change. A
+    /// transport that reports [stated addresses](Inbox::address_stated) needs them to distinguish a
+    /// member that has moved from a duplicate process with its ID. Never waits. Does nothing by
+    /// default.
     fn set_members(&self, members: &[Peer]) {
         let _ = members;
     }
@@ -113,8 +120,9 @@ pub trait Transport: Send + Sync + 'static {
         let _ = configured;
     }
 
-    /// Finds out whether a running member is reached at a new address, before a membership change gives it that address.
-    /// Never waits, and confirms or drops `probe` within the time that connecting may take. May be called on any thread.
+    /// Checks whether a running member is reachable at a new address, before a membership change
+    /// gives it that address. Never waits. The transport must confirm or drop `probe` within its
+    /// connect timeout. May be called on any thread.
     ///
     /// By default nothing is confirmed, so a member gets a new address only while it is stopped, or by
     /// [stating it](Inbox::address_stated).
@@ -157,8 +165,8 @@ pub trait Transport: Send + Sync + 'static {
         None
     }
 
-    /// The address at which others reach this node, according to the transport's settings; `None` if the
-    /// settings leave it to be guessed. The leader records it in the membership.
+    /// The address that this node advertises to others, from the transport's settings. `None` if
+    /// the settings have none. The leader records it in the membership.
     fn stated_address(&self) -> Option<String> {
         None
     }

@@ -1,11 +1,13 @@
-//! Decides which waiting caller is served next (rule 399).
+//! A queue of callers that still serves some of them in time under overload (rule 399).
 //!
-//! Callers are served in the order of their arrival, until the line is longer than their timeout. In that order each would now be
-//! served just as it gives up, and so none would succeed. Therefore the line skips those that have used more than a sixth of that
-//! timeout. They are served when nobody else waits.
+//! Normally it is first in, first out. But once the wait is longer than the callers' timeout, each
+//! would be served just as it gives up, and none would succeed. The queue then prefers *fresh*
+//! callers, which have waited for less than a sixth of that timeout. The others are served when no
+//! fresh one waits.
 //!
-//! The line learns the timeout from the most patient callers that give up. Two exceptions protect others, such as a bulk load:
-//! - A caller that has waited longer than those is served first.
+//! The queue is not told the timeout. It takes the longest wait after which a caller has recently
+//! given up. Two exceptions protect callers with longer timeouts, such as a bulk load:
+//! - A caller that has waited longer than that timeout is served first.
 //! - The calls of one task keep their order, whoever gives up.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +23,7 @@ use crate::time::Timestamp;
 #[derive(Debug)]
 pub(crate) struct WaitingLine<T> {
     callers: BTreeMap<Place, (Origin, T)>,
-    /// The callers that a later one from the same task must not overtake.
+    /// The callers by origin, so that none overtakes an earlier one from the same task.
     ordered: BTreeSet<(Origin, Place)>,
     next_serial: u64,
     /// The number of callers that it has served.
@@ -30,16 +32,16 @@ pub(crate) struct WaitingLine<T> {
     timeout: Option<Timeout>,
 }
 
-/// Names a caller. Places are sorted by their arrival.
+/// Identifies a caller in the queue. Sorted by arrival.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
     pub(crate) since: Timestamp,
     serial: u64,
-    /// The number of callers that the line had served then.
+    /// The number of callers that the queue had served when this one joined.
     served: u64,
 }
 
-/// The calls of one origin keep their order.
+/// The task or thread that a call comes from. The calls of one origin keep their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Origin {
     /// A Tokio task.
@@ -52,28 +54,30 @@ pub enum Origin {
     Unordered,
 }
 
-/// How long the most patient callers have waited that gave up recently.
+/// The callers' timeout, as estimated from the longest wait after which one has recently given up.
 #[derive(Clone, Copy, Debug)]
 struct Timeout {
     waited: Duration,
     last_seen: Timestamp,
-    /// The last time at which such a caller has left a line that was too long for it.
+    /// When such a caller last gave up because the queue was too long.
     last_overlong: Timestamp,
 }
 
-/// A caller is fresh for one of this many parts of the timeout. One that is skipped as a peak ends must wait for all fresh ones,
-/// and then for those that arrive meanwhile. With a third, that takes about its whole timeout at half the capacity.
+/// A caller is fresh for the timeout divided by this. A caller that is skipped at the end of a peak
+/// must wait for all fresh ones, and then for those that arrive meanwhile. With a divisor of 3 and
+/// a load of half the capacity, that would take about its whole timeout.
 const FRESH_PARTS: u32 = 6;
 
-/// Skipped callers give up even if the order of arrival would serve all in time. So a line that has not been too long for this many
-/// timeouts tries that order again. In a slight overload, each attempt wastes the work of about one timeout.
+/// Skipped callers may give up although first in, first out would have served everybody in time. So
+/// a queue that has not been too long for this many timeouts returns to that order. Under slight
+/// overload, each such attempt wastes the work of about one timeout.
 const SKIPPING_TIMEOUTS_MAX: u32 = 4;
 
 /// The owner of a line may notice this late that a caller has left.
 pub(crate) const NOTICED_WITHIN: Duration = Duration::from_millis(50);
 
 impl Origin {
-    /// That of the code which calls this.
+    /// The origin of the calling code.
     #[inline]
     pub fn current() -> Self {
         task::try_id().map_or_else(Self::outside_of_task, Self::Task)
@@ -93,7 +97,7 @@ impl Origin {
 }
 
 impl Place {
-    /// It is before all others.
+    /// Sorts before all others.
     pub(crate) const FIRST: Self = Self::first_since(Timestamp::ZERO);
 
     const fn first_since(since: Timestamp) -> Self {
@@ -144,14 +148,15 @@ impl<T> WaitingLine<T> {
         self.iter_from(earlier.min(*place)).next()
     }
 
-    /// Takes a caller that is served. `None` if it is not in the line.
+    /// Removes a caller to serve it. `None` if it is not in the queue.
     pub(crate) fn serve(&mut self, place: Place) -> Option<T> {
         let caller = self.remove(place)?;
         self.served += 1;
         Some(caller)
     }
 
-    /// Takes a caller that has left, or whose deadline has passed. `None` if it is not in the line.
+    /// Removes a caller that has left, or whose deadline has passed. `None` if it is not in the
+    /// queue.
     pub(crate) fn give_up(&mut self, place: Place, now: Timestamp) -> Option<T> {
         let is_overlong = self.callers.len() as u64 > self.served - place.served;
         let caller = self.remove(place)?;
@@ -170,7 +175,8 @@ impl<T> WaitingLine<T> {
         Some(caller)
     }
 
-    /// A caller has given up. `is_overlong` is whether more callers wait than the line has served while that one waited.
+    /// Updates the estimated timeout, because a caller has given up. `is_overlong` says that more
+    /// callers are waiting than were served during that caller's wait.
     fn learn(&mut self, waited: Duration, is_overlong: bool, now: Timestamp) {
         let known = self.recent_timeout(now);
         if known.is_some_and(|known| known.waited > limit(waited)) {
@@ -205,7 +211,8 @@ impl<T> WaitingLine<T> {
         (*other == origin).then_some(*place)
     }
 
-    /// While the line is too long, some caller gives up within each span of the callers' timeout.
+    /// The estimated timeout, unless it is outdated. While the queue is too long, some caller gives
+    /// up at least once in each timeout.
     fn recent_timeout(&self, now: Timestamp) -> Option<Timeout> {
         self.timeout.filter(|timeout| {
             let span = limit(timeout.waited);
@@ -215,7 +222,8 @@ impl<T> WaitingLine<T> {
     }
 }
 
-/// A caller that has waited longer than this is more patient than one that gave up after `waited`.
+/// A caller that has waited longer than this must have a longer timeout than one that gave up after
+/// `waited`.
 fn limit(waited: Duration) -> Duration {
     waited + waited / 4 + 2 * NOTICED_WITHIN
 }

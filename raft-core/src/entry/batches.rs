@@ -1,4 +1,5 @@
-//! A part of a log in memory, in the batches in which it was appended.
+//! The in-memory cache of a log's newest entries. It keeps them in the batches in which they were
+//! appended, so that most reads need no copy.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -15,8 +16,8 @@ pub(crate) struct Batches {
     batches: ShortQueue<Batch>,
     /// The size of all entries.
     bytes: usize,
-    /// The batches that a snapshot has replaced. They are freed bit by bit, because to free a hundred
-    /// thousand entries takes milliseconds.
+    /// The batches that a snapshot has replaced. They are freed gradually, because freeing a
+    /// hundred thousand entries takes milliseconds.
     leaving: VecDeque<Batch>,
 }
 
@@ -30,7 +31,8 @@ struct Batch {
     bytes: usize,
 }
 
-/// The number of bytes that are freed for each new one. With more than one, they become fewer.
+/// The number of replaced bytes that are freed for each new byte. It is more than one, so that the
+/// backlog shrinks.
 const FREED_FOR_NEW: usize = 2;
 /// The least number of bytes that are freed with each new batch.
 const FREED_MIN: usize = 64 << 10;

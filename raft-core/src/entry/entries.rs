@@ -1,4 +1,4 @@
-//! Consecutive entries that several owners share.
+//! [`Entries`], which lets all users of a batch of entries share one allocation.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -10,30 +10,30 @@ use super::Entry;
 
 /// Consecutive entries of a log, usually those that were appended together.
 ///
-/// A clone shares the memory, and so does a part. So the same entries serve the log in memory, the log
-/// store, the messages to all followers, and the state machine. The memory is free when the last of them is
-/// dropped.
+/// A clone shares the memory, and so does a slice of it. So the same entries serve the log in
+/// memory, the log store, the messages to all followers, and the state machine. The memory is free
+/// when the last of them is dropped.
 #[derive(Clone, Default)]
 pub struct Entries {
     /// `None` by default, because all threads would contend for the counter of the one empty `Arc`.
     shared: Option<Arc<[Entry]>>,
-    /// The positions of the first entry, and after the last one.
+    /// The position of the first entry in `shared`, and the position after the last.
     start: usize,
     end: usize,
 }
 
 impl Entries {
-    /// Leaves out the first `count` entries.
+    /// Removes the first `count` entries from this view.
     pub fn advance(&mut self, count: usize) {
         self.start = self.start.saturating_add(count).min(self.end);
     }
 
-    /// Leaves out all but the first `count` entries.
+    /// Keeps only the first `count` entries in this view.
     pub fn truncate(&mut self, count: usize) {
         self.end = self.end.min(self.start.saturating_add(count));
     }
 
-    /// These entries and the following ones, in new memory.
+    /// Copies these entries, followed by `next`, into a new allocation.
     #[must_use]
     pub fn followed_by(&self, next: &[Entry]) -> Self {
         self.iter().chain(next).cloned().collect()

@@ -1,4 +1,4 @@
-//! The reasons why a record cannot be read.
+//! The error of decoding an entry's record.
 
 use crate::codec::CodecError;
 use crate::id::LogId;

@@ -1,17 +1,19 @@
-//! The findings of the last comparison of the members' states.
+//! The result of a verification, which compares the members' states. The leader replicates it, so
+//! that every member and every later leader knows whose state is suspect.
 
 use serde::{Deserialize, Serialize};
 
 use crate::build_id::BuildId;
 use crate::id::{Incarnation, LogIndex, NodeId};
 
-/// The members whose state is in doubt.
+/// The result of a verification: the members whose state may be wrong, and what is done about them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Findings {
     /// The entry at which the states were compared.
     pub(crate) at: LogIndex,
     pub(crate) suspects: Vec<Suspect>,
-    /// Only the log carries it, in an entry of its own kind. `None` if a member would not read that entry.
+    /// Stored only in the log, in a separate kind of entry. `None` if some member is too old to
+    /// read that kind.
     #[serde(skip)]
     pub(crate) conclusion: Option<Conclusion>,
 }
@@ -22,18 +24,21 @@ pub(crate) struct Suspect {
     pub(crate) node: NodeId,
     /// The incarnation that was compared.
     pub(crate) incarnation: Incarnation,
-    /// Whether a majority agrees on a different state. Otherwise this one may be the best.
+    /// Whether a majority agrees on a different state. If not, this state may be the right one.
     pub(crate) has_diverged: bool,
 }
 
-/// The consequences of a comparison, and the healings before it.
+/// What the leader has decided after a verification, and the history of earlier healings. To *heal*
+/// a member is to replace its diverged state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Conclusion {
-    /// Counts the leader's amendments, so that a repeated entry undoes none.
+    /// Counts the leader's updates of this conclusion, so that an older copy never replaces a newer
+    /// one.
     pub(crate) revision: u32,
-    /// Whether every member was compared, so that the schedule can wait for a further command.
+    /// Whether every member was compared. Then no further verification is needed until a new
+    /// command is applied.
     pub(crate) is_complete: bool,
-    /// The members with the state that those in `to_heal` get.
+    /// The members whose state counts as correct. Those in `to_heal` get that state.
     pub(crate) reference: Vec<NodeId>,
     pub(crate) to_heal: Vec<NodeId>,
     /// The build that the following fields concern. `None` if the members have run several.
@@ -43,13 +48,14 @@ pub(crate) struct Conclusion {
     pub(crate) has_faulty_digest: bool,
 }
 
-/// A member whose state has differed, and is replaced by that of the majority or the leader.
+/// A member whose state had diverged, and was replaced by the state of the majority or the leader.
 ///
-/// The library cannot know which state was right. `raftctl restore COPY --raw` makes the copy the state of the whole group.
+/// The library cannot know which state was right, so the member keeps a copy of its old one.
+/// `raftctl restore COPY --raw` makes that copy the state of the whole group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Healed {
-    /// The entry at which the states have differed.
+    /// The entry at which the states differed.
     pub index: LogIndex,
     /// The member.
     pub node: NodeId,
@@ -60,7 +66,7 @@ pub struct Healed {
 }
 
 impl Findings {
-    /// Takes the place of `known`, unless those are later.
+    /// Stores these findings in `known`, unless that has newer ones.
     pub(crate) fn update(self, known: &mut Option<Box<Self>>) {
         if known.as_ref().is_none_or(|known| known.age() <= self.age()) {
             *known = Some(Box::new(self));
@@ -72,7 +78,7 @@ impl Findings {
         (self.at, conclusion.map(|conclusion| conclusion.revision))
     }
 
-    /// Whether they have anything that must outlast a purge of the log.
+    /// Whether the findings have anything that must survive a purge of the log.
     pub(crate) fn must_last(&self) -> bool {
         !self.suspects.is_empty() || self.conclusion.as_ref().is_some_and(Conclusion::has_report)
     }
@@ -89,7 +95,7 @@ impl Findings {
 }
 
 impl Conclusion {
-    /// Whether an operator has anything to see.
+    /// Whether there is anything to report to an operator.
     pub(crate) fn has_report(&self) -> bool {
         self.has_faulty_digest || !self.healed.is_empty()
     }

@@ -1,4 +1,6 @@
-//! The entries that store the first state of a group in memory (rule 444).
+//! Replicates the initial state of a machine in memory. Each member computes that state for itself,
+//! and the results may differ. So the leader writes its own into the log before the first command
+//! (rule 444).
 //!
 //! ```text
 //! | offset: 8 bytes | size of the whole state: 8 bytes | data ...
@@ -8,10 +10,11 @@ use bytes::{Buf, BufMut, Bytes};
 
 use crate::id::LogIndex;
 
-/// The entry of a group's first leader, if the log is whole. It records the bootstrap, and no command precedes it.
+/// The index of the first leader's first entry. That entry records the bootstrap ID, and no command
+/// precedes it.
 pub(crate) const BOOTSTRAP: LogIndex = LogIndex::new(2);
 
-/// A part of the snapshot of a leader's state before the first command. Nearly every state has only one.
+/// A chunk of the snapshot of the leader's initial state. Nearly every such state fits into one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FirstStatePart {
     pub(crate) offset: u64,

@@ -1,8 +1,9 @@
 //! Classifies log entries by their meaning. A [`Payload`] only tells how an entry is stored.
 //!
-//! An entry that changes no state is stored as a chunk of a restore that begins at index zero. No restore
-//! begins there, so even a member that does not know its kind replicates and skips it. The chunk's offset is the number
-//! of its kind. Only this file knows that: give a new kind the next number.
+//! New kinds of entry must not stop older members during a rolling upgrade. So such a *skippable*
+//! entry is stored as a chunk of a restore that begins at index zero. No restore begins there, so a
+//! member that does not know the kind replicates the entry and skips it. The chunk's offset is the
+//! number of the kind. Only this file knows that encoding: give a new kind the next number.
 
 use bytes::Bytes;
 
@@ -29,9 +30,9 @@ pub enum EntryKind<'a> {
     Restore(&'a Restoration),
     /// A step in a comparison of the members' states.
     Verification(VerificationEntry),
-    /// A part of the state before the first command, in a group whose state is in memory.
+    /// A chunk of the initial state of a machine in memory, which precedes the first command.
     FirstState(FirstStatePart),
-    /// An entry of a later release, which changes no state in this one.
+    /// An entry that only a newer release knows. This release skips it.
     Unknown,
 }
 
@@ -39,12 +40,12 @@ pub enum EntryKind<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum VerificationEntry {
-    /// Every member digests the state that it has at this entry.
+    /// Asks every member to compute the digest of its state at this entry.
     Digest {
         /// The leader's build. Only old stored entries have it.
         build: Option<BuildId>,
     },
-    /// The leader has compared the digests.
+    /// The result of comparing the digests.
     Findings(Findings),
 }
 
@@ -127,7 +128,7 @@ impl VerificationEntry {
 }
 
 impl FirstStatePart {
-    /// A member that skips the entry keeps the state that it has made itself.
+    /// A member that skips the entry keeps the initial state that it has computed itself.
     pub(crate) fn payload(&self) -> Payload {
         skippable_payload(FIRST_STATE, self.encode())
     }

@@ -1,4 +1,6 @@
-//! The log entry and its record: encoded once by the leader, and verified whenever it is read or received.
+//! The log entry, and its encoded form, the *record*. The leader encodes and checksums an entry
+//! once. The same bytes are then sent and stored everywhere, and verified whenever they are read or
+//! received.
 //!
 //! A record is a header of [`HEADER_BYTES`] and the payload. All numbers are little-endian:
 //!
@@ -10,7 +12,7 @@
 //! | field | bytes | meaning |
 //! |---|---|---|
 //! | v | 1 | format version, [`RECORD_VERSION`] |
-//! | k | 1 | kind: 0 blank, or with a payload the jump of a restore; 1 command, 2 membership, 3 restore |
+//! | k | 1 | kind: 0 blank (with a payload: a restore's jump), 1 command, 2 membership, 3 restore |
 //! | needs | 2 | the command version that a state machine must know from this entry on |
 //! | length | 4 | payload bytes |
 //! | index, term | 8 + 8 | the [`LogId`] |
@@ -23,12 +25,11 @@
 //! `check` covers the payload's checksum and the predecessor's check, so the checks form a chain:
 //! two logs whose entries carry the same check at an index are the same up to there.
 //!
-//! `needs` never falls along the log: it is the greatest version of the commands so far
-//! ([`crate::state_machine::CommandVersions`]). So a program that is too old notices that at the first such entry,
-//! whatever the entry holds.
+//! `needs` never decreases along the log: it is the greatest version of the commands so far
+//! ([`crate::state_machine::CommandVersions`]). So a program that is too old notices that at the
+//! first such entry, whatever the entry holds.
 //!
-//! `committed` is how a node knows after a restart what was committed: the index is on the disk of every
-//! node that stores the entry, without an additional fsync or record.
+//! `committed` tells a restarted node what was committed, without an additional record or fsync.
 
 mod batches;
 mod entries;
@@ -91,7 +92,8 @@ pub struct Entry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Payload {
-    /// Nothing: a new leader's first entry, by which it commits what it inherited (thesis §6.4).
+    /// The no-op entry that a new leader appends first, to commit the entries of earlier terms
+    /// (thesis §6.4).
     Blank,
     /// A command for the state machine, opaque to Raft.
     Command(Bytes),
@@ -102,7 +104,7 @@ pub enum Payload {
         /// Its bytes, as the leader encoded them.
         encoded: Bytes,
     },
-    /// A part of a backup that is to replace the group's state.
+    /// A step of a restore, which replaces the group's state by a backup.
     Restoration {
         /// The decoded part. A chunk's data share the memory of `encoded`.
         part: Arc<Restoration>,
@@ -138,7 +140,7 @@ impl Payload {
         }
     }
 
-    /// The bytes that travel and are stored.
+    /// The encoded payload, as it is sent and stored.
     pub fn bytes(&self) -> &[u8] {
         match self {
             Self::Blank => &[],
@@ -189,13 +191,12 @@ impl Hash for Entry {
 }
 
 impl Entry {
-    /// Places a payload in the log, right after `previous`, by a leader that knows of no committed entry.
+    /// Creates the entry that follows `previous`, with a commit index of zero.
     pub fn new(previous: ChainLink, term: Term, time: ClusterTime, proposal: Proposal) -> Self {
         Self::after_commit(previous, term, time, LogIndex::ZERO, proposal)
     }
 
-    /// Places a payload in the log, right after `previous`, by a leader that knows everything through
-    /// `committed` to be committed.
+    /// Creates the entry that follows `previous`. `committed` is the leader's commit index.
     pub fn after_commit(
         previous: ChainLink,
         term: Term,
@@ -252,9 +253,8 @@ impl Entry {
         self.time
     }
 
-    /// The index through which everything was committed when the leader created the entry. That part
-    /// precedes the entry in every log that contains it, so it is committed whether or not the entry itself
-    /// ever is.
+    /// The leader's commit index when it created the entry. Every log that contains the entry also
+    /// contains that prefix, so the prefix is committed even if the entry itself never is.
     pub fn committed(&self) -> LogIndex {
         self.committed
     }
@@ -264,7 +264,7 @@ impl Entry {
         &self.payload
     }
 
-    /// The identity and the checksum, which the next entry names as its predecessor's.
+    /// The entry's ID and checksum. The next entry stores that checksum, which forms the chain.
     pub fn link(&self) -> ChainLink {
         ChainLink {
             id: self.id,
@@ -275,8 +275,11 @@ impl Entry {
         }
     }
 
-    /// The place after which the log continues if this entry is a [jump](Restoration::Jump), and otherwise `None`. It
-    /// has this entry's term and checksum, and an index that is after the backup's and at least 2³² after this one.
+    /// The position after which the log continues, if this entry ends a restore with a
+    /// [jump](Restoration::Jump) over unused indexes. `None` for any other entry.
+    ///
+    /// The position has this entry's term and checksum. Its index is after the backup's, and at
+    /// least 2³² after this entry's.
     pub fn landing(&self) -> Option<ChainLink> {
         Some(ChainLink {
             id: self.payload.as_restoration()?.landing(self.id)?,
@@ -297,15 +300,16 @@ impl Entry {
         self.previous
     }
 
-    /// Whether the entry may stand right after `previous`: it has the next index, no lower term, and names
-    /// the checksum of `previous`. The log checks the time.
+    /// Whether the entry can directly follow `previous`: it has the next index, no lower term, and
+    /// names the checksum of `previous`. The log checks the time.
     pub fn follows(&self, previous: ChainLink) -> bool {
         self.id.index == previous.id.index.next()
             && self.id.term >= previous.id.term
             && self.previous == previous.checksum
     }
 
-    /// The same entry. If it has a command, that is copied, so that it keeps no larger buffer in memory.
+    /// The same entry with a copy of its command, so that it does not keep a larger shared buffer
+    /// alive.
     pub(crate) fn with_own_memory(&self) -> Self {
         let payload = match &self.payload {
             Payload::Command(command) => Payload::Command(Bytes::copy_from_slice(command)),
@@ -324,7 +328,7 @@ impl Entry {
         HEADER_BYTES + self.payload.bytes().len()
     }
 
-    /// The header as it travels and is stored.
+    /// The encoded header, as it is sent and stored.
     #[inline] // A call would copy the header, and match on the payload once more.
     pub fn header(&self) -> [u8; HEADER_BYTES] {
         let mut header = [0; HEADER_BYTES];
@@ -469,7 +473,7 @@ impl fmt::Debug for Entry {
     }
 }
 
-/// A header whose checksum holds, taken apart.
+/// The decoded fields of a header whose checksum is valid.
 #[derive(Clone, Debug)]
 struct Fields {
     version: u8,

@@ -1,4 +1,5 @@
-//! The outline of a log, with which a starting node need not read most entries.
+//! Speeds up a node's start: a store summarizes its log in a [`LogOutline`], so that the node need
+//! not read most entries.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! Proposals: payloads that are to become entries.
+//! [`Proposal`]: a payload that has no position in the log yet.
 
 use std::hash::{Hash, Hasher};
 
@@ -27,7 +27,7 @@ impl Proposal {
         }
     }
 
-    /// The same proposal, for state machines that know commands of at least this version.
+    /// Raises the command version that a state machine must know to apply this proposal.
     #[must_use]
     pub fn needing(self, command_version: u16) -> Self {
         Self {
@@ -46,7 +46,7 @@ impl Proposal {
         Self::new(Payload::Command(bytes.into()))
     }
 
-    /// Wraps a command that has travelled with its checksum.
+    /// Wraps a command that was received with its checksum `check`, and verifies it.
     ///
     /// # Errors
     /// The actual checksum of the bytes, if it differs from `check`.

@@ -21,7 +21,7 @@ use crate::node::requests::check_config::check_transport;
 use crate::store::HostStore;
 use crate::transport::{HostIdentity, Transport};
 
-/// Builds a host. Settings without a good default are arguments of [`Host::builder`].
+/// Builds a host. Create it with [`Host::builder`], which takes the required parts.
 #[must_use = "a builder does nothing before `start`"]
 pub struct HostBuilder {
     identity: HostIdentity,
@@ -36,7 +36,8 @@ pub struct HostBuilder {
 }
 
 impl Host {
-    /// Begins to build a host from the parts that have no good default. `id` is the node id of all its replicas.
+    /// Creates a builder from the required parts of a host. `id` is the node id of all its
+    /// replicas.
     pub fn builder(
         id: impl Into<NodeId>,
         store: impl HostStore,
@@ -98,17 +99,18 @@ impl HostBuilder {
         self
     }
 
-    /// Whether [`HostBuilder::start`] waits for replicas that are slow to start. Default: true. If not, it returns once the
-    /// starts have made little progress for 10 election timeouts, and [`Host::node`] finds each slow replica later. The other
-    /// replicas take part in their groups from that time on in either case.
+    /// Whether [`HostBuilder::start`] waits for replicas that are slow to start. Default: true. If
+    /// false, it returns when the starting replicas have made little progress for 10 election
+    /// timeouts, and [`Host::node`] finds each slow replica later. With either setting, the other
+    /// replicas take part in their groups from that moment on.
     pub fn wait_for_slow_replicas(mut self, waits: bool) -> Self {
         self.waits_for_slow_replicas = waits;
         self
     }
 
-    /// Checks the settings, and returns when every stored replica runs, or has failed to start. A replica that fails is
-    /// [listed](Host::groups) as stopped, and does not concern the others. May be called on any executor. If the future is
-    /// dropped, the host shuts down.
+    /// Checks the settings, and returns when every stored replica runs, or has failed to start. A
+    /// replica that fails is [listed](Host::groups) as stopped, and does not affect the others. May
+    /// be called on any executor. If the future is dropped, the host shuts down.
     ///
     /// # Errors
     /// [`StartError`], with the remedy. A failed start loses no stored data, and drops the store and the transport before it
@@ -172,7 +174,8 @@ pub fn with_internal_machines(
     builder
 }
 
-/// Lets the replicas of the user's groups keep track of builds in `ledger`.
+/// Makes the replicas of the user's groups record in `ledger` which builds have applied their
+/// entries.
 pub fn host_with_ledger(mut builder: HostBuilder, ledger: Arc<BuildLedger>) -> HostBuilder {
     builder.ledger = Some(ledger);
     builder

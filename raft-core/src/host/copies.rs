@@ -1,4 +1,5 @@
-//! The methods of a host for the replicas that it has set aside.
+//! The [`Host`] methods for deleted replicas. A deletion may be a mistake, so a host usually *sets
+//! the replica aside*: it keeps a copy for some days, which an operator can bring back.
 
 use super::error::GroupError;
 use super::groups::Awaited;
@@ -8,11 +9,14 @@ use crate::id::GroupId;
 use crate::node::{Node, StopReason};
 
 impl Host {
-    /// Lists up to 1,000 copies of deleted replicas whose [number](ReplicaCopy::number) is greater than `after`, the oldest
-    /// first. Begin with 0, and go on with the last number until the list is empty.
+    /// Lists up to 1,000 copies of deleted replicas whose [number](ReplicaCopy::number) is greater
+    /// than `after`, the oldest first. Begin with 0, and continue with the last number until the
+    /// list is empty.
     ///
-    /// A host sets a replica aside unless it has proof that the data is no longer needed. The copies are in the
-    /// [directory](crate::store::HostStore::directory) of its store. Without one they are in memory, and end with the host.
+    /// When a host deletes a replica, it keeps such a copy ("sets the replica aside") unless it has
+    /// proof that the data is no longer needed. The copies are in the
+    /// [directory](crate::store::HostStore::directory) of its store. If the store has none, they
+    /// are in memory, and are lost when the host stops.
     ///
     /// # Errors
     /// The reason why the host stopped, if it has.
@@ -21,12 +25,14 @@ impl Host {
         self.ask(move |groups| groups.list_copies(after)).await
     }
 
-    /// Makes a [copy](Host::copies) this host's replica again, durably, and starts it. It replaces the tombstone, or a running
-    /// replica without data. A crash leaves either the copy or the replica.
+    /// Undeletes a replica from its [copy](Host::copies), durably, and starts it. It replaces the
+    /// group's tombstone, or a running replica without data. A crash leaves either the copy or the
+    /// replica.
     ///
-    /// The replica continues with its vote, as after a long pause, and the copy is used up. If the copy is
-    /// [incomplete](ReplicaCopy::problem), the replica gets the entries before the first corrupt one and a new incarnation, and
-    /// the copy stays. A replica that is no longer a member is deleted again when it learns that.
+    /// The replica continues with its vote, as after a long pause, and the copy is consumed. If the
+    /// copy is [incomplete](ReplicaCopy::problem), the replica gets the entries before the first
+    /// corrupt one and a new incarnation, and the copy stays. A replica that is no longer a member
+    /// is deleted again when it learns that.
     ///
     /// # Errors
     /// [`GroupError::UnknownCopy`], [`GroupError::TooMany`], and [`GroupError::CopyUnchanged`] if the host has a replica that may

@@ -26,16 +26,18 @@ pub struct Create {
 const CREATE_TIMEOUTS: u32 = 100;
 
 impl Host {
-    /// Creates a group with this initial membership, and returns its replica on this host, which is its first leader unless
-    /// the election is disturbed. Call it once for a new id, on one of the voters. The other members create their replicas
-    /// themselves, and every start of a host starts the replicas that it has.
+    /// Creates a group with this initial membership, and returns its replica on this host, which
+    /// normally becomes the first leader. Call it once for each new ID, on one of the voters. The
+    /// other members create their replicas automatically, and a host starts all its stored replicas
+    /// whenever it starts.
     ///
     /// The first election needs every initial voter. If the future is dropped, the group may still be created.
     ///
-    /// If the id is created at the same time with a different label or different members, and the two have a voter in common,
-    /// at most one call succeeds. A group has at most 1,024 members.
+    /// If two concurrent calls create the same ID with different labels or members, at most one
+    /// succeeds, provided that they have a voter in common. A group has at most 1,024 members.
     ///
-    /// The future fails with [`GroupError`]. After [`GroupError::NoLeader`] the group exists, and goes on trying.
+    /// The future fails with [`GroupError`]. After [`GroupError::NoLeader`] the group exists, and
+    /// keeps trying to elect a leader.
     #[doc(alias("StartReplica", "StartCluster", "add_group"))]
     pub fn create(&self, group: GroupId, membership: Membership) -> Create {
         Create {
@@ -58,15 +60,17 @@ impl Host {
             confirmed => drop(reply.send(confirmed.map(|_| None))),
         });
         led.await??;
-        // The replica that has the leader may be that of a different creation.
+        // A concurrent creation may have replaced the replica meanwhile.
         self.ask(move |groups| groups.confirm(&expected)).await??;
         Ok(())
     }
 }
 
 impl Create {
-    /// A text that every host gets with the group: for lists, and to choose the group's [state machine](super::StateMachines).
-    /// It has at most [`LABEL_BYTES_MAX`](super::LABEL_BYTES_MAX) bytes, and no control characters. Default: empty.
+    /// Sets the group's label, which every host receives with the group. It appears in lists, and
+    /// lets [`StateMachines`](super::StateMachines) choose the group's state machine. It has at
+    /// most [`LABEL_BYTES_MAX`](super::LABEL_BYTES_MAX) bytes, and no control characters. Default:
+    /// empty.
     pub fn label(mut self, label: impl AsRef<str>) -> Self {
         self.info.label = label.as_ref().into();
         self

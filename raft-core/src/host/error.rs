@@ -46,13 +46,14 @@ pub enum GroupError {
         /// The reason.
         source: Arc<StartError>,
     },
-    /// The new group has elected no leader in time. Its replica stays, and goes on trying.
+    /// The new group has elected no leader in time. Its replica stays, and keeps trying.
     #[error(
         "group {0} has elected no leader yet, which needs every initial voter: check that they run at their addresses, \
          and that none declines the group, which `raftctl status` and its log would show. It goes on trying until you destroy it"
     )]
     NoLeader(GroupId),
-    /// The replica did not start, so it cannot tell the other members which group they are to delete. Nothing has changed.
+    /// The group was not destroyed: its replica on this host did not start, so it cannot identify
+    /// the group to the other members. Nothing has changed.
     #[error(
         "group {0} was not destroyed, because its replica on this host did not start: destroy it on a host where it \
          runs, or discard the replica on every member"
@@ -68,8 +69,10 @@ pub enum GroupError {
         /// The error of [`StateMachines::delete`](super::StateMachines::delete).
         source: Arc<StateMachineError>,
     },
-    /// The replica could not be [copied](super::Host::copies), so nothing of it was erased. It stays stopped. A discard is
-    /// cancelled, and the host repeats any other deletion.
+    /// The replica was not deleted, because the host could not keep a [copy](super::Host::copies)
+    /// of it. Nothing was erased, and the replica stays stopped.
+    /// [`Host::discard`](super::Host::discard) is then cancelled. The host retries any other
+    /// deletion.
     #[error(
         "the replica of group {group} was not deleted, because it could not be set aside: {reason}. Fix that, or give its \
          data up with Host::erase or `raftctl discard-group --erase`"
@@ -117,7 +120,8 @@ pub enum GroupError {
         /// The label that it has.
         label: String,
     },
-    /// Corruption has taken the group's label from this host, so the host cannot choose its state machine.
+    /// The group's label on this host was lost to corruption, so the host cannot choose its state
+    /// machine.
     #[error(
         "the record of group {0} was lost to corruption, and its replica starts when a member tells its label. If no \
          member knows it, create the group again with its label, `if_absent` and only this host, which keeps its data"
@@ -129,8 +133,8 @@ pub enum GroupError {
          disk hangs. The work goes on"
     )]
     TimedOut(GroupId),
-    /// The host has a backup schedule, and could save the group's state neither at its destination nor on its own disk. The group
-    /// is unchanged.
+    /// The group was not destroyed, because its final backup failed, both at the destination of the
+    /// host's backup schedule and on its own disk. The group is unchanged.
     #[error(
         "group {group} was not destroyed, because its state could not be saved: {reason}. Fix that and try again, or give its \
          data up with the option --accept-loss of `raftctl destroy-group`"
@@ -149,7 +153,8 @@ pub enum GroupError {
 pub struct DestroyedGroup {
     /// The group.
     pub group: GroupId,
-    /// Whether the group has committed its destruction. Otherwise one member has acted alone.
+    /// Whether the group has committed its destruction. If false, one member has destroyed it
+    /// without a quorum.
     pub is_committed: bool,
 }
 

@@ -1,4 +1,5 @@
-//! The handle by which a program uses a running host.
+//! [`Host`], the handle of a running host. It sends its calls to the host's event loop, so any
+//! thread can use it.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -79,10 +80,11 @@ impl Host {
         &self.common.settings.limits
     }
 
-    /// The replica of a group, if it runs here. Does not involve the event loop. The handle belongs to this start of the
-    /// replica, so get a new one when it has [stopped](Node::stopped).
+    /// The replica of a group, if it runs here. Does not involve the event loop. A handle does not
+    /// survive a restart of its replica, so get a new one when it has [stopped](Node::stopped).
     ///
-    /// Also `None` if the cluster directory has recorded a different bootstrap id for the group: that replica has a different
+    /// Also `None` if the cluster directory, which lists a cluster's groups, has a different
+    /// [bootstrap ID](crate::id::FoundingId) for the group. This replica then has a different
     /// history, and must not serve.
     pub fn node(&self, group: GroupId) -> Option<Node> {
         self.any_node(group)
@@ -112,8 +114,9 @@ impl Host {
         Ok(summary.filter(|it| !it.info.is_internal()))
     }
 
-    /// Lists replicas in the order of their ids, one page at a time. A search looks at 2,048 groups in one turn of the event
-    /// loop, so it delays no group, and is not one consistent view.
+    /// Lists replicas in the order of their ids, one page at a time. The search yields to other
+    /// work after every 2,048 groups, so it delays no group, but the page is not one consistent
+    /// view.
     ///
     /// # Errors
     /// The reason why the host stopped, if it has.
@@ -131,7 +134,7 @@ impl Host {
         }
     }
 
-    /// One consistent view of the host.
+    /// Returns a consistent view of the host's status.
     ///
     /// # Errors
     /// The reason why the host stopped, if it has.
@@ -140,7 +143,7 @@ impl Host {
             .await
     }
 
-    /// The events of the host from now on. A reader may lag behind by 16,384 events.
+    /// Subscribes to the host's events from now on. A reader may lag behind by up to 16,384 events.
     pub fn events(&self) -> EventStream<HostEvent> {
         self.common.signals.listen(EVENTS_MAX)
     }
@@ -159,13 +162,16 @@ impl Host {
     /// **Deletes a group with all its data, on every member, permanently.** Returns when this host's replica is deleted. The
     /// other members delete theirs as soon as they hear of it, from this host or from each other. The id cannot be used again.
     ///
-    /// The group commits its destruction like a membership change. If it cannot do so within 16 election timeouts, or this
-    /// replica is stopped, the host acts alone. The destruction then reaches only the replicas whose own latest membership has
-    /// this host, and they set their data aside. So a host that was removed without knowing it deletes only its own replica.
-    /// So does a host without a vote whose replica has not started.
+    /// The group commits its destruction like a membership change. If it cannot do so within 16
+    /// election timeouts, or if this replica is stopped, the host destroys the group without a
+    /// quorum. Other replicas then obey only if their own latest membership includes this host, and
+    /// they keep a [copy](Host::copies) of their data. So a host that was removed without knowing
+    /// it deletes only its own replica. The same holds for a host that is not a voter and whose
+    /// replica has not started.
     ///
-    /// If the host's admin API has a backup schedule, that first backs the group up, or else keeps its state on this host's disk.
-    /// If both fail, [nothing is deleted](GroupError::StateNotSaved). The `call_timeout` begins afterwards.
+    /// If the host's admin API has a backup schedule, the group is backed up first. If that fails,
+    /// its state is saved on this host's disk. If both fail, [nothing is
+    /// deleted](GroupError::StateNotSaved). The `call_timeout` begins afterwards.
     ///
     /// To delete only one replica, remove its host from the group.
     ///
@@ -183,7 +189,8 @@ impl Host {
         (self.change(group, Awaited::Deleted, move |groups| groups.destroy(group))).await
     }
 
-    /// The destruction of a group, if that is why this host deletes or has deleted its replica. It is known after a restart too.
+    /// Returns the record of the group's destruction, if this host has deleted or is deleting its
+    /// replica for that reason. Otherwise `None`. The record survives a restart.
     ///
     /// # Errors
     /// The reason why the host stopped, if it has.
@@ -191,11 +198,12 @@ impl Host {
         self.ask(move |groups| groups.destroyed(group)).await
     }
 
-    /// Deletes this host's replica without telling its group, as if its disk were lost. If the host is still a member, the
-    /// leader creates the replica again and repairs it. For a replica that does not start, or that no member remembers.
+    /// Deletes this host's replica without telling its group, as if its disk were lost. If the host
+    /// is still a member, the leader creates the replica again and repairs it. Use it for a replica
+    /// that does not start, or whose group no other member knows.
     ///
-    /// **The group loses one copy of its data**, so check first that the other members have a leader. The data is set aside
-    /// for a limited time.
+    /// **The group loses one copy of its data**, so check first that the other members have a
+    /// leader. The host keeps a [copy](Host::copies) for a limited time.
     ///
     /// # Errors
     /// As [`Host::destroy`].
@@ -203,9 +211,11 @@ impl Host {
         (self.change(group, Awaited::Deleted, move |groups| groups.discard(group))).await
     }
 
-    /// Transfers each leadership of this host to the group's preferred voter, if that is ready. Call it on every host to spread
-    /// the leaders evenly. A group prefers its voters by priority, and then by a hash of group and node. Returns the number of
-    /// transfers when they are over; they begin at the [rate](HostLimits::retries_per_second) of slow work.
+    /// Spreads the leaders evenly, if you call it on every host. For each group that this host
+    /// leads, it transfers the leadership to the group's preferred voter, if that voter is ready. A
+    /// group prefers its voters by priority, and then by a hash of group and node. The transfers
+    /// begin at the rate [`HostLimits::retries_per_second`]. Returns their number when they have
+    /// finished.
     ///
     /// # Errors
     /// The reason why the host stopped, if it has.
@@ -214,9 +224,10 @@ impl Host {
         self.until(Groups::handed_over).await
     }
 
-    /// Transfers every leadership, and takes none until [`Host::resume`]. The replicas go on as followers. Returns the number of
-    /// groups that this host still leads when the transfers are over, because no other voter was ready. A drained host also
-    /// leads a group in which no other voter can be elected.
+    /// Prepares the host for maintenance: transfers all its leaderships, and accepts none until
+    /// [`Host::resume`]. The replicas continue as followers. Returns the number of groups that this
+    /// host still leads afterwards, because no other voter was ready. A drained host still becomes
+    /// the leader of a group in which no other voter can be elected.
     ///
     /// # Errors
     /// The reason why the host stopped, if it has.
@@ -238,7 +249,7 @@ impl Host {
     /// ended and the store is closed. It is safe to call this twice.
     ///
     /// # Errors
-    /// The reason, if the host has stopped for a different one.
+    /// The reason, if the host had stopped for a reason other than a shutdown.
     pub async fn shutdown(&self) -> Result<(), StopReason> {
         // Fails only if the host has stopped, or is about to.
         let _ = self.calls.send(Box::new(Groups::shut_down));
@@ -248,8 +259,8 @@ impl Host {
         }
     }
 
-    /// Resolves when the host has stopped, with the reason. A replica that fails stops only itself; a failed commit stops the
-    /// host.
+    /// Resolves when the host has stopped, with the reason. A replica that fails stops only itself;
+    /// a failed commit of the host's store stops the host.
     pub async fn stopped(&self) -> StopReason {
         self.common.signals.stopped().await
     }
@@ -267,9 +278,12 @@ impl Host {
             .transpose()
     }
 
-    /// The file which records that the store was rebuilt after corruption, and cannot tell which groups it has lost. Leaders
-    /// recreate the replicas of groups with other members. Restore the rest from backups, and then delete the file. `None` if
-    /// there is no such file. Blocks while it looks.
+    /// Tells whether whole groups may have been lost. If the store was rebuilt after corruption and
+    /// could not tell which groups it had, it has left a marker file. Returns the path of that
+    /// file, or `None` if there is none. Blocks.
+    ///
+    /// Leaders recreate the replicas of groups that have other members. Restore the rest from
+    /// backups, and then delete the file.
     pub fn unnamed_loss(&self) -> Option<PathBuf> {
         unnamed_loss(self.common.directory.as_deref()?)
     }

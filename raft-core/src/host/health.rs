@@ -1,4 +1,5 @@
-//! The health verdict of each replica on a host, and its sums.
+//! The health of a host: the findings for each replica, and their totals, which stay small however
+//! many groups there are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,48 +9,60 @@ use serde::{Deserialize, Serialize};
 use crate::entry::Healed;
 use crate::id::{GroupId, NodeId};
 
-/// Something that the health verdict has found about a running replica. A replica may have several findings.
+/// A condition that the health check has found in a running replica. A replica may have several
+/// findings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Finding {
-    /// It leads, and no quorum can store a write, or no voter can answer clients.
+    /// The replica leads, and either no quorum can store a write, or no voter can answer clients.
     Unavailable,
-    /// It leads, and the group loses its quorum if one more voter fails.
+    /// The replica leads, and the group loses its quorum if one more voter fails.
     NoTolerance,
-    /// It leads, and the group cannot rely on one of its members.
+    /// The replica leads, and one of the group's members has a fault.
     Degraded,
-    /// It leads, and a membership change is in progress.
+    /// The replica leads, and a membership change is in progress.
     Changing,
-    /// It knows no leader, has a fault itself, or follows with a slow state machine. A lone node would fail its readiness probe.
+    /// The replica knows no leader, has a fault itself, or is a follower with a slow state machine.
+    /// A lone node would fail its readiness probe.
     Unready,
-    /// It knows a leader, and still gets or applies its data, or lacks its vote.
+    /// The replica knows a leader, but is still receiving or applying its data, or cannot vote yet.
     CatchingUp,
-    /// A different incarnation has its vote, and only an operator can change that.
+    /// The group has recorded a different incarnation of this voter, so the replica cannot vote.
+    /// Only an operator can change that.
     OldDisk,
-    /// It lacks its data or its vote, and knows no leader that could repair it.
+    /// The replica has lost its data or its vote, and knows no leader that could repair it.
     Unrepaired,
-    /// It has lost contact with its leader, and an election may still succeed.
+    /// The replica has lost contact with its leader, and an election may still succeed.
     Electing,
-    /// It knows no leader, and too many voters have lost or stopped their replicas to elect one.
+    /// The replica knows no leader, and too many voters have lost or stopped their replicas to
+    /// elect one.
     QuorumLost,
-    /// Its state machine is 3 s or more behind.
+    /// The replica's state machine is 3 s or more behind.
     SlowMachine,
-    /// A member's replica has a different label or bootstrap id, so two groups have this id.
+    /// A member's replica has a different label or bootstrap id, so two different groups use this
+    /// group ID.
     Conflict,
-    /// Its state does not load from its own snapshot, so it keeps its log and gives no backups.
+    /// The state machine cannot load its own snapshot, so the replica keeps its log and provides no
+    /// backups.
     UnloadableSnapshot,
-    /// Its program cannot understand a committed entry, so it serves nothing until its host is upgraded.
+    /// The program is too old for a committed entry, so the replica serves nothing until its host
+    /// is upgraded.
     Outdated,
-    /// It leads, and a verification has found states that differ and that still serve. This is only a warning.
+    /// The replica leads, and a verification has found that members with different states are still
+    /// serving. This is only a warning.
     Disputed,
-    /// It leads, and a member was [healed](Healed) that no operator has dismissed. This is only a warning.
+    /// The replica leads, a member was [healed](Healed), and no operator has dismissed the report
+    /// yet. This is only a warning.
     Healed,
-    /// It leads, and the digest is [faulty](crate::node::Status::has_faulty_digest). This is only a warning.
+    /// The replica leads, and the state machine's digest is
+    /// [faulty](crate::node::Status::has_faulty_digest). This is only a warning.
     FaultyDigest,
-    /// Its state differs, and it cannot keep the copy that healing needs.
+    /// The replica's state has diverged, and cannot be replaced because the replica cannot save a
+    /// copy of it first.
     CannotHeal,
-    /// Its last snapshot has failed, for a different reason than that of [`Finding::UnloadableSnapshot`].
+    /// The replica's last snapshot has failed, for a reason other than
+    /// [`Finding::UnloadableSnapshot`].
     FailedSnapshot,
 }
 
@@ -65,7 +78,7 @@ pub struct GroupHealth {
     pub faults: Vec<(NodeId, &'static str)>,
 }
 
-/// The sums of the verdicts of a host's replicas, and what the other hosts expect of it.
+/// The health of all replicas of a host in total, and what the other hosts expect this one to have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HealthSums {
@@ -84,7 +97,7 @@ pub struct HealthSums {
     pub expected: BTreeMap<NodeId, usize>,
     /// Whether one of those hosts has a replica that is [electing](Finding::Electing). Only a leader recreates a lost replica.
     pub peers_are_electing: bool,
-    /// The time for which the disk has completed no write although one waits.
+    /// How long the disk has completed no write although one is waiting.
     pub disk_waits: Duration,
     /// The last group whose replica this host has declined to create, with the reason for people. `None` if there is none, or
     /// the host has created that replica since.
@@ -97,7 +110,7 @@ pub struct HealthSums {
     pub snapshot_failure: Option<(GroupId, String)>,
 }
 
-/// The sums of a host's [copies](super::Host::copies).
+/// The totals of a host's [copies](super::Host::copies) of deleted replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CopySums {
@@ -105,9 +118,11 @@ pub struct CopySums {
     pub count: usize,
     /// Their size in bytes.
     pub bytes: u64,
-    /// The number of those that have expired, and stay because their group is not known to work.
+    /// The number of copies that have expired, but are kept because their group is not known to be
+    /// working.
     pub overdue: usize,
-    /// Up to ten groups that have a copy and are not known to work, those of the newest copies.
+    /// Up to ten groups that have a copy and are not known to be working, starting with the newest
+    /// copies.
     pub groups: BTreeSet<GroupId>,
 }
 

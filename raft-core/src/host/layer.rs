@@ -1,4 +1,5 @@
-//! The calls that `raft-cluster` makes on a host to keep a cluster's directory.
+//! The internal API of a host for `raft-cluster`, which keeps the cluster directory (the list of
+//! groups and their placement) on top of it.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -16,7 +17,7 @@ use crate::membership::{Membership, Peer};
 use crate::node::requests::loss_hook::LossHook;
 use crate::node::{Node, StopReason};
 
-/// A host, with the calls that only the layer above it may make.
+/// A host, with the calls that only the cluster layer may make.
 #[derive(Clone, Debug)]
 pub struct HostLayer(Host);
 
@@ -25,7 +26,7 @@ pub struct HostLayer(Host);
     reason = "each call fails as those of `Host` do"
 )]
 impl HostLayer {
-    /// Only one layer of a host may take surveys.
+    /// Wraps a host. Only one `HostLayer` of a host may call [`Self::survey`].
     pub fn new(host: Host) -> Self {
         Self(host)
     }
@@ -35,8 +36,9 @@ impl HostLayer {
         self.0.any_node(group)
     }
 
-    /// Makes [`Host::node`] hide the replicas that `is_hidden` selects by their group and their bootstrap id. It runs in each
-    /// such call, so it must be quick. Only the first function that a host is given counts.
+    /// Makes [`Host::node`] hide the replicas that `is_hidden` selects by their group and their
+    /// bootstrap id. It runs in each such call, so it must be quick. Only the first call on a host
+    /// has an effect.
     pub fn hide_replicas(
         &self,
         is_hidden: impl Fn(GroupId, FoundingId) -> bool + Send + Sync + 'static,
@@ -80,7 +82,7 @@ impl HostLayer {
         self.0.loss_hook().set(hook);
     }
 
-    /// The state of the host. `signal` is notified when a further survey would differ.
+    /// Returns the host's state. `signal` is notified when that state changes.
     pub async fn survey(&self, signal: Arc<Notify>) -> Result<Survey, StopReason> {
         self.0.ask(|groups| groups.survey(signal)).await
     }
@@ -96,7 +98,7 @@ impl HostLayer {
             .await
     }
 
-    /// The host's knowledge of each of these groups. It wakes no replica.
+    /// What the host knows about each of these groups. Wakes no idle replica.
     pub async fn holdings(&self, ids: Vec<GroupId>) -> Result<Vec<Holding>, StopReason> {
         self.0
             .ask(move |groups| ids.iter().map(|id| groups.holding(*id)).collect())
@@ -110,8 +112,8 @@ impl HostLayer {
             .await
     }
 
-    /// Lets a replica without a leader ask these hosts whether it is still a member. A host without a link gets one for a
-    /// while, and is asked at the next call.
+    /// Lets a replica without a leader ask these hosts whether it is still a member. If there is no
+    /// link to one of them, this opens a temporary link, and the next call asks that host.
     pub async fn inquire(&self, group: GroupId, peers: Vec<Peer>) -> Result<(), StopReason> {
         self.0
             .ask(move |groups| groups.ask_strangers(group, &peers))

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::config::ConfigError;
 use crate::units::{duration, size};
 
-/// Bounds the sums over all groups of a host. The limits in each group's [`Config`](crate::config::Config) apply too.
+/// Limits on the totals over all groups of a host. The limits in each group's
+/// [`Config`](crate::config::Config) apply too.
 ///
 /// In a configuration file every field is a key of its name, and may be omitted. Sizes are written as `"16MiB"`, and durations
 /// as `"7d"`.
@@ -15,40 +16,45 @@ use crate::units::{duration, size};
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct HostLimits {
-    /// The largest number of replicas. Further ones are declined; those that are stored already still start. Default
-    /// 100,000.
+    /// The largest number of replicas. The host declines further ones, but still starts all that it
+    /// has stored. Default 100,000.
     pub groups_max: usize,
-    /// The entries that all groups keep in memory although they are on disk, in bytes. Above it, a group that has more than
-    /// an equal share drops them. Default 256 MiB.
+    /// The largest size of the entries that all groups keep in memory although they are on disk, in
+    /// bytes. Above it, a group that has more than an equal share drops them. Default 256 MiB.
     #[serde(with = "size")]
     pub cached_bytes_max: usize,
-    /// Backpressure: the proposals that all leaders have accepted and not yet applied, in bytes. Above it, only groups that
-    /// have more than an equal share reject proposals. Each group may always have one. Default 256 MiB.
+    /// Backpressure: the largest size of the proposals that all leaders have accepted and not yet
+    /// applied, in bytes. Above it, only groups that have more than an equal share reject
+    /// proposals. Each group may always have one. Default 256 MiB.
     #[serde(with = "size")]
     pub unapplied_bytes_max: usize,
     /// While this many bytes of entries are on their way to a different host, its replicas catch up one at a time. Default
     /// 64 MiB.
     #[serde(with = "size")]
     pub in_flight_bytes_max: usize,
-    /// The largest number of reads from the log, and of snapshots, that are under way for a different host. Default 64.
+    /// The largest number of log reads and snapshot transfers that run at once to let one other
+    /// host catch up. Default 64.
     pub catch_ups_max: usize,
-    /// The largest number of elections, creations and leadership transfers that this host has under way. While they take
-    /// longer than a quarter of an election timeout it begins fewer, down to 128, or to 4 under overload. One that takes a whole
-    /// timeout no longer counts. Default 1,024.
+    /// The largest number of elections, group creations and leadership transfers that this host
+    /// runs at once. If they take longer than a quarter of an election timeout, the host lowers the
+    /// limit, down to 128, or to 4 under overload. One that has taken a whole election timeout no
+    /// longer counts. Default 1,024.
     pub campaigns_max: usize,
-    /// The rate of work that can wait, per second: elections that have failed three times, invitations to a host that has
-    /// declined a replica, and the transfers of a [rebalance](super::Host::rebalance). Default 1,000.
+    /// The rate limit for work that is not urgent, per second: elections that have failed three
+    /// times, repeated requests to a host that has declined to create a replica, and the transfers
+    /// of a [rebalance](super::Host::rebalance). Default 1,000.
     pub retries_per_second: u32,
-    /// When the logs of all groups take more than this, the groups with the oldest entries take a snapshot and purge their
-    /// log. If the store does not [name them](crate::store::HostStore::oldest_groups), only the size of the entries
-    /// counts, and every group with more than half of an equal share does so. Default 4 GiB.
+    /// When the logs of all groups take more than this many bytes, the groups with the oldest
+    /// entries take a snapshot and purge their log. If the store does not [name these
+    /// groups](crate::store::HostStore::oldest_groups), the host adds up the sizes of the entries,
+    /// and picks every group that has more than half of an equal share. Default 4 GiB.
     #[serde(with = "size")]
     pub log_bytes_max: u64,
     /// The time for which the [copy](super::Host::copies) of a deleted replica is kept. The time during which the host is stopped
     /// counts too, by the system's clock. Default 7 days.
     #[serde(with = "duration")]
     ///
-    /// An older copy stays until its group is known to work, or to be destroyed.
+    /// An expired copy stays until its group is known to be working, or to be destroyed.
     pub set_aside_age_max: Duration,
     /// The size of all those copies, in bytes; each counts 16 KiB more than its data. No copy is erased to make room: a replica
     /// that does not fit [is not deleted](super::GroupError::NotSetAside). A start with a lower limit erases the oldest copies.

@@ -1,4 +1,6 @@
-//! The log of a host: stages the writes of all replicas, and makes them durable with one commit. It has no thread of its own.
+//! Group commit for a host: one fsync for each group would be too slow, so this stages the writes
+//! of all replicas, and makes them durable with one commit. It has no thread of its own, so the
+//! simulator can run it.
 
 mod share;
 
@@ -20,13 +22,14 @@ use crate::time::Timestamp;
 
 /// Owns the store of a host, and the log store and the stable store of each running replica.
 pub struct HostLog {
-    /// `None` for a lone node, whose own stores sync.
+    /// `None` for a lone node, which fsyncs its own stores.
     store: Option<Box<dyn HostStore>>,
     /// By the index of their keys.
     replicas: Vec<Option<Attached>>,
     /// The replicas that have work, in the order of their turns.
     waiting: VecDeque<ReplicaKey>,
-    /// The writes of the replica that has its turn. All use this buffer, so that an idle one needs none.
+    /// The writes of the replica that is being served. All replicas share this buffer, so that an
+    /// idle one needs none.
     batch: Vec<Write>,
     share: Share,
     catalog_jobs: VecDeque<LogJob>,
@@ -49,10 +52,12 @@ struct Attached {
     detaches: bool,
 }
 
-/// After this much, a commit takes only writes without entries, such as votes.
+/// Once a commit has this many bytes of entries, it takes only writes without entries, such as
+/// votes.
 const COMMIT_BYTES_MAX: usize = 8 << 20;
 const CATALOG_JOBS_MAX: usize = 1_024;
-/// The store is asked for its oldest groups after this much, or after a sixteenth of its limit.
+/// The store is asked for its oldest groups after this many written bytes, or after a sixteenth of
+/// its limit.
 const CHECK_BYTES: u64 = 16 << 20;
 
 impl HostLog {
@@ -65,7 +70,7 @@ impl HostLog {
         }
     }
 
-    /// The log of a lone node, whose own stores sync.
+    /// The log of a lone node, which fsyncs its own stores.
     pub fn lone() -> Self {
         Self {
             store: None,
@@ -120,7 +125,7 @@ impl HostLog {
         !self.waiting.is_empty() || !self.catalog_jobs.is_empty()
     }
 
-    /// Leaves the rest of that work to the next start, so that it does not delay a shutdown.
+    /// Stops reclaiming space, so that it does not delay a shutdown. The next start continues.
     pub(super) fn stop_reclaiming(&mut self) {
         self.reclaiming = None;
     }
@@ -282,8 +287,8 @@ impl Attached {
         Some(Report::Completed(self.key, Completion::Failed(reason)))
     }
 
-    /// Moves the writes whose entries all begin within `room` bytes to `batch`, and returns the size of those. Divides the
-    /// write that crosses this limit.
+    /// Moves the writes whose entries all begin within `room` bytes to `batch`, and returns the
+    /// size of those entries. Splits the write that crosses this limit.
     fn take(&mut self, room: usize, batch: &mut Vec<Write>) -> usize {
         let mut bytes = 0;
         while let Some(write) = self.writes.front_mut() {
@@ -331,7 +336,8 @@ impl Attached {
     }
 }
 
-/// Whether the write changes nothing but the end of the log, so that each beginning of it is a valid write too.
+/// Whether the write changes nothing but the end of the log, so that each prefix of it is a valid
+/// write too.
 fn only_appends(write: &Write) -> bool {
     matches!(
         write,
@@ -348,8 +354,8 @@ fn only_appends(write: &Write) -> bool {
     )
 }
 
-/// Moves the first `count` entries to a write of their own. That one has the number of the write before, so its report
-/// promises none of the entries.
+/// Moves the first `count` entries to a write of their own. It gets the sequence number of the
+/// previous write, so its completion acknowledges none of the entries.
 fn split_off_beginning(write: &mut Write, count: usize) -> Write {
     let mut append = write.append.clone();
     append.truncate(count);

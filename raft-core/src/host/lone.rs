@@ -1,4 +1,5 @@
-//! Builds a lone node: a host with one group, which has stores and a transport of its own.
+//! Builds a *lone node*: a process with a single group. Internally it is a host with one replica,
+//! which has stores and a transport of its own.
 
 use std::fmt;
 use std::io::Read;
@@ -22,7 +23,7 @@ use crate::state_machine::StateMachine;
 use crate::store::Stores;
 use crate::transport::{HostIdentity, Transport};
 
-/// Builds a node. Settings without a good default are arguments of [`Node::builder`].
+/// Builds a node. Create it with [`Node::builder`], which takes the required parts.
 ///
 /// `H` is the handle that [`NodeBuilder::start`] returns: a [`Node`], or a
 /// [`TypedNode`](crate::typed::TypedNode).
@@ -46,7 +47,7 @@ struct NodeParts {
 }
 
 impl Node {
-    /// Begins to build a node from the parts that have no good default.
+    /// Creates a builder from the required parts of a node.
     pub fn builder(
         id: impl Into<NodeId>,
         stores: Stores,
@@ -139,25 +140,27 @@ impl<H> NodeBuilder<H> {
         self
     }
 
-    /// The initial state of the group, from [`Node::create_backup`](crate::node::Node::create_backup).
-    /// [`BackupDescription::into_meta_for`](crate::node::BackupDescription::into_meta_for) checks the backup's kind, and
-    /// returns `meta`. The default is an empty
-    /// state machine. Like the initial membership, which it requires, it is used only on empty stores. Give
-    /// every initial member the same state: members with different ones stop when they hear each other. A
-    /// backup of a different [cluster](NodeBuilder::cluster) is rejected, unless it is [for
-    /// any](BackupMeta::for_any_cluster).
+    /// Bootstraps the group from a backup of
+    /// [`Node::create_backup`](crate::node::Node::create_backup), instead of an empty state
+    /// machine. [`BackupDescription::into_meta_for`](crate::node::BackupDescription::into_meta_for)
+    /// checks the backup's kind, and returns `meta`.
     ///
-    /// The call may stay in the program. Before [`start`](NodeBuilder::start) stores the backup, it listens for 2 s, and
-    /// for up to ten more election timeouts if it hears a member with data. If the group has a leader, the node has lost
-    /// its disk, and gets the leader's state instead.
+    /// This requires an initial membership, and like that it is used only on empty stores. Give
+    /// every initial member the same state: members with different ones stop when they hear from
+    /// each other. A backup of a different [cluster](NodeBuilder::cluster) is rejected, unless it
+    /// is marked [for any cluster](BackupMeta::for_any_cluster).
     ///
-    /// Term and membership of the former group are forgotten; its log index and its time continue.
-    /// `data` is verified
-    /// against the size and the checksum in `meta`, and by the machine's
-    /// [check](StateMachine::restore_check) if it has one. If the state is rejected, no group is bootstrapped,
-    /// and the next start may get a different state. Without a check, every start fails when the machine cannot
-    /// restore the state, until the node gets empty stores. The machine itself must handle a state that
-    /// a different version of it has written.
+    /// The call may stay in the program: a node that has lost its disk does not bring the old
+    /// backup back. Before [`start`](NodeBuilder::start) stores the backup, it listens for other
+    /// members for 2 s, and for up to ten more election timeouts if it hears a member with data. If
+    /// the group has a leader, the node gets the leader's state instead.
+    ///
+    /// The new group continues the backup's log index and time, but not its term or membership.
+    /// `data` is verified against the size and the checksum in `meta`, and by the machine's
+    /// [check](StateMachine::restore_check) if it has one. If the state is rejected, no group is
+    /// bootstrapped, and the next start may get a different state. Without a check, every start
+    /// fails when the machine cannot restore the state, until the node gets empty stores. The
+    /// machine itself must handle a state that a different version of it has written.
     pub fn initial_state(mut self, meta: BackupMeta, data: impl Read + Send + 'static) -> Self {
         self.parts.initial_state = Some(InitialState::new(meta, Box::new(data)));
         self
@@ -214,7 +217,7 @@ impl<H> NodeBuilder<H> {
     }
 }
 
-/// Lets the node keep track of builds in `ledger`.
+/// Makes the node record in `ledger` which builds have applied its entries.
 pub fn node_with_ledger<H>(
     mut builder: NodeBuilder<H>,
     ledger: Arc<BuildLedger>,

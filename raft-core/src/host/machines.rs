@@ -1,4 +1,4 @@
-//! The contract by which a host gets a state machine for each group.
+//! [`StateMachines`], the factory from which a host gets a state machine for each group.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use crate::state_machine::{StateMachine, StateMachineError};
 /// never for the same group. Calls may block, unless
 /// [`StateMachines::may_block`] says otherwise.
 pub trait StateMachines: Send + Sync + 'static {
-    /// The machine of a group: a new one, or the one that it has stored. Called whenever a replica starts, after the group's
-    /// earlier machine was dropped. Also called before a replica is [set aside](super::Host::copies), if the stores may lack a
-    /// part of its state.
+    /// Opens the state machine of a group, with the state that it has stored, if any. Called
+    /// whenever a replica starts, after the group's earlier machine was dropped. Also called before
+    /// a replica is [set aside](super::Host::copies), if the stores may lack a part of its state.
     ///
     /// # Errors
     /// Any error. A new replica is declined, and its leader asks again later. [`StateMachines::delete`] is not called then,
@@ -43,22 +43,24 @@ pub trait StateMachines: Send + Sync + 'static {
     }
 }
 
-/// The facts about a group that every host knows before it has any of the group's data.
+/// Identifies a group. A host knows this before it has any of the group's data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupInfo {
     /// The group.
     pub id: GroupId,
-    /// The [label](super::Create::label) that it was created with. It never changes. Empty if it has none, and on a host that
-    /// has adopted the group from a lone node, until a member tells the label and the replica restarts.
+    /// The [label](super::Create::label) that it was created with. It never changes. Empty if the
+    /// group has none. It is also empty on a host that has taken over a lone node's data, until a
+    /// member reports the label and the replica restarts.
     pub label: Arc<str>,
 }
 
 /// The largest size of a group's label, in bytes.
 pub const LABEL_BYTES_MAX: usize = 256;
 
-/// The label of a cluster's directory. No caller can choose it, because it has a control character. Such a group reaches
-/// neither the user's [`StateMachines`], nor the host's lists, sums and events.
+/// The label of the group that stores a cluster's directory. No caller can choose it, because it
+/// has a control character. Such a group is hidden from the user's [`StateMachines`], and from the
+/// host's lists, totals and events.
 pub const INTERNAL_LABEL: &str = "\u{1}directory";
 
 /// Opens each group with the machines that its label selects.

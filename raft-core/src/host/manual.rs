@@ -1,4 +1,5 @@
-//! A [`Node`] without an event loop, so that the simulator runs subscriptions, leader tasks and waits as programs do.
+//! Lets the simulator use the real [`Node`] API, such as subscriptions, leader tasks and waits,
+//! without an event loop. The simulator passes each request to the replica itself.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -20,7 +21,8 @@ use crate::node::requests::request::{ProposalLimit, ReplicaKey, Request};
 use crate::node::workers::loan::Loan;
 use crate::node::{Node, StopReason};
 
-/// A handle of one start of a replica, whose requests wait until the owner passes them on.
+/// A [`Node`] of one run of a replica. Its requests queue up until the owner calls
+/// [`Self::pass_on`].
 ///
 /// The handle has the real clock. So deadlines of proposals, lease reads and bounded reads do not work in simulated time.
 #[derive(Debug)]

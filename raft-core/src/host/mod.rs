@@ -1,5 +1,9 @@
-//! Many groups in one process: one event loop, one log, one port, and one heartbeat for each pair of hosts. An idle group
-//! costs memory and nothing else.
+//! Multi-Raft: many groups in one process, called a [`Host`].
+//!
+//! Separate nodes would each need threads, fsyncs, connections and heartbeats. On a host, the
+//! groups share one event loop, one log, one port, and one heartbeat for each pair of hosts, so an
+//! idle group costs only memory. A group's member on a host is called a *replica*, and a node with
+//! a single group is called a *lone node*.
 //!
 //! ```
 //! # use std::io::Read;
@@ -46,9 +50,10 @@
 //!
 //! # Failures
 //!
-//! An error or a panic of a state machine stops only its replica, and a failed commit stops the host. While the disk is stalled, the
-//! host leads no group. When a host dies, the others notice it within an election timeout, or within 11 under overload, and its
-//! groups elect leaders without any client's request.
+//! An error or a panic of a state machine stops only its replica, and a failed commit of the host's
+//! store stops the host. While the disk is stalled, the host leads no group. When a host dies, the
+//! others notice it within an election timeout, or within 11 under overload, and its groups elect
+//! leaders without any client's request.
 //!
 //! If a stored replica's `open` fails, or its state machine or an I/O error stops it, the host starts it again after pauses that
 //! double from an election timeout to a minute. They start over once it has run for a minute. The host repeats a failed `delete`
@@ -63,8 +68,9 @@
 //! machine when the process is within 64 descriptors of its limit of open files, so that its log can still open files. A service
 //! raises that limit at its start; any other program must raise it itself.
 //!
-//! If every disk with a group's entries is lost, only a backup has its data. An initial voter that has never received an entry cannot
-//! tell that the group has run. It invites the other initial voters, and the group starts again, empty and with a new bootstrap ID.
+//! If every disk with a group's entries is lost, only a backup has its data. An initial voter that
+//! has never received an entry cannot tell that the group has ever run. It asks the other initial
+//! voters to create their replicas, and the group starts again, empty and with a new bootstrap ID.
 //!
 //! # Differences from a lone node
 //!
@@ -84,9 +90,10 @@
 //!
 //! # Source layout
 //!
-//! `groups/` has all replicas and makes every decision, with `link/` and `catalog.rs`. `log.rs` and `work.rs` do the work that
-//! may block. None of these has a thread, a timer or I/O of its own, so the simulator (`raft-sim`) runs them. `shell/` has the
-//! event loop and the threads. [`Node::builder`](crate::node::Node::builder) makes a host with one group, without links and a
+//! `groups/` has all replicas and makes every decision, with `link/` and `catalog/`. `log.rs` and
+//! `work.rs` do the work that may block. None of these has a thread, a timer or I/O of its own, so
+//! the simulator (`raft-sim`) runs them. `shell/` has the event loop and the threads.
+//! [`Node::builder`](crate::node::Node::builder) makes a host with one group, without links and a
 //! catalog (`lone.rs`).
 //!
 //! # Threads
@@ -102,11 +109,15 @@
 //! | `raft-1-disk` | checks the free disk space | the store has a disk |
 //! | `raft-1-restore` | reads a backup | during [`Node::restore_backup`](crate::node::Node::restore_backup) |
 //!
-//! A pool begins with one thread, and uses a further one when a job has waited for 2 ms. Beyond the usual number it adds one
-//! whenever no job has begun for 10 ms, up to 512, and these end after a second without work. A lone node has at most one of each,
-//! and no `open`. Calls that never block are made on the event loop itself, so a write to stores in memory needs no other
-//! thread. A thread takes all queued work at once, and is woken once for it. Nothing waits for a batch to fill. For a single writer on a fast
-//! disk, the log thread also runs the event loop: see [`blocking_sync_timeout`](crate::config::Config::blocking_sync_timeout).
+//! A pool begins with one thread, and adds one when a job has waited for 2 ms. Beyond the usual
+//! number, it adds one whenever no job has begun for 10 ms, up to 512. These extra threads end
+//! after a second without work. A lone node has at most one thread of each kind, and no `open`
+//! thread.
+//!
+//! Calls that never block are made on the event loop itself, so a write to stores in memory needs
+//! no other thread. A thread takes all queued work at once, and is woken once for it. Nothing waits
+//! for a batch to fill. For a single writer on a fast disk, the log thread also runs the event
+//! loop: see [`blocking_sync_timeout`](crate::config::Config::blocking_sync_timeout).
 
 pub(crate) mod builder;
 pub(crate) mod catalog;

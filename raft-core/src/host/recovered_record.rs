@@ -1,4 +1,5 @@
-//! The catalog record of a replica that an offline recovery has rebuilt without its original record.
+//! A host starts only the replicas that have a record in its catalog. This module makes a new
+//! record for a replica that an offline recovery has rebuilt without its original one.
 
 use bytes::Bytes;
 

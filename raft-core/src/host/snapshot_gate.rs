@@ -1,7 +1,8 @@
-//! Stands between the transport and the snapshot store of a replica, lone or hosted.
+//! Cuts the transport off from a replica's snapshot store when the replica stops.
 //!
-//! Snapshots that are still arriving may outlast the replica. They must neither keep its store and its state directory open nor
-//! write to them, because the group may be started again, or be deleted and created again.
+//! A snapshot may still be arriving then. It must neither keep its store and its state directory
+//! open nor write to them, because the group may be started again, or be deleted and created again.
+//! So the transport reaches the store only through a [`SnapshotGate`], which the replica closes.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
@@ -159,7 +160,7 @@ impl SnapshotSink for GatedSink {
 }
 
 impl Drop for GatedSink {
-    /// Passes the gate, so that a close waits for the drop.
+    /// Drops the sink inside the gate, so that a close waits for the drop.
     fn drop(&mut self) {
         let _ = self.end(drop);
     }

@@ -32,7 +32,8 @@ pub struct HostStatus {
     pub disk_free: Option<u64>,
     /// Whether that is less than the [reserve](crate::config::Config::disk_reserve).
     pub disk_is_full: bool,
-    /// Whether a commit has waited for an fsync [too long](crate::config::Config::disk_stall_timeout). No replica leads meanwhile.
+    /// Whether a commit of the store has waited for an fsync [too
+    /// long](crate::config::Config::disk_stall_timeout). No replica leads meanwhile.
     pub disk_is_stalled: bool,
     /// The size of the entries in memory, in bytes.
     pub cached_bytes: usize,
@@ -40,7 +41,7 @@ pub struct HostStatus {
     pub unapplied_bytes: usize,
     /// The number of elections, creations and transfers that are under way.
     pub campaigns: usize,
-    /// The number of those that wait for their turn, at most.
+    /// An upper bound of the number of those that wait for their turn.
     pub campaigns_waiting: usize,
     /// The number of open connections with other hosts, if the transport has connections.
     pub peer_connections: Option<u64>,
@@ -92,7 +93,7 @@ pub enum GroupState {
     Deleting,
 }
 
-/// A different host, as this one sees it.
+/// A different host, as seen from this one.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct PeerHost {
@@ -104,11 +105,11 @@ pub struct PeerHost {
     pub link: LinkState,
     /// The time since the link last worked in both directions. `None` if it never has.
     pub last_contact: Option<Duration>,
-    /// The number of running replicas whose group it is a member of.
+    /// The number of this host's running replicas whose group includes that host.
     pub groups: usize,
     /// The number of those groups that it leads.
     pub leaders: usize,
-    /// Whether it has said that it is drained.
+    /// Whether it has reported that it is [drained](super::Host::drain).
     pub is_draining: bool,
 }
 
@@ -117,7 +118,7 @@ pub struct PeerHost {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum LinkState {
-    /// Each host hears the other one. Their idle groups send nothing.
+    /// Each host hears the other's heartbeats, so their idle groups send none of their own.
     Up,
     /// The other host is not heard, or does not hear this one.
     Down,
@@ -130,7 +131,7 @@ pub enum LinkState {
 #[serde(default)]
 #[non_exhaustive]
 pub struct HostCounters {
-    /// The turns of the event loop.
+    /// The iterations of the event loop.
     pub wake_ups: u64,
     /// Messages of groups that were given to the transport.
     pub messages_sent: u64,
@@ -170,7 +171,8 @@ pub struct GroupSummary {
     pub info: GroupInfo,
     /// The state of the replica.
     pub state: GroupState,
-    /// The reason why it is stopped, why it ignores a member, or why its snapshot does not load. For people.
+    /// A human-readable explanation of why the replica is stopped, why it ignores a member, or why
+    /// its snapshot does not load.
     pub problem: Option<String>,
     /// Role, term and leader. `None` unless it runs.
     pub leadership: Option<Leadership>,
@@ -269,7 +271,8 @@ pub enum HostEvent {
         /// The member and its copy.
         healed: Healed,
     },
-    /// The digest is [faulty](crate::node::Status::has_faulty_digest) in a group that this host leads.
+    /// The state machine's digest is [faulty](crate::node::Status::has_faulty_digest) in a group
+    /// that this host leads.
     FaultyDigest(GroupId),
     /// The link with a different host has changed.
     LinkChanged {

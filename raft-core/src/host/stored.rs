@@ -13,7 +13,8 @@ use crate::transport::HostIdentity;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoredGroup {
-    /// The host. `None` for the data of a lone node, until a host has started on it, and if corruption has taken the record.
+    /// The host. `None` for the data of a lone node, until a host has started on it, and if the
+    /// record was lost to corruption.
     pub node: Option<NodeId>,
     /// The group's label. It is empty once the replica is deleted.
     pub label: String,

@@ -1,4 +1,5 @@
-//! The work that may block and that concerns the host itself, and the reports of all work.
+//! The messages between a host's event loop and its workers. The loop must never block, so it hands
+//! out jobs (commit the log, open or delete a replica), and gets a [`Report`] for each.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -37,7 +38,8 @@ pub enum LogJob {
     CheckSpace(SpaceUse),
     /// Open the stores of a replica, and report [`Report::StoresOpened`].
     Open(ReplicaKey, Box<Opening>),
-    /// Open the stores of a replica that does not run, as they are, and report [`Report::StoresLent`].
+    /// Open the stores of a stopped replica without changing them, to copy or fill them. Report
+    /// [`Report::StoresLent`].
     Lend(ReplicaKey, GroupId),
     /// Replace the record of a group. Nothing is reported: the record is durable before any later `Open` or `Record`.
     Update(GroupId, Bytes),
@@ -81,7 +83,7 @@ pub(super) enum LifecycleStep {
     Copy(Box<CopyJob>),
 }
 
-/// The parts of a replica before its recovery.
+/// The opened parts of a replica, before its stored state is loaded.
 pub(super) struct Opened {
     pub(super) spec: ReplicaSpec,
     pub(super) stores: Result<Stores, StartError>,
@@ -89,12 +91,12 @@ pub(super) struct Opened {
     pub(super) ledger: Option<Arc<BuildLedger>>,
 }
 
-/// Work is done.
+/// The result of a job, for the event loop.
 #[non_exhaustive]
 pub enum Report {
-    /// An output of a replica is performed.
+    /// A job that a replica has requested is done.
     Completed(ReplicaKey, Completion),
-    /// The store has committed, after this time of work.
+    /// The store has committed. The commit took this long.
     Committed(Duration),
     /// The size of the store was checked, and the logs of these groups should be purged. There may be none.
     NeedsCompaction(Vec<GroupId>),
@@ -114,7 +116,8 @@ pub enum Report {
         ReplicaKey,
         Result<Box<(Recovered, Arc<SnapshotGate>)>, StartError>,
     ),
-    /// The log, or the driver, no longer uses anything of a stopped replica. Each of the two reports this once.
+    /// The log, or the driver, has dropped everything of a stopped replica. Each of the two reports
+    /// this once.
     Released(ReplicaKey),
     /// A record of a replica that is being created or deleted is durable.
     Recorded(ReplicaKey),

@@ -1,4 +1,4 @@
-//! A host store from any store of one group.
+//! Lets any single-group store serve a host, by giving each group a directory of its own.
 //!
 //! ```text
 //! lock
@@ -23,8 +23,8 @@ use super::support::other_store::reject_other_store;
 use crate::entry::{Entries, Entry, LogOutline};
 use crate::id::{ChainLink, GroupId, LogIndex};
 
-/// A [`HostStore`] that opens a store of one group for each group, in a directory of its own. So any store serves a host
-/// unchanged.
+/// A [`HostStore`] that opens a separate single-group store for each group, in a directory of its
+/// own. So any store can serve a host unchanged.
 ///
 /// Each group that writes costs an fsync, and each open group whatever files and threads its store needs. That suits
 /// hundreds of groups. To adopt the directory of a lone node, move it to `groups/ID` before the host starts.
@@ -91,8 +91,8 @@ impl DirectoryPerGroup {
         })
     }
 
-    /// Whether `directory` has the layout of this store. Each `groups/ID` in it is then the directory of a lone node to the
-    /// offline tools.
+    /// Whether `directory` has the layout of this store. The offline tools can then treat each
+    /// `groups/ID` in it like the directory of a lone node.
     pub fn is_in(directory: &Path) -> bool {
         [CATALOG, GROUPS]
             .iter()
@@ -187,7 +187,8 @@ impl fmt::Debug for DirectoryPerGroup {
     }
 }
 
-/// The log of one group. No commit of the host reaches it, so it must not leave anything staged.
+/// The log of one group. The host's commit does not reach it, so it must fsync where a shared log
+/// would only stage.
 struct OwnLog(Box<dyn LogStore>);
 
 #[warn(

@@ -5,19 +5,19 @@ use std::io;
 use crate::id::LogIndex;
 use crate::remedy::{KEEP_DIRECTORY, ON_A_HOST};
 
-/// The reason why a store could not do what it was asked. Final for the node: it stops, and never retries
-/// (rule 4).
+/// The error of a store. It is final: the node stops, and never retries, because the effect of a
+/// failed write or fsync is unknown.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// An operation of the system failed. Whether it took effect is unknown.
+    /// An I/O operation failed. Whether it took effect is unknown.
     #[error("{place}: {operation} failed: {source}")]
     Io {
         /// The file or directory.
         place: String,
         /// The operation that failed.
         operation: &'static str,
-        /// The error of the system.
+        /// The operating system's error.
         source: io::Error,
     },
     /// Stored data is corrupt, or the disk cannot read it. Never used for data that was not stored.
@@ -59,7 +59,8 @@ pub enum StoreError {
         /// The file or directory.
         place: String,
     },
-    /// The data was moved to other stores. If this copy were started too, the node would run twice.
+    /// The data was [migrated](crate::migrate) to other stores. If this copy were started too, the
+    /// node would run twice.
     #[error(
         "the data of this node was moved to {to}: start the node there; this copy can be removed once that runs"
     )]
@@ -67,7 +68,8 @@ pub enum StoreError {
         /// The stores that the data was moved to.
         to: String,
     },
-    /// The node stopped to protect this data, and no operator has decided yet what to do with it.
+    /// The node has stopped to protect this data, and must not start until an operator has decided
+    /// what to do.
     #[error(
         "the node had stopped to protect its data, and does not start by itself: {reason}. Compare it with the \
          other members. If this node's data is the data to keep, recover the group from it (raft_core::recover, or \
@@ -79,7 +81,7 @@ pub enum StoreError {
         /// The reason why the node stopped.
         reason: String,
     },
-    /// The stores hold an unfinished copy of other stores.
+    /// The stores hold an unfinished [migration](crate::migrate) from other stores.
     #[error(
         "the stores hold an unfinished copy of {from}: repeat the migration, which resumes where it stopped; or \
          remove this copy and start the node there"
@@ -125,8 +127,8 @@ impl StoreError {
         }
     }
 
-    /// For `map_err`: a read of a place has failed. A bad sector, or a checksum that the file system rejects, is
-    /// [corruption](Self::Damaged). Any other error is [`Self::Io`].
+    /// For `map_err`: a read of a file has failed. A bad sector, or a checksum that the file system
+    /// rejects, is [corruption](Self::Damaged). Any other error is [`Self::Io`].
     pub fn reading(place: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         let place = place.into();
         move |source| match is_unreadable(&source) {

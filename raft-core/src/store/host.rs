@@ -1,4 +1,4 @@
-//! The contract of the store that holds all groups of a host.
+//! [`HostStore`], the trait of a store that all groups of a host share.
 
 use std::path::PathBuf;
 
@@ -24,15 +24,16 @@ use crate::id::GroupId;
 ///
 /// **Errors.** An error of `open` or of a group's stores stops that replica. Any other error stops the host.
 pub trait HostStore: Send + 'static {
-    /// The newest record of every group, in any order. A group with data and without a record, such as one that a lone
-    /// node has written, is listed with an empty record. Called once, before any other method.
+    /// Returns the *catalog*: the latest record that was [put](HostStore::put) for each group, in
+    /// any order. A group with data and without a record, such as one that a lone node has written,
+    /// is listed with an empty record. Called once, before any other method.
     ///
     /// # Errors
     /// [`StoreError::Damaged`] for a corrupt record; its group is never left out.
     fn catalog(&self) -> Result<Vec<(GroupId, Bytes)>, StoreError>;
 
-    /// Replaces the record of a group. To the store it is opaque bytes: at least one, usually about a hundred, and at
-    /// most 1 MiB.
+    /// Replaces the catalog record of a group, in which the host keeps such facts as its label. To
+    /// the store it is opaque bytes: at least one, usually about a hundred, and at most 1 MiB.
     ///
     /// # Errors
     /// [`StoreError`] of the medium.
@@ -61,7 +62,8 @@ pub trait HostStore: Send + 'static {
     /// Makes every earlier `put`, `erase` and staged write durable. Readers see the staged entries from then on.
     ///
     /// # Errors
-    /// [`StoreError::Io`]. A failed commit is never repeated (rule 4).
+    /// [`StoreError::Io`]. The host stops, and never retries a failed commit: see
+    /// [`LogStore::sync`](super::LogStore::sync).
     #[doc(alias = "fsync")]
     fn commit(&mut self) -> Result<(), StoreError>;
 
@@ -74,9 +76,10 @@ pub trait HostStore: Send + 'static {
         Vec::new()
     }
 
-    /// Gives the space of purged entries back to the disk, if that takes work which no commit does. Returns whether more
-    /// such work is left; the host then calls it again after its next commit, and does not wait for writes. The writes of
-    /// all groups wait for each call. It changes no group's data, also if a crash interrupts it.
+    /// Frees the disk space of purged entries, if commits do not do that by themselves. Returns
+    /// whether more such work is left. The host then calls it again after its next commit, even if
+    /// no write is waiting. Keep each call short, because the writes of all groups wait for it. It
+    /// must change no group's data, even if a crash interrupts it.
     ///
     /// The host begins these calls a second after its start and after heavy writes, and every few seconds while the disk
     /// is full or the logs exceed their limit. So a call with nothing to gain should be cheap. By default it does nothing.
@@ -101,9 +104,10 @@ pub trait HostStore: Send + 'static {
         None
     }
 
-    /// Measures the free space of a store whose limit is not that of its [directory](HostStore::directory)'s disk, as
-    /// [`SnapshotStore::free_bytes`](super::SnapshotStore::free_bytes) does for a lone node. Called once, at the start. By
-    /// default there is no meter, and the host measures that disk.
+    /// Returns a function that measures the store's free space, if that is not the free space of
+    /// its [directory](HostStore::directory)'s disk, as
+    /// [`SnapshotStore::free_bytes`](super::SnapshotStore::free_bytes) does for a lone node. Called
+    /// once, at the start. By default there is no meter, and the host measures that disk.
     fn space_meter(&self) -> Option<SpaceMeter> {
         None
     }

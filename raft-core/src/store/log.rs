@@ -1,4 +1,4 @@
-//! The contract of a log store.
+//! [`LogStore`] and [`LogReader`], the traits of a Raft log's storage.
 
 use std::ops::Range;
 
@@ -19,10 +19,11 @@ use crate::id::{ChainLink, LogIndex};
 /// **Durability.** When [`LogStore::sync`] returns, the effect of every earlier call is durable. Nothing is
 /// promised before. A store may keep calls in memory until then.
 ///
-/// **Checks.** The log is contiguous, and every entry [follows](Entry::follows) the one before it: indexes
-/// rise by one, terms never fall, and the record's chain holds. A store verifies a record's checksums
-/// whenever it reads the record, and returns [`StoreError::Damaged`] with the index if they fail. It never
-/// hides corruption by returning fewer entries.
+/// **Checks.** The log is contiguous, and every entry [follows](Entry::follows) the one before it:
+/// indexes rise by one, terms never decrease, and each record contains its predecessor's checksum.
+/// A store verifies a record's checksums whenever it reads the record, and returns
+/// [`StoreError::Damaged`] with the index if they fail. It never hides corruption by returning
+/// fewer entries.
 ///
 /// **Loss.** A store never opens with less than it has made durable, even if its process was killed. If a file
 /// is corrupt, missing or replaced by an older copy, the store returns an error or still has everything. A
@@ -30,7 +31,7 @@ use crate::id::{ChainLink, LogIndex};
 ///
 /// **Numbers.** Terms use all 64 bits, and indexes 63: a single restore can raise the index by 2^32 or more.
 ///
-/// **Lock.** While a store on files is open, a second opening fails with [`StoreError::InUse`].
+/// **Lock.** While a store on files is open, opening it again fails with [`StoreError::InUse`].
 ///
 /// **Errors.** After any error the owner drops the store; it may open it again. After an error the effect
 /// of the failed call, and of those since the last sync, is unknown.
@@ -49,9 +50,9 @@ pub trait LogStore: Send + 'static {
     /// [`StoreError::Misuse`] for a gap or a broken chain; nothing is appended then.
     fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError>;
 
-    /// As [`append`](LogStore::append), for entries that others use as well. This is the call that the node
-    /// makes. A store that keeps the entries, in memory or until its sync, can do so without a copy. Other stores
-    /// leave this method as it is.
+    /// As [`append`](LogStore::append), but the store may keep the shared entries without copying
+    /// them. This is the method that the node calls. Override it if the store keeps entries in
+    /// memory, even if only until its next sync.
     ///
     /// # Errors
     /// As [`append`](LogStore::append).
@@ -79,14 +80,14 @@ pub trait LogStore: Send + 'static {
     /// Makes the effect of every earlier call durable.
     ///
     /// # Errors
-    /// [`StoreError::Io`]; the caller stops the node. A failed sync is never repeated: the system may have
-    /// dropped the unwritten pages, and a second sync would report success (rule 4).
+    /// [`StoreError::Io`]; the caller stops the node. A failed sync is never retried: the system
+    /// may have dropped the unwritten pages, and a second sync would report success.
     #[doc(alias = "fsync")]
     fn sync(&mut self) -> Result<(), StoreError>;
 
-    /// As [`LogStore::sync`], for a log of a [`HostStore`](super::HostStore): the earlier calls, and those of
-    /// [`set_with_log`](super::StableStore::set_with_log), need not be durable before that store's next commit. The
-    /// default is [`LogStore::sync`].
+    /// Replaces [`LogStore::sync`] in a log of a [`HostStore`](super::HostStore), for group commit.
+    /// It hands the earlier calls, and those of [`set_with_log`](super::StableStore::set_with_log),
+    /// to that store's next commit, which makes them durable. The default calls [`LogStore::sync`].
     ///
     /// # Errors
     /// As [`LogStore::sync`].
@@ -100,8 +101,9 @@ pub trait LogStore: Send + 'static {
     /// [`StoreError`] if no reader can be opened.
     fn reader(&self) -> Result<Box<dyn LogReader>, StoreError>;
 
-    /// The outline of the durable log, or of its beginning. A node calls this once while it starts, and then reads only
-    /// a few of the outlined entries. The default outline is empty, which is always right.
+    /// Returns a summary of the durable log, or of a prefix of it, which speeds up the node's
+    /// start. The node calls this once while it starts, and then reads only a few of the outlined
+    /// entries. The default outline is empty, which is always correct.
     ///
     /// Implement this if the store sees every record while it opens, or can look at records without copying them. The
     /// outline must not contain an entry that another one has replaced.
@@ -112,8 +114,8 @@ pub trait LogStore: Send + 'static {
         Ok(LogOutline::default())
     }
 
-    /// Gives the space of purged entries back to a full disk, if that takes work which no sync does. It changes no data, also
-    /// if a crash interrupts it. By default it does nothing.
+    /// Frees the disk space of purged entries, if syncs do not do that by themselves. It must
+    /// change no data, even if a crash interrupts it. By default it does nothing.
     ///
     /// The node calls it between syncs, every few seconds while the disk is full. So a call with nothing to gain should be
     /// cheap. A store that the groups of a host share implements [`HostStore::reclaim`](super::HostStore::reclaim) instead.

@@ -1,4 +1,4 @@
-//! Marks stores that are part of a migration, so that two copies of one node never run.
+//! Marks the stores of a migration, so that the original and its copy never both run.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,13 +7,13 @@ use crate::hard_state::Identity;
 
 /// The state of a migration. [`crate::migrate`] writes it into the old and the new stores.
 ///
-/// Two copies of one node with the same incarnation could vote twice in one term, and acknowledge two
-/// histories. Therefore the copy is marked before its first byte is written, and the original is marked
-/// before the copy counts. A node starts neither on an unfinished copy nor on an original that was moved
-/// away.
+/// Two copies of one node with the same incarnation could vote twice in one term, and acknowledge
+/// two histories. Therefore the copy is marked before its first byte is written, and the original
+/// is marked before the copy becomes valid. A node starts neither on an unfinished copy nor on an
+/// original that was moved away.
 ///
-/// Each copy gets a random ticket, which both stores hold. It tells the copy that replaced an original from
-/// older attempts elsewhere.
+/// Each copy gets a random ticket, which both stores hold. It distinguishes the copy that has
+/// replaced an original from abandoned copies elsewhere.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MigrationMarker {
     /// Data is being copied into these stores, and the copy is not complete.

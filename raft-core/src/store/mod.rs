@@ -1,4 +1,4 @@
-//! The storage contracts, and the snapshot store on files.
+//! The storage traits, helpers for implementing them, and a snapshot store on files.
 //!
 //! A new store is a crate that implements [`LogStore`] and [`StableStore`]. `docs/build/backends.md` has the steps. For
 //! many groups in one store, also implement [`HostStore`].
@@ -65,7 +65,7 @@
 //! - [`LogStore::stage`], `put` and `erase` add to a shared batch, and `commit` writes it with one fsync.
 //! - A group's `sync` and `set` stay durable on return, also on a different thread, so they commit the batch too. If that fails, the
 //!   host's next `commit` must fail.
-//! - Remove a group's snapshots only after the batch with its erasure is durable.
+//! - Remove a group's snapshots only after the batch with its `erase` is durable.
 //! - Return true from [`HostStore::may_repair`] if the caller lets the host replace corrupt replicas. For a registered store,
 //!   `self_repair` decides that.
 

@@ -1,4 +1,5 @@
-//! Gives a node a new incarnation and keeps its data.
+//! Gives a node a new incarnation while it keeps its data, for when the stores may have lost a vote
+//! or an acknowledged entry.
 
 use super::rng::entropy;
 use super::{StableRecord, StableStore, StoreError};
@@ -6,17 +7,17 @@ use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::Identity;
 use crate::id::Incarnation;
 
-/// Ends the incarnation that these stores belong to, and begins another one. The log, the snapshots, the
-/// term and the vote stay as they are. `reason` is for people: it says why the stores may lack something
-/// that the node has promised.
+/// Ends the incarnation that these stores belong to, and begins another one. The log, the
+/// snapshots, the term and the vote stay as they are. `reason` tells operators why the stores may
+/// lack something that the node has promised.
 ///
-/// After this the group treats the node like one with a new disk: it has no vote until a leader admits the
-/// new incarnation. The node asks for that by itself, because [`FormerIncarnations`] records the
-/// incarnation that is over. Returns the new identity.
+/// After this the group treats the node like one with a new disk: it has no vote until a leader
+/// admits the new incarnation. The node asks for that by itself, because [`FormerIncarnations`]
+/// records the incarnation that has ended. Returns the new identity.
 ///
 /// | durable step | after a crash right after it |
 /// |---|---|
-/// | 1. the current incarnation is recorded as over | the next start of the node does step 2 |
+/// | 1. the current incarnation is recorded as ended | the next start of the node does step 2 |
 /// | 2. the identity has a new incarnation | all is done |
 ///
 /// The node must not run. If this is repeated after a crash, it completes the remaining step.
@@ -49,7 +50,7 @@ pub(crate) fn finish_new_incarnation(
     else {
         return Ok(None);
     };
-    // A node has its own incarnation recorded as over only between the two steps.
+    // A node's current incarnation is recorded as ended only between the two steps.
     let is_over = !former.is_repaired && former.identity == Some(identity);
     is_over.then(|| renew(stable, identity)).transpose()
 }

@@ -18,7 +18,7 @@ pub struct ProtectiveStop {
 }
 
 impl ProtectiveStop {
-    /// A stop that no operator has settled yet.
+    /// A stop that no operator has cleared yet.
     pub fn new(reason: impl Into<String>) -> Self {
         Self {
             reason: reason.into(),
@@ -26,7 +26,7 @@ impl ProtectiveStop {
         }
     }
 
-    /// Rejects stores with a stop that is not settled.
+    /// Rejects stores with a stop that no operator has [cleared](Self::settle).
     ///
     /// # Errors
     /// [`StoreError::Protected`] with the reason, or the error of reading the record.

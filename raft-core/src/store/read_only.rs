@@ -14,7 +14,7 @@ use crate::entry::Entry;
 use crate::id::{LogId, LogIndex};
 use crate::snapshot::SnapshotMeta;
 
-/// Everything that a node stores, without a way to change it: for tools that inspect, verify or copy.
+/// A read-only view of everything that a node stores, for tools that inspect, verify or copy.
 ///
 /// Each store crate has a function that opens its stores like this. It does not change a byte of their
 /// files, and fails while a node has them open. [`ReadOnlyStores::of`] gives the same view of stores that
@@ -33,8 +33,8 @@ pub struct ReadOnlyStores {
 }
 
 impl ReadOnlyStores {
-    /// For store crates: puts the parts together, which are opened for reading. `records` are the stable
-    /// records that exist.
+    /// For store crates: combines parts that are open for reading. `records` are the stable records
+    /// that exist.
     pub fn new(
         bounds: LogBounds,
         log: Box<dyn LogReader>,

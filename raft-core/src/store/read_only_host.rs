@@ -10,7 +10,8 @@ use super::read_only::ReadOnlyStores;
 use super::salvage::Salvage;
 use crate::id::GroupId;
 
-/// The groups of a stopped [`Host`](crate::host::Host), without a way to change them: for tools that inspect or verify.
+/// A read-only view of the groups of a stopped [`Host`](crate::host::Host), for tools that inspect
+/// or verify.
 ///
 /// The `open_host_read_only` of a store crate opens it. No host can start in the directory while this value, or the stores
 /// of one of its groups, exist. Every call may block.

@@ -1,4 +1,5 @@
-//! Rebuilds stores on files that were found damaged: a new database that records the damage.
+//! Replaces a corrupt store on files by a new, empty one, so that the node can get its data from
+//! the other members again. The corrupt files are moved aside.
 //!
 //! ```text
 //! data/node-1/
@@ -6,22 +7,24 @@
 //!   damaged-1/       the damaged data: database, watermark, and the snapshots that are not kept
 //! ```
 //!
-//! From its first moment on, the new database records that former incarnations of the node are over
-//! ([`FormerIncarnations`]), so the node is never taken for a new one. A crash may come between any two
-//! steps; the next opening finds out which step follows:
+//! The node has lost votes and entries, so it must never be taken for a new one. Therefore the new
+//! database records from the start that the node's former incarnations have ended
+//! ([`FormerIncarnations`]). A crash may come between any two steps, so a marker file lets the next
+//! opening resume:
 //!
 //! | step | what a crash after it leaves | what the next opening does |
 //! |---|---|---|
-//! | 1. the marker is published | the marker, and the damaged data in their places | continues with 2 |
+//! | 1. the marker is published | the marker, and the corrupt data in its place | continues with 2 |
 //! | 2. database, watermark, and snapshots are moved, one after the other | some of them moved | moves the others |
 //! | 3. the marker says that all is moved | no database | continues with 4 |
 //! | 4. the new database is published | a database with its record, and the marker | continues with 5 |
 //! | 5. the marker is removed | all is done | nothing |
 //!
-//! A folder on a disk of its own stays in its place. Its content is set aside on that disk, and `damaged-1` gets a link to it.
+//! A folder that is on a separate disk stays where it is. Its content is set aside on that disk,
+//! and `damaged-1` gets a link to it.
 //!
-//! Nothing is deleted. A disk that has damaged three databases will probably damage a fourth, so then the
-//! rebuild is refused.
+//! Nothing is deleted. A disk that has corrupted three databases will probably corrupt a fourth, so
+//! a fourth rebuild is rejected.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -45,8 +48,8 @@ use crate::remedy::without_remedy;
 use crate::snapshot::SnapshotMeta;
 use crate::store::support::paths::exists;
 
-/// The rebuild of a store on files in one directory. For authors of such stores; everybody else calls the
-/// `rebuild` function of a store crate.
+/// Replaces the corrupt store in one directory by an empty one, and keeps the corrupt files. For
+/// authors of stores on files. Everybody else calls the `rebuild` function of a store crate.
 ///
 /// Calls block. The caller holds the directory's lock from before [`Rebuild::new`] until the end.
 #[derive(Debug)]
@@ -274,7 +277,7 @@ pub fn former_incarnations(
     records: Result<StableRecords, StoreError>,
     reason: &str,
 ) -> Result<FormerIncarnations, StoreError> {
-    // Only damage is a reason to continue without the records. Any other error may be mended.
+    // Only corruption is a reason to continue without the records. Any other error may be fixable.
     let records = match records {
         Err(error) if error.is_damage() => {
             tracing::warn!(%error, "failed to read the identity in the corrupt stores");
@@ -284,7 +287,7 @@ pub fn former_incarnations(
     };
     let record = |key: StableKey| records.get(key.name());
 
-    // The node runs on other stores, or not on these yet, so no incarnation is over.
+    // The node runs on other stores, or not on these yet, so no incarnation has ended.
     let relocation = record(StableKey::MigrationMarker);
     if let Some(Ok(relocation)) = relocation.map(|bytes| MigrationMarker::from_record(bytes)) {
         relocation.permit()?;

@@ -1,4 +1,5 @@
-//! The remains of a host's corrupt store: the intact parts of a group, and the note of a loss that names no group.
+//! What is left of a host's corrupt store: the readable parts of each group, and a marker file if
+//! whole groups may be lost.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -66,7 +67,8 @@ pub fn unless_corrupt<T>(result: Result<T, StoreError>) -> Result<Option<T>, Sto
     }
 }
 
-/// Notes durably, in the directory `aside` of a rebuild, that whole groups may be lost without a trace.
+/// Durably writes a marker file into the rebuild's directory `aside`, which says that whole groups
+/// may have been lost.
 ///
 /// # Errors
 /// [`StoreError::Io`].
@@ -79,7 +81,8 @@ pub fn note_unnamed_loss(aside: &Path, reason: &str) -> Result<(), StoreError> {
     publish(&unfinished, &path)
 }
 
-/// The file in which a rebuild of the host's `directory` has noted such a loss, until an operator deletes it. Blocks.
+/// The marker file of [`note_unnamed_loss`] in the host's `directory`. `None` if there is none, or
+/// an operator has deleted it. Blocks.
 pub fn unnamed_loss(directory: &Path) -> Option<PathBuf> {
     let mut notes = names_for_damaged().map(|name| directory.join(name).join(NOTE));
     notes.find(|note| note.exists())

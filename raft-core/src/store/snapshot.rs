@@ -1,4 +1,4 @@
-//! The contract of a snapshot store.
+//! [`SnapshotStore`], and the traits through which it writes and reads a snapshot.
 
 use std::io::{Cursor, Read, Seek, SeekFrom, Write};
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use super::StoreError;
 use crate::id::{LogId, LogIndex};
 use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 
-/// Keeps finished snapshots, named by the last entry they contain.
+/// Stores finished snapshots. Each is identified by the last entry that it contains.
 ///
 /// **Thread.** Several threads share the store. Every call may block; none is made on the event loop.
 ///
@@ -20,17 +20,17 @@ use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 /// **Checks.** Opening a corrupt snapshot returns [`StoreError::Damaged`]; reading one returns that or an
 /// `io::Error` of kind `InvalidData`. A reader never gets a short or altered stream.
 pub trait SnapshotStore: Send + Sync + 'static {
-    /// Every finished snapshot whose description is intact, the newest (greatest last index) first.
+    /// Every finished snapshot whose metadata is intact, the newest (greatest last index) first.
     /// [`SnapshotStore::damaged`] has the others.
     ///
     /// # Errors
     /// [`StoreError`] of the medium.
     fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError>;
 
-    /// The finished snapshots that cannot be listed because their descriptions are corrupt, the newest
-    /// first. Each is given as the [`StoreError::Damaged`] that names it. A node that needs one of them
-    /// does not start, because corrupt data must not be taken for missing data. A store whose medium cannot be
-    /// corrupted need not implement this.
+    /// The finished snapshots that cannot be listed because their metadata is corrupt, the newest
+    /// first. Each is given as the [`StoreError::Damaged`] that names it. A node that needs one of
+    /// them does not start, because corrupt data must not be taken for missing data. A store whose
+    /// medium cannot be corrupted need not implement this.
     ///
     /// # Errors
     /// [`StoreError`] of the medium.
@@ -45,8 +45,8 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// [`StoreError`] of the medium.
     fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError>;
 
-    /// Begins to receive a snapshot from another node, or continues with one that was cut off. The sink
-    /// then tells how much is [kept](SnapshotSink::kept).
+    /// Begins to receive a snapshot from another node, or resumes a transfer that was interrupted.
+    /// The sink tells how much it has [kept](SnapshotSink::kept).
     ///
     /// A store may keep the bytes of an unfinished sink after the end of the process and, as far as they
     /// were synced, after a loss of power. Such a store verifies the bytes before it continues with them,
@@ -89,8 +89,9 @@ pub trait SnapshotStore: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// The directory with the node's data, in which the node keeps a copy of a state before it heals or replaces that.
-    /// With the default, `None`, a state that differs is only reported.
+    /// The node's data directory. The node saves a copy of its state there before it replaces a
+    /// diverged state or a user's database. With the default, `None`, a diverged state is only
+    /// reported.
     fn data_directory(&self) -> Option<PathBuf> {
         None
     }
@@ -103,8 +104,10 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// [`StoreError`] of the medium.
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError>;
 
-    /// Removes one listed snapshot durably, even the newest. [`undo_restore`](crate::recover::undo_restore) needs this. A node calls it
-    /// to keep an older snapshot for [subscribers](crate::Node::subscribe) in place of a newer one, and does without if it fails.
+    /// Removes one listed snapshot durably, even the newest.
+    /// [`undo_restore`](crate::recover::undo_restore) needs this. A node calls it to keep an older
+    /// snapshot for [subscribers](crate::Node::subscribe) in place of a newer one, and continues if
+    /// it fails.
     ///
     /// # Errors
     /// [`StoreError`] of the medium. The default fails with [`StoreError::Misuse`].
@@ -122,9 +125,9 @@ pub trait SnapshotSink: Write + Send {
         ContentDigest::NOTHING
     }
 
-    /// Moves past the next bytes of the snapshot if the sink has them from elsewhere, as with a
-    /// [checkpoint](crate::checkpoint). Returns the digest of all bytes before the next one to write. By default it
-    /// has none.
+    /// Skips the next bytes of the snapshot if this node has them already, as with the files of a
+    /// [checkpoint](crate::checkpoint). Returns the digest of all bytes before the next one to
+    /// write, or `None` if it has skipped nothing. The default skips nothing.
     ///
     /// # Errors
     /// Those of the medium.
@@ -144,8 +147,9 @@ pub trait SnapshotSink: Write + Send {
 
 /// Reads the bytes of one snapshot, from the first to the last.
 pub trait SnapshotRead: Read + Send {
-    /// Moves to the byte after `kept`, the part that the receiver already has. The checks then cover that
-    /// part and the rest together. Returns whether it moved: by default it cannot, and stays where it is.
+    /// Resumes a transfer: seeks to the byte after `kept`, the part that the receiver already has.
+    /// The final checksum then covers that part and the rest together. Returns whether it has
+    /// moved. By default it cannot, and returns false.
     ///
     /// # Errors
     /// Those of the medium.
@@ -154,8 +158,9 @@ pub trait SnapshotRead: Read + Send {
         Ok(false)
     }
 
-    /// Moves to `offset`, because the receiver has the bytes before it from elsewhere. Only a reader that verifies
-    /// the rest without them can, as that of a [checkpoint](crate::checkpoint). Returns whether it moved.
+    /// Seeks to `offset`, because the receiver already has the bytes before it. This needs a reader
+    /// that can verify the rest without those bytes, such as that of a
+    /// [checkpoint](crate::checkpoint). Returns whether it has moved.
     ///
     /// # Errors
     /// Those of the medium.

@@ -1,6 +1,6 @@
-//! The facts by which a store decides to give space back.
+//! [`SpaceUse`], from which a store decides whether reclaiming disk space is worth the work.
 
-/// A process's view of its disk, for [`HostStore::reclaim`](super::HostStore::reclaim) and
+/// The current disk usage, for [`HostStore::reclaim`](super::HostStore::reclaim) and
 /// [`LogStore::reclaim`](super::LogStore::reclaim).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -1,4 +1,4 @@
-//! The contract of a stable store.
+//! [`StableStore`], the trait of the storage for the term, the vote and a few other small records.
 
 use super::StoreError;
 

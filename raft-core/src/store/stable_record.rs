@@ -1,4 +1,5 @@
-//! The format of stable records. It lets the node notice damage on any medium.
+//! The encoding of the records in a stable store. It adds a version and a checksum, so that the
+//! node detects corruption whatever the store does.
 //!
 //! ```text
 //!  0         1        2        4           4+n       8+n

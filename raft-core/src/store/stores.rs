@@ -63,7 +63,7 @@ pub(crate) fn contents(
     } else if let Some(hard_state) = hard_state {
         Some(hard_state.to_string())
     } else {
-        // Damaged records never pass for empty stores.
+        // Corrupt snapshots must never be taken for empty stores.
         damaged.map(ToString::to_string)
     }
 }

@@ -1,4 +1,4 @@
-//! Goes through a stored log entry by entry, for the start of a node and for the survey of its stores.
+//! Reads a stored log entry by entry, for a node's start and for the offline tools.
 
 use std::ops::Range;
 
@@ -11,7 +11,7 @@ pub(crate) const SCAN_BYTES: usize = 1 << 20;
 /// The name of the log in errors about contradictions in it.
 pub(crate) const LOG: &str = "log";
 
-/// Passes the entries of `range` to `see`, in order. A missing entry is damage.
+/// Passes the entries of `range` to `see`, in order. A missing entry is corruption.
 pub(crate) fn for_each_entry<E: From<StoreError>>(
     reader: &mut dyn LogReader,
     mut range: Range<LogIndex>,
@@ -40,8 +40,8 @@ pub(crate) fn check_last(bounds: &LogBounds, last: ChainLink) -> Result<(), Stor
     Err(StoreError::damaged(LOG, bounds.last.to_string(), &detail))
 }
 
-/// The bounds of the log that continues `base`. The log is kept if it holds that entry, and otherwise empty
-/// after it.
+/// The bounds that the log has once it is purged through `base`. If it does not hold that entry, it
+/// becomes empty.
 pub(crate) fn continued(
     bounds: LogBounds,
     reader: &mut dyn LogReader,

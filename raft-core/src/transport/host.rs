@@ -10,7 +10,7 @@ use crate::hard_state::Identity;
 use crate::id::{ClusterId, NodeId, RecoveryEpoch};
 use crate::message::Message;
 
-/// Names a host. Each of its replicas has the host's node id.
+/// Identifies a host. Each of its replicas has the host's node id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct HostIdentity {
@@ -33,7 +33,8 @@ impl fmt::Display for HostIdentity {
     }
 }
 
-/// One thing that a host [sends](super::Transport::send_envelope).
+/// What a host [sends](super::Transport::send_envelope): a group's message, a snapshot, or a
+/// message of the host itself.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Envelope {

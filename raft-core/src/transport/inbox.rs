@@ -1,4 +1,5 @@
-//! The inbox through which a transport reaches a node or a host.
+//! The queues from a transport to its node or host. They are bounded, which gives backpressure, and
+//! control messages have a queue of their own, so that entries never delay them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,7 +17,8 @@ use crate::message::Message;
 use crate::snapshot::SnapshotMeta;
 use crate::store::SnapshotStore;
 
-/// The place where a transport delivers. A clone is another handle to the same inbox.
+/// The handle through which a transport delivers messages, snapshots and notices to its node.
+/// Clones deliver to the same node.
 ///
 /// The inbox of a host takes [envelopes](Inbox::deliver_envelope), [host messages](Inbox::host_message) and the notices
 /// about other hosts. Snapshots, and everything from a connection with a lone node, go to the
@@ -75,13 +77,14 @@ pub struct InboxReceiver {
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Inbound {
-    /// A message, with its share of the inbox. Dropping the permit gives the share back.
+    /// A message, with the permit for the inbox space that it takes. Dropping the permit frees that
+    /// space.
     Message(Message, Option<OwnedSemaphorePermit>),
     /// The connection to a peer broke, or cannot be made: messages to it may be lost.
     Unreachable(NodeId),
     /// The connection for entries to a peer has delivered nothing until it timed out.
     TimedOut(NodeId),
-    /// A member has stated the address at which it is reached.
+    /// A member has advertised its address.
     AddressStated {
         /// The member. The transport has verified its identity like that of the sender of a message.
         node: NodeId,
@@ -134,7 +137,7 @@ pub enum Inbound {
         epoch: RecoveryEpoch,
         /// The message.
         message: Message,
-        /// Its share of the inbox.
+        /// The permit for the inbox space that it takes.
         share: Option<OwnedSemaphorePermit>,
     },
     /// In a host: the content of an [`Envelope::Host`](super::Envelope::Host).
@@ -146,7 +149,8 @@ pub enum Inbound {
     },
     /// In a host: a lone node answers under this id.
     LoneNode(NodeId),
-    /// In a host: a notice that was given to the [inbox of a group](Inbox::of_group). Messages are not wrapped.
+    /// In a host: a notice that was given to the [inbox of a group](Inbox::of_group). Messages name
+    /// their group themselves, so they are not wrapped in this.
     OfGroup {
         /// The group.
         group: GroupId,
@@ -295,8 +299,9 @@ impl Inbox {
         self.lanes.control.try_send(message).is_ok()
     }
 
-    /// In a host: tells it that a lone node answers as `node`. That node takes no host messages, so it needs the
-    /// heartbeats of its group. Call this whenever a handshake or a host message finds one.
+    /// In a host: tells it that `node` is a lone node. That node takes no host messages, so it
+    /// needs the heartbeats of its group. Call this whenever a handshake or a host message finds
+    /// one.
     pub fn lone_node(&self, node: NodeId) {
         // If the lane is full, this is lost. The next handshake or message of the node tells the same.
         let _ = self.lanes.control.try_send(Inbound::LoneNode(node));
@@ -332,17 +337,19 @@ impl Inbox {
         self.hint(Inbound::Unreachable(peer));
     }
 
-    /// Tells the node that the connection for entries to `peer` has timed out, in addition to [`Inbox::unreachable`]. A leader
-    /// that commits nothing for this reason then gives way at once. Otherwise it waits for a second loss.
+    /// Tells the node that the connection for entries to `peer` has timed out, in addition to
+    /// [`Inbox::unreachable`]. A leader that cannot commit for this reason then steps down at once.
+    /// Without this call it waits until its entries are lost a second time.
     pub fn timed_out(&self, peer: NodeId) {
         // If the lane is full, the hint is lost. The next loss shows the same.
         self.hint(Inbound::TimedOut(peer));
     }
 
-    /// Tells the node where `node` is reached, according to that node. If the membership has another
-    /// address, the leader changes it. Call this for every new connection, and only with an address from
-    /// that node's settings, never with one that was guessed from the connection. If the member still answers
-    /// at its former address, reject the connection and call [`Inbox::duplicate_node`] instead.
+    /// Tells the node the address that its peer `node` advertises. If the membership has a
+    /// different address, the leader changes it. Call this for every new connection, and only with
+    /// an address from that node's settings, never with one that was guessed from the connection.
+    /// If the member still answers at its former address, reject the connection and call
+    /// [`Inbox::duplicate_node`] instead.
     pub fn address_stated(&self, node: NodeId, address: String) {
         // If the lane is full, this is lost. The next connection states the address again.
         self.hint(Inbound::AddressStated { node, address });
@@ -419,7 +426,7 @@ impl Inbox {
         }
     }
 
-    /// Lets only the snapshots arrive that continue this history.
+    /// Admits only the snapshots that continue this history.
     #[doc(hidden)]
     pub fn set_lineage(&self, lineage: Lineage) {
         if let Some(replica) = &self.replica {
@@ -431,7 +438,8 @@ impl Inbox {
     pub(crate) fn make_room_for(&self, bytes_max: u32) {
         let present = self.lanes.bulk_bytes_max.load(Ordering::Relaxed);
         if bytes_max > present {
-            // First the room, then the limit: a message never asks for more than there is.
+            // Add the permits before raising the limit, so that no message asks for more than
+            // exist.
             self.lanes
                 .bulk_bytes
                 .add_permits((bytes_max - present) as usize);
@@ -538,8 +546,8 @@ impl Recipient {
     }
 }
 
-/// The node's term and commit index, by which an incoming snapshot is judged. The event loop sets them a
-/// little late.
+/// The node's term and commit index, for rejecting a stale or needless snapshot early. They may lag
+/// a little behind the event loop.
 #[derive(Debug, Default)]
 pub(super) struct Horizon {
     term: AtomicU64,

@@ -1,4 +1,5 @@
-//! Receives a snapshot: verifies it, continues it after a broken connection, and refuses a stale one.
+//! The receiving side of a snapshot transfer, which all transports share. It verifies the bytes,
+//! resumes after a broken connection, and rejects a stale snapshot.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -11,7 +12,7 @@ use crate::store::{SnapshotSink, StoreError};
 
 const SKIPPED_AT_ONCE_BYTES: u64 = 64 << 20;
 
-/// The answer to a leader that offers a snapshot.
+/// The receiver's decision about a snapshot that a leader offers.
 #[derive(Debug)]
 pub enum SnapshotReceiver {
     /// Receive it.
@@ -36,8 +37,9 @@ pub struct IncomingSnapshot {
 }
 
 impl Inbox {
-    /// Begins to receive a snapshot that the leader of `term` offers, or continues with it: see
-    /// [`IncomingSnapshot::kept`]. May block, for as long as it takes to read the bytes that were kept.
+    /// Begins to receive a snapshot that the leader of `term` offers, or resumes its transfer: see
+    /// [`IncomingSnapshot::kept`]. May block, for as long as it takes to read the bytes that were
+    /// kept.
     ///
     /// # Errors
     /// [`StoreError`] if no snapshot can be written; [`StoreError::Misuse`] if the sender's term is over,
@@ -91,14 +93,15 @@ impl Inbox {
 }
 
 impl IncomingSnapshot {
-    /// The bytes that are there already. The next byte to write is the one after them; a sender that cannot
-    /// continue there [starts over](Self::start_over).
+    /// The bytes that have arrived so far. The next byte to write is the one after them. A sender
+    /// that cannot resume there [starts over](Self::start_over).
     pub fn kept(&self) -> ContentDigest {
         self.kept
     }
 
-    /// Takes the next bytes, which begin at `offset`. That is right after the bytes that are there, or zero
-    /// if the sender has to start over. Bytes that were [skipped](Self::skip_held) are ignored. May block.
+    /// Stores the next bytes, which begin at `offset`. That must be right after the
+    /// [kept](Self::kept) bytes, or zero if the sender has to start over. Bytes that were
+    /// [skipped](Self::skip_held) are ignored. May block.
     ///
     /// # Errors
     /// `InvalidData` for any other offset, or for more bytes than were announced; otherwise the store's
@@ -117,10 +120,10 @@ impl IncomingSnapshot {
         self.write_all(rest)
     }
 
-    /// Moves past the next bytes if this node has them already, as files of a [checkpoint](crate::checkpoint). Call
-    /// it after each [`take`](Self::take), and report [`kept`](Self::kept) to the sender, who then
-    /// [skips](super::SnapshotParts::skip_to) those bytes. One call verifies about 64 MiB, so that the sender is
-    /// not kept waiting. May block.
+    /// Skips the next bytes if this node has them already, as files of a
+    /// [checkpoint](crate::checkpoint). Call it after each [`take`](Self::take), and report
+    /// [`kept`](Self::kept) to the sender, who then [skips](super::SnapshotParts::skip_to) those
+    /// bytes. One call verifies about 64 MiB, so that the sender is not kept waiting. May block.
     ///
     /// A transport that does not call this receives every byte.
     ///
@@ -136,7 +139,7 @@ impl IncomingSnapshot {
         Ok(())
     }
 
-    /// Discards the bytes that are there. May block.
+    /// Discards the bytes that have arrived so far. May block.
     ///
     /// # Errors
     /// Those of the store.
@@ -151,11 +154,11 @@ impl IncomingSnapshot {
         Ok(())
     }
 
-    /// Whether the node still needs the snapshot. It may have got the entries in another way, or the
-    /// sender's term may be over. In those cases end the stream with the outcome that is returned here.
+    /// Whether the node still needs the snapshot. Returns false if it has got the entries in a
+    /// different way. End the stream with that outcome, or with the error.
     ///
     /// # Errors
-    /// The reason why the stream ends. `Ok(false)` if the snapshot has become unneeded.
+    /// The reason why the stream must end, such as a term that is over.
     pub fn is_wanted(&self) -> io::Result<bool> {
         let now = self.replica.term_and_commit.term();
         if self.term < now {

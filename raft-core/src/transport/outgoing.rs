@@ -1,4 +1,5 @@
-//! Sends a snapshot, part by part.
+//! The sending side of a snapshot transfer, which all transports share. It splits a snapshot into
+//! parts, and skips what the receiver already has.
 
 use std::fmt;
 use std::io::{self, ErrorKind, Read};
@@ -30,8 +31,9 @@ pub struct SnapshotPart {
 
 /// The parts of a snapshot that its receiver lacks, in order. May block.
 ///
-/// If the bytes that the receiver has kept do not fit the rest, the parts begin again at offset zero. Then
-/// one of the two is corrupt, and only reading the whole snapshot tells which.
+/// If the bytes that the receiver has kept and the remaining ones do not match the checksum, the
+/// parts begin again at offset zero. Then one of the two is corrupt, and only reading the whole
+/// snapshot tells which.
 pub struct SnapshotParts {
     data: Box<dyn SnapshotRead>,
     bytes_max: u32,
@@ -73,7 +75,7 @@ impl SnapshotParts {
     /// # Errors
     /// Those of the medium.
     pub fn skip_to(&mut self, offset: u64) -> io::Result<()> {
-        // After a new start, the report may be about the bytes that the receiver has discarded.
+        // After starting over, the report may be about the bytes that the receiver has discarded.
         if offset > self.offset && !self.has_started_over && self.data.skip_to(offset)? {
             self.offset = offset;
         }

@@ -1,4 +1,5 @@
-//! The question whether a member is reached at a new address.
+//! [`AddressProbe`], which keeps a wrong address in a membership change from cutting off a running
+//! member.
 
 use tokio::sync::oneshot;
 
@@ -6,7 +7,8 @@ use crate::hard_state::Identity;
 use crate::id::{Incarnation, NodeId};
 use crate::membership::Peer;
 
-/// Asks a transport whether the process at a member's new address is that member. Dropping it means no.
+/// Asks a transport whether the process at a member's new address is that member. Call
+/// [`confirm`](Self::confirm) if it is, and drop the probe if not.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct AddressProbe {
@@ -14,7 +16,7 @@ pub struct AddressProbe {
     pub local: Identity,
     /// The member. It may be the replica that asks.
     pub node: NodeId,
-    /// The incarnation in which the member answers. A process with a different data directory has a different one.
+    /// The member's incarnation. A process with a different data directory has a different one.
     pub incarnation: Incarnation,
     /// The address in the membership.
     pub old_address: String,
@@ -45,7 +47,7 @@ impl AddressProbe {
         (probe, confirmed)
     }
 
-    /// The member answers at the new address.
+    /// Reports that the member responds at the new address.
     pub fn confirm(self) {
         // Fails if the caller has gone.
         let _ = self.confirmation.send(());
