@@ -77,7 +77,7 @@ const RENAME: &[Edit<'_>] = &[(
     "repeated Kind allowed = 5 [json_name = \"kinds\"];",
 )];
 
-/// The edits that the changelog gives for the data of release 0.1.6.
+/// The edits that `docs/reference/edits.md` gives for the data of release 0.1.6.
 const FROM_PROTOBUF: &[Edit<'_>] = &[
     (
         "message Command {",
