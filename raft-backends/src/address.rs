@@ -1,4 +1,5 @@
-//! The addresses of nodes.
+//! A node's address in a configuration. Its form is checked when the configuration is read, so that
+//! a typo is reported before the node starts.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -38,7 +39,8 @@ impl Address {
         AddressHost::of(&self.0).ok()
     }
 
-    /// Logs the address that a server for `callers` has bound, if this one has a name and so does not show it.
+    /// Logs the address that a server for `callers` has bound, if this address is a host name.
+    /// Warns if the name unexpectedly resolves to a loopback address.
     #[doc(hidden)]
     pub fn log_binding(&self, callers: &str, bound: SocketAddr) {
         match self.host() {

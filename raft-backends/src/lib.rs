@@ -1,4 +1,4 @@
-//! Chooses the store and the transport of a [`raft_core`] node by a configuration file.
+//! Selects the store and the transport of a [`raft_core`] node in a configuration file.
 //!
 //! [`BackendConfig`] is a serde struct. Give it a section in the configuration of your program. The
 //! configuration may have any other content and any serde format. In TOML:

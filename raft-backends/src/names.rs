@@ -179,7 +179,8 @@ impl Address {
     }
 }
 
-/// The conversions that both kinds of name have. `$others` are the built-in backends without a kind.
+/// The conversions that both kinds of name have. `$others` are the built-in backends that have no
+/// variant in `$kind`.
 macro_rules! conversions {
     ($name:ident, $kind:ident, $find:path, $others:expr) => {
         impl $name {

@@ -1,4 +1,4 @@
-//! The backends that this process has registered.
+//! The backends that this process has registered, by name.
 //!
 //! The registry is global, because serde and clap read names without any context.
 
@@ -95,7 +95,7 @@ pub(crate) fn add(
     Ok(())
 }
 
-/// A name must do as a bare key of TOML, and within the name of a file.
+/// A name must be valid as a bare TOML key, and within a file name.
 pub(crate) fn is_valid_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len())
         && name

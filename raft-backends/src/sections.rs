@@ -1,5 +1,5 @@
-//! The sections for single adapters. The crates of the adapters document their settings. A section for an
-//! adapter that this build lacks is refused, because nothing could check it.
+//! The configuration sections of the built-in backends, whose crates document the settings. A
+//! section for a backend that this build lacks is rejected, because nothing could check it.
 
 /// The section `redb`.
 #[cfg(feature = "redb")]

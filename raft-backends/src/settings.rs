@@ -1,4 +1,5 @@
-//! The section of a registered backend, whose type only that backend knows.
+//! Holds the section of a registered backend as untyped values, because only that backend knows its
+//! type. Error messages never quote a value, which may be a secret.
 
 use std::fmt;
 

@@ -1,4 +1,6 @@
-//! Reads TOML. Errors name the line and the word that was probably meant, and quote nothing from a section with secrets.
+//! Reads a TOML configuration, with overrides such as environment variables. Errors name the line
+//! and suggest the key or value that was probably meant. They quote nothing from a section with
+//! secrets.
 
 use std::fmt;
 use std::io;
@@ -198,7 +200,8 @@ impl<'a> TomlDocument<'a> {
                 Ok(read) => return Ok(read),
                 Err(error) => error,
             };
-            // Only the type knows whether `7` is a string or a number, so an override is a string until that fails.
+            // Only the target type knows whether `7` is a string or a number, so an override is
+            // tried as a string first.
             let span = error.span().unwrap_or_default();
             let typed = self.override_at(span.start).filter(|_| !span.is_empty());
             let typed = typed.and_then(|(_, text)| DeValue::parse(text.trim()).ok());

@@ -1,4 +1,7 @@
-//! Tells since when an HTTP/1.1 connection is idle, which hyper does not.
+//! Tracks how long an HTTP/1.1 connection has been idle.
+//!
+//! A full server closes the connection that has been idle for longest, and hyper does not report
+//! idleness. So each request holds a guard from its arrival until hyper drops the response body.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -39,13 +42,14 @@ impl Activity {
         self.changed.notified().await;
     }
 
-    /// Waits until the connection is idle, and must give up its place.
+    /// Waits until the connection is idle, and must give up its slot.
     pub(crate) async fn must_make_room(&self, place: &Place) {
         loop {
             let idle_since = *self.idle_since.lock();
             match idle_since {
                 None => self.changed.notified().await,
-                // It ignores the requests meanwhile, so that they do not pay for this loop.
+                // Sleep without watching for requests, so that a busy connection does not wake this
+                // loop each time.
                 Some(since) if since.elapsed() < IDLE_MIN => sleep_until(since + IDLE_MIN).await,
                 Some(since) => tokio::select! {
                     biased;

@@ -1,11 +1,13 @@
-//! Counts request bodies against the server's memory budget, and limits the pauses within them.
+//! Protects the server from large or stalled request bodies. Each body counts against the memory
+//! budget (see `buffers`), and fails if it pauses for too long.
 //!
-//! A part of a body counts while the handler holds it. So a handler that streams an upload of any size needs little,
-//! and one that collects the body is stopped when the budget is exhausted. Most bodies are small and arrive with
-//! their head. They can exceed neither limit, so they are passed on as plain bytes.
+//! A chunk of a body counts while the handler holds it. So a handler that streams an upload of any
+//! size needs little, and one that collects the body is stopped when the budget is exhausted. Most
+//! bodies are small and arrive with their headers. They can exceed neither limit, so they are
+//! passed on as plain bytes.
 //!
-//! Each part costs over 100 bytes besides its content. So a handler that collects the body gets small parts joined, and one
-//! that streams it gets each at once.
+//! Each chunk costs over 100 bytes besides its content. So small chunks are joined for a handler
+//! that collects the body, while a streaming handler gets each at once.
 
 use std::error::Error;
 use std::io;
@@ -36,9 +38,9 @@ use super::buffers::{ALLOWANCE_BYTES, Buffers};
 pub(crate) const DISCARD_WITHIN: Duration = Duration::from_secs(5);
 /// The largest body that is passed on uncounted if it has arrived already.
 const SMALL_BYTES_MAX: u64 = ALLOWANCE_BYTES as u64 / 4;
-/// The size to which small parts are joined.
+/// The size up to which small chunks are joined.
 const JOINED_BYTES: usize = 16 << 10;
-/// The longest wait for that size. A handler that keeps its parts may still have to act on each.
+/// The longest wait for that size. A handler that keeps its chunks may still have to act on each.
 const JOIN_WITHIN: Duration = Duration::from_millis(250);
 
 /// Answers a request. Its body counts against `buffers`, and fails if it pauses for longer than `idle_timeout`.
@@ -129,7 +131,7 @@ async fn meter(mut router: Router, request: Request, buffers: Buffers) -> Respon
     response
 }
 
-/// The body of a request.
+/// A request body whose chunks count against the memory budget.
 struct Metered {
     /// `None` after the end.
     parts: Option<BodyDataStream>,
@@ -142,7 +144,7 @@ struct Metered {
     exceeded: Arc<OnceLock<Problem>>,
     /// False while the client waits for `100 Continue`.
     is_sending: bool,
-    /// An HTTP/2 stream discards its rest by itself.
+    /// HTTP/2 discards the rest of an unread body by itself.
     is_http2: bool,
 }
 

@@ -1,4 +1,8 @@
 //! The memory budget that the requests of a server share.
+//!
+//! Limits on single requests do not stop many of them from exhausting the memory together. So each
+//! request has an account, and what it holds beyond a small allowance counts against
+//! `buffer_bytes_max`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -14,9 +18,10 @@ use tokio::sync::watch;
 
 use super::limits::HttpLimits;
 
-/// A request's share of [`HttpLimits::buffer_bytes_max`]. The server counts the request body itself. A handler that
-/// builds a large response gets this as an argument, and passes the response through [`Buffers::hold`]. On a server of
-/// another kind there is no limit.
+/// A request's share of [`HttpLimits::buffer_bytes_max`]. The server counts the request body
+/// itself. A handler that builds a large response takes this as an extractor, and passes the
+/// response through [`Buffers::hold`]. There is no limit unless the server is an
+/// [`HttpServer`](crate::HttpServer).
 #[derive(Clone, Debug, Default)]
 pub struct Buffers(Option<Arc<Account>>);
 
@@ -39,7 +44,7 @@ struct Account {
 struct Usage {
     /// In the buffers of [`Buffers::hold`].
     held: usize,
-    /// In the handler's own copy of the request body, which takes the place of those buffers.
+    /// In the handler's own copy of the request body, which replaces those buffers.
     copied: usize,
 }
 

@@ -1,16 +1,20 @@
-//! Decides who is served when a server has reached `connections_max`.
+//! Admission control: decides who is served when a server has reached `connections_max`.
 //!
-//! Further connections are accepted into a small reserve, because only its request tells who a client is:
-//! - A probe is served at once.
-//! - A request of a different node or of an operator is served there too. Otherwise two hosts whose connections are all taken
-//!   by clients would wait for each other.
-//! - Any other request waits for a regular place. It is rejected if the reserve overflows, because a probe may be queued
-//!   behind it. During an [overload](super::overload), it is rejected at once.
+//! A full server must still answer health probes and other nodes, but only the request reveals who
+//! a client is. So each connection holds a *slot*: either a regular one within `connections_max`,
+//! or one in a small *reserve* beyond it. In the reserve:
+//! - A health probe is served at once.
+//! - A request of a different node or of an operator is served too. Otherwise two hosts whose
+//!   connections are all taken by clients would wait for each other.
+//! - Any other request waits for a regular slot. It is rejected if the reserve overflows, because a
+//!   probe may be queued behind it. During an [overload](super::overload), it is rejected at once.
 //!
-//! For each place that is missing, the connection that has been idle for longest closes, once it has been idle for [`IDLE_MIN`].
+//! For each connection beyond the limit, the connection that has been idle for longest is closed,
+//! once it has been idle for [`IDLE_MIN`].
 //!
-//! A connection in use gives up its place after a response, and only for a request that waits, or when the reserve is half full. Clients
-//! open spare connections in a peak, and a new connection costs more than a request, so making room for each would let the peak sustain itself.
+//! A busy connection gives up its slot after a response, but only if a request is waiting or the
+//! reserve is half full. Clients open spare connections during a peak, and a new connection costs
+//! more than a request, so making room for each would prolong the peak.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -31,32 +35,36 @@ use super::overload::Overload;
 
 /// The request header that counts the nodes which have forwarded a request.
 pub const HOPS: HeaderName = HeaderName::from_static("raft-hops");
-/// The response header which says that no handler has seen the request, so that a different host may get it.
+/// The response header which says that no handler has seen the request, so that it is safe to send
+/// to a different host.
 pub const UNHANDLED: HeaderName = HeaderName::from_static("raft-unhandled");
 /// The time that a new client has for its first request when others wait, or when the server stops.
 pub(crate) const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(1);
-/// The pause after which a connection is idle. HTTP/1.1 cannot announce a closing between two requests, and a request that crosses one
-/// has an unknown outcome. A client with shorter pauses soon gets a response, which can announce it.
+/// The pause after which a connection counts as idle. HTTP/1.1 cannot announce a close between two
+/// requests, and a request that races with the close has an unknown outcome. A client with shorter
+/// pauses soon gets a response, which can carry `Connection: close`.
 pub(crate) const IDLE_MIN: Duration = Duration::from_secs(1);
-/// The time for which a connection that makes room counts as gone. An idle client of HTTP/2 takes half of it, but a last response
-/// may take much longer to reach a slow client.
+/// How long a connection that was told to close is assumed to be gone. An idle HTTP/2 client takes
+/// half of this, but a last response may take much longer to reach a slow client.
 const LEAVES_WITHIN: Duration = Duration::from_secs(2);
 
 /// The number of connections beyond `connections_max`.
 const RESERVE: usize = 32;
-/// From this many connections in the reserve on, clients are turned away without having waited with a request: HTTP/2 streams
-/// at once, and slow handshakes when it overflows.
+/// When the reserve holds this many connections, clients are rejected without waiting: further
+/// HTTP/2 streams at once, and slow handshakes when the reserve overflows.
 const HALF_RESERVE: usize = RESERVE / 2;
-/// The number of connections beyond a reserve that is stuck. Only peers are served on them.
+/// The extra connections accepted when the reserve is full and does not drain. Only Raft peers are
+/// served on them.
 const SURPLUS: usize = 32;
 /// The time for which a connection may stay in a reserve that overflows.
 const GRACE: Duration = Duration::from_millis(250);
-/// The longest wait of a node's request. The node may hold the very connection that this server's clients wait for.
+/// The longest time that a request of a different node waits. That node may hold the very
+/// connection that this server's clients wait for.
 const CLUSTER_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The interval at which a wait notices a raised limit, or the end of a grace period.
 const RECHECK_EVERY: Duration = Duration::from_millis(50);
 
-/// The places for the connections of one server.
+/// The connection slots of one server.
 pub(crate) struct Capacity {
     limits: watch::Receiver<HttpLimits>,
     /// The number of connections within `connections_max`.
@@ -65,16 +73,18 @@ pub(crate) struct Capacity {
     in_reserve: watch::Sender<usize>,
     /// The number of requests in the reserve that cannot be served there.
     waiting: AtomicUsize,
-    /// The number of connections, also in the reserve, that are not making room. Each beyond `connections_max` is a missing place.
+    /// The number of connections, including the reserve, that have not been told to close. For each
+    /// beyond `connections_max`, an idle connection must close.
     staying: AtomicUsize,
     place_missing: Notify,
     /// Held by the connection that has been idle for longest. The lock is fair.
     longest_idle: Mutex<()>,
-    /// Held by the connection that gets the next regular place. The lock is fair.
+    /// Held by the connection that gets the next regular slot. The lock is fair.
     turn: Mutex<()>,
     /// Requests of nodes and operators may last long, so they get only half of the reserve.
     for_cluster: Arc<Semaphore>,
-    /// The number of requests without a response. An idle connection has a place too.
+    /// The number of requests without a response. The slots do not show it, because an idle
+    /// connection holds one too.
     unanswered: AtomicUsize,
     overload: Overload,
     overflow: Notify,
@@ -82,19 +92,20 @@ pub(crate) struct Capacity {
     overflows_since: Mutex<Option<Instant>>,
 }
 
-/// The place of one connection, or of a further request on it.
+/// The slot of one connection, or of a further concurrent request on an HTTP/2 connection.
 pub(crate) struct Place {
     capacity: Arc<Capacity>,
     since: Instant,
     began_as_surplus: bool,
     is_regular: watch::Sender<bool>,
-    /// Set while the connection makes room, and so does not count as staying.
+    /// Set while the connection closes to make room, and so does not count in
+    /// [`Capacity::staying`].
     is_leaving: watch::Sender<bool>,
     /// Held for as long as the connection is served within the reserve.
     for_cluster: Mutex<Option<OwnedSemaphorePermit>>,
 }
 
-/// A request without a response. If this is dropped, its client has given up.
+/// A request without a response. Dropping it early means that its client has given up.
 pub(crate) struct Unanswered<'a> {
     capacity: &'a Capacity,
     stage: Stage,
@@ -106,13 +117,15 @@ struct Waiting<'a>(&'a Capacity);
 #[derive(Clone, Copy)]
 enum Stage {
     BeforeHandler,
-    /// Its handler has begun among so many others that its client may have had to queue it, and the node may queue it again.
+    /// Its handler started while the server was nearly full of requests. So the client may have had
+    /// to queue it, and the node may queue it again.
     InCrowd,
     /// It waits only for its own work, or has its response.
     Served,
 }
 
-/// The sender of a request, by its own account. That affects only the order of service.
+/// Who the sender of a request claims to be. The claim is not verified, because it affects only the
+/// order of service.
 #[derive(Clone, Copy)]
 pub(crate) enum Caller {
     Probe,
@@ -145,8 +158,9 @@ impl Capacity {
 
     /// Waits until one more connection fits, and counts it.
     ///
-    /// The connections in the reserve leave only when the application's runtime gets to them. If it does not, a port with its own
-    /// runtime takes a surplus, because a peer may be among the next connections.
+    /// Connections leave the reserve only when the application's runtime runs them. If that runtime
+    /// is stuck, a port with its own runtime accepts up to [`SURPLUS`] more, because a Raft peer
+    /// may be among them.
     pub(crate) async fn make_room(self: &Arc<Self>, takes_surplus: bool) -> Place {
         let mut overflows_since = self.overflows_since.lock().await;
         let mut in_reserve = self.in_reserve.subscribe();
@@ -245,7 +259,8 @@ impl Capacity {
         }
     }
 
-    /// Takes a place, if one is free besides those for the connections that are `ahead`.
+    /// Takes a regular slot, if one is left after the `ahead` connections that were waiting
+    /// earlier.
     fn take_regular_place(&self, ahead: usize) -> bool {
         let connections_max = self.connections_max();
         self.regular.send_if_modified(|count| {
@@ -261,12 +276,14 @@ impl Place {
         *self.is_regular.borrow()
     }
 
-    /// Whether the connection must not wait for the application's runtime.
+    /// Whether the connection was accepted beyond the reserve, and so must not wait for the
+    /// application's runtime.
     pub(crate) fn is_surplus(&self) -> bool {
         self.began_as_surplus && !self.is_regular()
     }
 
-    /// Keeps the counts true as time passes. Run this beside the connection.
+    /// Moves the connection out of the reserve, and counts it again if it is slow to close. Poll
+    /// this for as long as the connection lives.
     pub(crate) async fn maintain(&self) -> Infallible {
         self.move_up().await;
 
@@ -286,7 +303,8 @@ impl Place {
                 let _turn = capacity.turn.lock().await;
                 capacity.await_regular_place(|| 0).await;
             };
-            // The lock admits only one for each pass of the runtime, which is too few for a busy server.
+            // The lock admits only one connection per pass of the runtime, which is too few for a
+            // busy server. So skip the queue if there is room for all.
             let others = || capacity.in_reserve.borrow().saturating_sub(1);
             tokio::select! {
                 biased;
@@ -334,7 +352,8 @@ impl Place {
         }
     }
 
-    /// Whether a request that has a place is rejected all the same, because the handlers are [far behind](super::overload).
+    /// Load shedding: whether to reject a request that has a slot, because the handlers are [far
+    /// behind](super::overload).
     pub(crate) fn sheds<B>(&self, request: &Request<B>) -> bool {
         let is_admin = || request.uri().path().starts_with("/raft/");
         self.capacity.overload.is_runtime_behind()
@@ -351,7 +370,8 @@ impl Place {
         }
     }
 
-    /// Waits until an idle connection must close, because its place is missing. Drop the future when a request arrives.
+    /// Waits until an idle connection must close, because a new one needs its slot. Drop the future
+    /// when a request arrives.
     pub(crate) async fn must_make_room(&self, idle_since: Instant) {
         self.becomes_regular().await;
         sleep_until(idle_since + IDLE_MIN).await;

@@ -1,4 +1,5 @@
-//! Opens the connections of the HTTP client.
+//! Opens the connections of the HTTP client: resolves the host, connects, and makes the TLS
+//! handshake with the current certificates.
 
 use std::io;
 use std::net::SocketAddr;
@@ -24,7 +25,8 @@ use tower_service::Service;
 use super::socket::{self, Stream};
 use super::trusted::WhileTrusted;
 
-/// The time for a connection and its TLS handshake. A machine that is off is noticed soon.
+/// The timeout for a connection and its TLS handshake. It is short, so that a machine that is off
+/// is noticed soon.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
 /// The name of HTTP/2 in a TLS handshake.
@@ -36,7 +38,8 @@ pub(crate) struct Connector {
     /// The address to connect to. Without it, all addresses of the host are tried.
     pub(crate) chosen: Option<SocketAddr>,
     pub(crate) is_http2: bool,
-    /// The time of the first connection to an address that DNS did not confirm. Clones share it.
+    /// When the first connection was made to a cached address, because DNS did not answer. Clones
+    /// share it.
     pub(crate) unconfirmed_since: Arc<OnceLock<Instant>>,
 }
 
@@ -52,7 +55,8 @@ pub(crate) enum Trust {
 }
 
 impl Trust {
-    /// A port with a secret takes TLS beside plain text, and only TLS proves the secret.
+    /// A client with the cluster's secret uses TLS even for `http://`. Such a port accepts both,
+    /// and only TLS proves the secret.
     pub(crate) fn uses_tls_for(&self, url: &Uri) -> bool {
         let has_secret = matches!(self, Self::Current(own, _) if own.has_secret());
         has_secret || url.scheme() == Some(&Scheme::HTTPS)

@@ -1,4 +1,5 @@
-//! Serves a connection that speaks HTTP/1.1.
+//! Serves an HTTP/1.1 connection with hyper. Each request passes admission control, and the
+//! connection closes when it is idle and its slot is needed, or when the server stops.
 
 use std::convert::Infallible;
 use std::io;
@@ -127,7 +128,8 @@ impl Shared {
         };
 
         let mut response = respond(router, request, self.budget.buffers(), idle_timeout).await;
-        // Without notice, the client's next request could cross the closing of the connection.
+        // Announce the close in the response. Otherwise the client's next request could race with
+        // it.
         let must_close =
             || !place.is_regular() || self.capacity.is_place_wanted() || client.must_reconnect();
         if response.status() != StatusCode::SWITCHING_PROTOCOLS && must_close() {

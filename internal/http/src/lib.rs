@@ -1,4 +1,5 @@
-//! The HTTP port of a service: the code that faces every client, and decides who gets in.
+//! The HTTP port of a service: a server with TLS, limits and access control, and the client that
+//! nodes use to reach each other.
 //!
 //! | step of a request | module |
 //! |---|---|
@@ -10,8 +11,9 @@
 //!
 //! `client` and `connector` are the other end, for nodes and `raftctl`.
 //!
-//! Users name these items through `raft_admin::http`, `raft_admin::server` and `raft_admin::signals`. Only `raft-admin` of the same
-//! version may depend on this crate.
+//! Users name these items through `raft_admin::http`, `raft_admin::server` and
+//! `raft_admin::signals`. Only the crates of this workspace, in the same version, may depend on
+//! this crate.
 
 pub mod access;
 mod activity;

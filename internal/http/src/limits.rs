@@ -14,13 +14,14 @@ pub struct HttpLimits {
     ///
     /// Each concurrent request of an HTTP/2 connection beyond its first counts as a connection.
     pub connections_max: usize,
-    /// The memory that all request bodies and [held](super::Buffers) responses share, such as the lines of watches.
-    /// Default 128 MiB. A request that needs more gets status 429. The first 64 KiB of each request are not counted.
+    /// The memory that all request bodies and [buffered responses](super::Buffers) share, such as
+    /// the events of a watch. Default 128 MiB. A request that needs more gets status 429. The first
+    /// 64 KiB of each request are not counted.
     pub buffer_bytes_max: ByteSize,
     /// The timeout of the TLS handshake. Default 10 s.
     pub handshake_timeout: HumanDuration,
-    /// The time until a connection without a request is closed. The headers of the next request must be
-    /// complete before. It is also the longest pause within the body of a request. Default 60 s.
+    /// The time after which an idle connection is closed. The headers of the next request must be
+    /// complete by then. It is also the longest pause within a request body. Default 60 s.
     pub idle_timeout: HumanDuration,
     /// The time after which a connection is closed if its client does not read the response. Default 30 s. On Linux, a longer
     /// time also keeps the connection of a machine that has vanished for that long.

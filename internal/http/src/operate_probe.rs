@@ -1,4 +1,7 @@
-//! Asks an admin API whether a client has the operate permission, and changes nothing.
+//! Tests whether an admin API grants the operate permission, without changing anything.
+//!
+//! It also recognizes nodes of releases up to 0.1.8, which grant that permission to every local
+//! client, and send no local token when they forward a request.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -33,7 +36,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const ANSWER_BYTES_MAX: usize = 4 << 10;
 
 impl Probed {
-    /// With this header `Authorization`, and the local token if this user gets it.
+    /// Probes with `token` as the `Authorization` header, and with the local token if this user can
+    /// get it.
     pub async fn as_operator(client: &HttpClient, api: &str, token: Option<&HeaderValue>) -> Self {
         let mut request = Request::new(Body::empty());
         request.extensions_mut().insert(AsLocalOperator);
@@ -42,7 +46,8 @@ impl Probed {
         Self::of(client, api, request).await
     }
 
-    /// As any client of that port. Only a release up to 0.1.8 grants that. `client` must have no certificate.
+    /// Probes without credentials, which only a release up to 0.1.8 accepts. `client` must have no
+    /// certificate.
     pub async fn as_anybody(client: &HttpClient, api: &str) -> Self {
         let mut request = Request::new(Body::empty());
         // With a token, the server does not take this for an older node, and so does not probe in return.
@@ -76,7 +81,8 @@ impl Probed {
     }
 }
 
-/// Whether the connection from `client` to `server` is one of a node of a release up to 0.1.8, whose admin API has one of these URLs.
+/// Whether the connection from `client` to `server` comes from a node of a release up to 0.1.8,
+/// whose admin API has one of these URLs.
 ///
 /// The process that listens at a node's URL may be a proxy. So it counts only if that URL grants the operate permission to anybody.
 pub async fn is_from_older_node(

@@ -1,11 +1,13 @@
-//! Tells an overload from a crowd of patient clients (rule 404).
+//! Detects overload, so that the server sheds load only when waiting no longer helps.
 //!
-//! Both fill every queue before the handlers, and the length of a queue does not tell them apart. Patient clients are best served
-//! by waiting. But a queue that never shrinks spends the deadline of each request in it, so that none succeeds.
+//! Queue length cannot tell an overload from many clients with long timeouts, because both fill
+//! every queue. Such clients are best served by waiting. But a queue that never shrinks uses up the
+//! deadline of each request in it, so that none succeeds.
 //!
-//! The one fact that shows a wait to be too long is a request that is lost in it: its client has left before its turn came. A client
-//! that leaves a request which has never waited, such as a long poll, shows nothing. After many lost requests the server lets
-//! none wait for a while: it rejects those that find no place, or find the application's runtime behind.
+//! The only reliable sign is a *lost* request: its client has left before its turn came. A client
+//! that abandons a request which never waited, such as a long poll, is not a sign. After many lost
+//! requests the server stops queueing for a while: it rejects requests that find no slot, or find
+//! the application's runtime lagging.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +17,18 @@ use raft_base::erased::boxed;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
-/// The requests that must be lost within [`LOST_WITHIN`]. A single one must not cause the rejection of others.
+/// The number of requests that must be lost within [`LOST_WITHIN`]. A single one must not cause the
+/// rejection of others.
 pub(crate) const LOST_MIN: usize = 32;
 const LOST_WITHIN: Duration = Duration::from_secs(1);
-/// The time for which a lack of places is an overload after its latest sign. Rejections are no sign, or retries would sustain it.
+/// How long after the latest sign of overload requests without a slot are rejected at once.
+/// Rejections are not a sign, or retries would sustain the overload.
 pub(crate) const LASTS: Duration = Duration::from_secs(1);
-/// The same for a runtime that is behind. Its rejections end the losses, and each return of them costs a whole deadline.
+/// How long after the latest sign the runtime's lag is measured. It is longer than [`LASTS`],
+/// because shedding stops the losses, and detecting the overload again costs a whole deadline.
 const WATCHED_FOR: Duration = Duration::from_secs(10);
-/// A request passes the runtime's queue several times, and all of them together must leave most of a deadline of seconds.
+/// The lag above which requests are shed. A request passes the runtime's queue several times, and
+/// the sum must leave most of a deadline of a few seconds.
 const LAG_MAX: Duration = Duration::from_millis(100);
 const WAKE_EVERY: Duration = Duration::from_millis(20);
 
@@ -81,7 +87,8 @@ impl Overload {
         }
     }
 
-    /// The time since the runtime has last got to the task. `None` unless the latest sign was `within` this time.
+    /// The time since the runtime last ran the measuring task. `None` unless the latest sign of
+    /// overload was `within` this time.
     fn lag(&self, within: Duration) -> Option<Duration> {
         let state = self.0.lock();
         let watch = state.watch.as_ref()?;

@@ -1,4 +1,7 @@
-//! The Raft transport on the port of an HTTP server.
+//! Lets the Raft transport share the port of an HTTP server.
+//!
+//! Raft must keep working when clients fill the server, and while it stops. So the transport has a
+//! route of its own, and a connection on which a peer has authenticated is exempt from the limits.
 
 use std::fmt;
 use std::sync::Arc;
@@ -26,7 +29,7 @@ pub struct PeerRoute {
 #[derive(Debug)]
 pub struct Mounted(PeerRoute);
 
-/// The means by which the transport vouches for the caller of one call.
+/// Lets the transport report that the caller of one call has authenticated as a peer.
 #[derive(Debug, Default)]
 pub struct PeerProof(pub(crate) watch::Sender<usize>);
 
@@ -68,8 +71,8 @@ impl PeerRoute {
         Some(Arc::clone(&mount.answer))
     }
 
-    /// Lets a server that is told to stop go on until `work` has ended, because no peer can connect afterwards. Does nothing
-    /// unless a transport is mounted.
+    /// Keeps a stopping server's port open until `work` has ended, because no peer can connect
+    /// afterwards. Does nothing unless a transport is mounted.
     pub fn before_close(&self, work: BoxFuture<'static, ()>) {
         if let Some(mount) = self.lock().as_mut() {
             mount.before_close = Some(work);

@@ -1,8 +1,10 @@
-//! The threads of a port that Raft shares with clients.
+//! A separate runtime for a port that Raft shares with clients, so that busy handlers cannot delay
+//! heartbeats.
 //!
-//! They accept connections, make the TLS handshakes, and read and write HTTP/2, so that a peer never waits for the application's
-//! runtime. Any HTTP/2 connection may be a proxy's, and carry a peer's call later. Handlers still run on the application's runtime,
-//! and so do whole connections of HTTP/1.1, which no peer speaks.
+//! Its threads accept connections, make the TLS handshakes, and read and write HTTP/2. That
+//! includes every HTTP/2 connection, because any of them may be a proxy's, and carry a peer's call
+//! later. Handlers still run on the application's runtime, and so do whole HTTP/1.1 connections,
+//! which no peer uses.
 
 use std::io;
 use std::thread;
@@ -60,7 +62,8 @@ impl Drop for PortRuntime {
     }
 }
 
-/// Lets `runtime` watch the socket. Otherwise each read would be announced by a thread of the runtime that has accepted it.
+/// Registers the socket with `runtime`. Otherwise the runtime that has accepted it would have to
+/// wake `runtime` for each read.
 pub(crate) fn move_to(runtime: &Handle, stream: &mut TcpStream) -> io::Result<()> {
     let socket = duplicate(&SockRef::from(&*stream))?;
 

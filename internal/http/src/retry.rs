@@ -1,4 +1,5 @@
-//! Retries a request through a leader election.
+//! Lets a request outlast a leader election: a deadline for retries, which a client can shorten
+//! with a header.
 
 use std::time::Duration;
 
@@ -9,10 +10,10 @@ use axum::response::Response;
 use futures_util::future::Either;
 use tokio::time::{Instant, sleep};
 
-/// The time for which one call is retried while its group has no leader.
+/// The deadline until which one call is retried while its group has no leader.
 ///
-/// Retry only an attempt that had no effect, or that is harmless to repeat. The time decides whether another attempt
-/// begins; it does not end one.
+/// Retry only an attempt that had no effect, or that is idempotent. The deadline decides whether a
+/// further attempt begins; it does not cancel a running one.
 #[derive(Clone, Copy, Debug)]
 pub struct Retry {
     until: Instant,
@@ -88,7 +89,7 @@ fn preferred_wait(headers: &HeaderMap) -> Option<Duration> {
     })
 }
 
-/// An election takes several of these.
+/// The pause between two attempts. An election takes several times as long.
 const PAUSE: Duration = Duration::from_millis(25);
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Accepts connections and serves requests.
+//! The HTTP server: accepts connections, detects TLS and the HTTP version, and hands each
+//! connection to `http1` or `http2`. It also shuts down gracefully.
 
 use std::io;
 use std::net::SocketAddr;
@@ -63,7 +64,7 @@ impl HttpServer {
     /// Serves plain HTTP on this listener, with the default limits. The listener gets a backlog of 1,024 connections, as far as the
     /// system allows.
     pub fn new(listener: TcpListener) -> Self {
-        // A system that refuses keeps the former backlog.
+        // If this fails, the listener keeps its backlog.
         let _ = SockRef::from(&listener).listen(BACKLOG.into());
 
         Self {
@@ -102,8 +103,8 @@ impl HttpServer {
         self.current_limits(watch::channel(limits).1)
     }
 
-    /// Replaces the limits by the value of this channel, which may change while the server runs. A connection
-    /// keeps the times with which it began.
+    /// Takes the limits from this channel, so that they can change while the server runs. An open
+    /// connection keeps the timeouts with which it began.
     #[must_use]
     pub fn current_limits(mut self, limits: watch::Receiver<HttpLimits>) -> Self {
         self.limits = limits;
@@ -168,7 +169,7 @@ impl HttpServer {
     }
 }
 
-/// It never ends.
+/// Reloads the certificates whenever their files change. Never returns.
 async fn follow_files(tls: Option<Arc<Credentials>>) {
     match tls {
         Some(credentials) => credentials.follow_files().await,

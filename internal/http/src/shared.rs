@@ -1,4 +1,5 @@
-//! The part of a server that all its connections share.
+//! The state that all connections of a server share, and the request extensions through which
+//! handlers see it.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -61,7 +62,8 @@ pub(crate) struct ServerTls {
     pub(crate) takes_plain_text: bool,
 }
 
-/// An extension of a request: its server takes the cluster's secret as a proof, and the client has given none.
+/// A request extension: the server accepts the cluster's secret, and the client has not
+/// authenticated.
 #[derive(Clone, Copy)]
 pub(crate) struct TakesSecret;
 
@@ -90,7 +92,8 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Whether this is a node that has been shown a former certificate. It cuts the connection when it stops trusting that one.
+    /// Whether the client is a node, and this server's certificate was replaced since it connected.
+    /// That node would cut the connection once it stops trusting the old certificate.
     pub(crate) fn must_reconnect(&self) -> bool {
         let certificate = self.certificate.as_ref();
         certificate.is_some_and(|shown| shown.node.is_some()) && self.renewals.is_old()
@@ -184,12 +187,13 @@ fn roomy_extensions() -> Extensions {
     extensions
 }
 
-/// Counts the open connections of the server. A handler gets this as an argument.
+/// An extractor that counts the open connections of the server.
 #[derive(Clone, Debug, Default)]
 pub struct OpenConnections(Weak<Shared>);
 
 impl OpenConnections {
-    /// The current number. `None` if the server has ended, or is of another kind.
+    /// The current number. `None` if the server has ended, or is not an
+    /// [`HttpServer`](crate::HttpServer).
     pub fn count(&self) -> Option<u64> {
         // The server holds one itself, and each connection holds one.
         let holders = self.0.strong_count();

@@ -2,13 +2,14 @@
 
 use std::io;
 
-/// Waits for SIGINT (Ctrl-C) or SIGTERM. From this call on, they no longer end the process by themselves, so that a
-/// node can hand its leadership over and stop in order. Call it within a Tokio runtime.
+/// Waits for SIGINT (Ctrl-C) or SIGTERM. From this call on, these signals do not kill the process,
+/// so that a node can transfer its leadership and shut down gracefully. Call it within a Tokio
+/// runtime.
 ///
 /// On Windows, it waits for Ctrl-C or Ctrl-Break.
 ///
 /// # Errors
-/// If the system gives no signals to this process.
+/// If the signal handlers cannot be installed.
 pub fn stop_signal() -> io::Result<impl Future<Output = ()> + Send> {
     #[cfg(unix)]
     let (mut interrupt, mut terminate) = {

@@ -1,4 +1,5 @@
-//! Ends connections whose other end is gone or does not read.
+//! Ends connections whose client has vanished or stopped reading, which would otherwise hold their
+//! slots. TCP keepalives detect the first case, and [`WriteLimit`] the second.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -13,7 +14,7 @@ use tokio_rustls::server::TlsStream;
 
 use crate::trusted::WhileTrusted;
 
-/// The interval of the probes that find out whether a silent machine still exists, and their number.
+/// The interval and the number of TCP keepalive probes.
 const PROBE_EVERY: Duration = Duration::from_secs(10);
 const PROBES: u32 = 3;
 /// The silence after which a machine counts as gone.
@@ -52,8 +53,8 @@ impl Socket for tokio::io::DuplexStream {
     }
 }
 
-/// Sends at once, and ends the connection soon if the other machine is gone without a word. The system would
-/// wait for a quarter of an hour.
+/// Sets `TCP_NODELAY`, and timeouts that soon end the connection to a vanished machine. By default
+/// the kernel waits for a quarter of an hour.
 ///
 /// Linux has one timeout for a machine that is gone and for one that does not read, so a longer `unread_timeout` holds for both.
 #[cfg_attr(

@@ -1,4 +1,5 @@
-//! Answers that have no end, such as streams of events.
+//! Limits long-lived responses, such as event streams. Each holds a connection indefinitely, so
+//! without a limit they could crowd out all other requests.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -11,9 +12,10 @@ use tokio::sync::watch;
 
 use super::limits::HttpLimits;
 
-/// The endless responses of a server, such as event streams. A handler gets this as an argument, and
-/// [begins](Self::begin) a stream with it. On a server of another kind, streams have no limit, and do not learn that
-/// the server stops.
+/// An extractor for handlers of long-lived responses, such as event streams. Call
+/// [`begin`](Self::begin) for each stream. Unless the server is an
+/// [`HttpServer`](crate::HttpServer), streams have no limit, and do not learn that the server
+/// stops.
 ///
 /// The server counts a streaming gRPC call by itself.
 #[derive(Clone, Debug, Default)]

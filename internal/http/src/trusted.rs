@@ -1,4 +1,5 @@
-//! Ends a TLS connection when its other end is no longer trusted.
+//! Ends a TLS connection when the client's certificate expires, or is no longer trusted. TLS itself
+//! checks it only during the handshake.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -1,7 +1,8 @@
-//! Tells a node that works for long from one that is frozen.
+//! Tells a node that is busy with a long request from one that is frozen.
 //!
-//! A change of the membership or a backup may take hours, so no time limit suits them. And the system keeps the
-//! connections of a frozen process alive. So the node gets health checks while the work lasts.
+//! A membership change or a backup may take hours, so no timeout suits them. TCP does not help
+//! either, because the kernel keeps a frozen process's connections alive. So the caller sends
+//! health checks while the request lasts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -50,7 +51,8 @@ pub type Silence = BoxFuture<'static, ()>;
 
 /// Waits until `host` is among the `links_down`, and its admin API at `url` then fails to answer `within` this time.
 ///
-/// A refused connection is no silence: the node may be finishing its last requests, and otherwise they fail by themselves.
+/// A refused connection does not count as silence: the node may be finishing its last requests, and
+/// otherwise they fail by themselves.
 pub fn silence(
     client: &HttpClient,
     url: &str,
@@ -80,7 +82,8 @@ pub fn silence(
     })
 }
 
-/// A pause of this process ends only one step, and so does not pass for the silence of a different one.
+/// Sleeps in steps. A pause of this process ends only one step, and so is not mistaken for the
+/// other node's silence.
 async fn sleep_in_steps(time: Duration) {
     const STEPS: u32 = 10;
     for _ in 0..STEPS {
@@ -107,8 +110,8 @@ async fn answers(client: &HttpClient, url: &str) -> bool {
     }
 }
 
-/// The time for a suspect's answer when a stream or an operator's request is at stake. It is below the timeout of a connection,
-/// which would count as a refusal.
+/// How long a suspected node has to answer a health check, while a stream or an operator's request
+/// waits for it. It is below the connect timeout, whose error would not count as silence.
 pub const SUSPECT_ANSWERS_WITHIN: Duration = Duration::from_millis(1500);
 const ASK_EVERY: Duration = Duration::from_secs(2);
 const ANSWER_WITHIN: Duration = Duration::from_secs(8);

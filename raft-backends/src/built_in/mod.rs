@@ -1,4 +1,5 @@
-//! The providers of this project's own backends.
+//! The providers of the built-in backends. Each forwards to its adapter crate, and is compiled only
+//! with the feature of its name.
 
 mod memory;
 #[cfg(feature = "redb")]

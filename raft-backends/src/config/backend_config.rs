@@ -1,4 +1,5 @@
-//! The choice of backends and their settings.
+//! [`BackendConfig`], the crate's main type: a node's choice of store and transport, with their
+//! settings.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,15 +23,17 @@ use crate::settings::Settings;
 use crate::store::{OpenError, StoreConfig};
 use crate::transport::{BindError, require_certificate};
 
-/// The backends of one node, and how they and the node behave.
+/// The store and the transport of one node, with their settings and those of Raft.
 ///
-/// A configuration from a file is checked as a whole: unknown keys, settings that contradict each other and
-/// backends that this build lacks are rejected, with what to write instead. Each [registered](crate::register_store) backend
-/// may have a section of its name, even if it is not chosen.
+/// A deserialized configuration is checked as a whole. Unknown keys, contradictory settings and
+/// backends that this build lacks are rejected, and the error says what to write instead. Each
+/// [registered](crate::register_store) backend may have a section of its name, even if it is not
+/// selected.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct BackendConfig {
-    /// The store of the node's log, votes and snapshots. Default `"wal"`. The nodes of a group may differ.
+    /// The store of the node's log, votes and snapshots. Default `"wal"`. The nodes of a group may
+    /// use different stores.
     ///
     /// Has no meaning while a registered store is chosen: see [`Self::store_name`] and [`Self::set_store`].
     pub store: StoreKind,
@@ -65,8 +68,8 @@ pub struct BackendConfig {
 }
 
 impl BackendConfig {
-    /// Makes relative paths begin at `base`, the directory of the configuration file. Then it does not matter
-    /// where the program was started.
+    /// Resolves relative paths against `base`, the directory of the configuration file, so that the
+    /// working directory does not matter.
     pub fn resolve_paths(&mut self, base: &Path) {
         self.directory = base.join(&self.directory);
         #[cfg(any(feature = "tls", feature = "quic"))]
@@ -147,7 +150,8 @@ impl BackendConfig {
         }
     }
 
-    /// The section `network` as `raft-transport-stream` accepts it, which knows only `HOST:PORT`.
+    /// The section `network` for `raft-transport-stream`. That crate knows only `HOST:PORT`, so an
+    /// `advertise` in a different form is cleared.
     fn stream_settings(&self) -> TransportConfig {
         let mut network = self.network.clone();
         if network.advertise.parse::<Address>().is_err()
@@ -189,8 +193,9 @@ impl BackendConfig {
         name == TransportName::GRPC && registry::transport(name.as_str()).is_none()
     }
 
-    /// Opens the transport `grpc` without binding an address. It takes the calls of `service`, which the program serves at
-    /// [`listen`](Self::listen). When the node has stopped, the same service can be used for the next one.
+    /// Opens the transport `grpc` on the program's own server, without binding an address. The
+    /// program must serve `service` at [`listen`](Self::listen). When the node has stopped, the
+    /// same service can be used for the next one.
     ///
     /// # Errors
     /// [`BindError`] if a [different transport](Self::can_mount_transport) is chosen, or a certificate cannot be used.
@@ -258,8 +263,8 @@ impl BackendConfig {
         config
     }
 
-    /// Checks everything that can be known before the backends are opened. A configuration that was read
-    /// from a file has passed.
+    /// Checks everything that can be known before the backends are opened. Deserialization has
+    /// already called this.
     ///
     /// # Errors
     /// A sentence that says what is wrong, and what to write.

@@ -1,4 +1,8 @@
-//! Lets the default of a key follow a key that the file sets, where the two would otherwise contradict each other.
+//! Adjusts defaults to the keys that a file sets.
+//!
+//! Some settings depend on each other, such as `election_timeout` and `heartbeat_interval`. A user
+//! who sets only one should not get an error about the default of the other. So deserialization
+//! notes which keys were given, and the omitted ones follow them.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -24,7 +28,8 @@ impl GivenKeys {
         }
     }
 
-    /// If the file sets both keys, their contradiction stays an error.
+    /// Adjusts the omitted keys. If the file sets both keys of a pair, a contradiction stays an
+    /// error.
     pub(super) fn adjust_others(&self, config: &mut BackendConfig) {
         let is_omitted = |key: &str| !self.0.iter().any(|given| given == key);
 

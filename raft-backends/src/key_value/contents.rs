@@ -1,4 +1,4 @@
-//! The keys and values in an engine.
+//! Maps logs and records to the keys and values of an engine, and verifies them.
 //!
 //! | key | value |
 //! |---|---|
@@ -33,7 +33,8 @@ pub(super) struct Contents<E> {
     records: Records,
     /// The sum of the records' checksums.
     sum: u64,
-    /// After a failed commit the engine may not match `records`, which would look like corruption.
+    /// Whether a commit has failed. The engine may then not match `records`, which would look like
+    /// corruption.
     has_failed: bool,
 }
 
@@ -216,7 +217,8 @@ impl<E: KeyValueEngine> Contents<E> {
         Ok(())
     }
 
-    /// The bounds hide removed entries, so an engine that keeps them would go unnoticed until the disk is full.
+    /// Checks that the engine has deleted a range. The log's bounds hide removed entries, so an
+    /// engine that keeps them would go unnoticed until the disk is full.
     fn check_removed(&self, group: GroupId, range: &Range<LogIndex>) -> Result<(), StoreError> {
         for index in [range.start, range.end.previous()] {
             if self.entry(group, index)?.is_some() {

@@ -1,4 +1,5 @@
-//! The open engine, which the log stores, the stable stores and the readers share.
+//! Presents an open engine as a [`KeyedDatabase`], on which `raft-storage-common` builds the
+//! stores. A mutex gives the engine one call at a time.
 
 use std::fmt;
 use std::ops::Range;

@@ -4,7 +4,8 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-/// A database with atomic, durable commits. [`KeyValueStore`](crate::KeyValueStore) makes a store for lone nodes and hosts of it.
+/// A key-value database with atomic, durable commits. [`KeyValueStore`](crate::KeyValueStore) turns
+/// it into a store for lone nodes and hosts.
 ///
 /// The library locks the data directory, verifies a checksum of every value, notices lost commits, and makes no call after a
 /// failed commit. It makes one call at a time, from any thread, and every call may block. Dropping the value closes the database.
@@ -35,9 +36,11 @@ pub trait KeyValueEngine: Sized + Send + 'static {
     /// The value of `key` after the latest commit, or `None` if it has none. A failed read returns its error, never `None`.
     fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>>;
 
-    /// Makes all puts and all range deletions. A put replaces an earlier value, and a range includes its start and excludes its end.
+    /// Applies all puts and all range deletions. A put replaces an earlier value, and a range
+    /// includes its start and excludes its end.
     ///
-    /// A crash leaves all of them or none, however many they are. They are durable when the call returns.
+    /// The commit must be atomic, whatever its size: a crash leaves all changes or none. It must be
+    /// durable when the call returns.
     fn commit(&mut self, changes: Changes) -> io::Result<()>;
 }
 

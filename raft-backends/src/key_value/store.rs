@@ -17,9 +17,10 @@ use crate::provider::StoreProvider;
 /// Pass it to [`register_store`](crate::register_store), which also gives it self-repair and the offline commands. Its section
 /// of the configuration is deserialized as the engine's [settings](KeyValueEngine::Settings).
 ///
-/// The database is within `raft-engine-NAME` in the data directory. A corrupt entry costs a host one group, and a corrupt vote or
-/// catalog record costs it all groups. The engine gets one call at a time, so a read for a lagging follower waits for a commit. To use
-/// the store without a configuration file, call `StoreProvider::open` or `open_host` on it.
+/// The database is within `raft-engine-NAME` in the data directory. On a host, a corrupt entry
+/// affects one group, and a corrupt vote or catalog record affects all groups. The engine gets one
+/// call at a time, so a read for a lagging follower waits for a commit. To use the store without a
+/// configuration file, call `StoreProvider::open` or `open_host` on it.
 ///
 /// ```
 /// use raft_backends::{KeyValueEngine, KeyValueStore, RegisterError, StoreName, register_store};

@@ -1,4 +1,5 @@
-//! Tells a store's files from the others in a data directory.
+//! Tells a store's files from the application's files in a data directory. A repair or a migration
+//! must move all of the former, and none of the latter.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -73,7 +74,8 @@ impl StoreFiles {
         Ok(names)
     }
 
-    /// Checks a directory that only the store has written to. A file that passes for the application's would outlast a repair.
+    /// Checks that `owns` accepts every file in a directory that only the store has written to. A
+    /// file that was mistaken for the application's would survive a repair.
     pub(crate) fn check_owns_all(&self) -> Result<(), StoreError> {
         let unowned = names_in(&self.directory)?
             .into_iter()

@@ -1,4 +1,6 @@
-//! The interface between a backend and the library, and the defaults that a store gets from it.
+//! The traits that a backend implements, and the default methods of [`StoreProvider`]. Those give
+//! any store self-repair (`rebuild`) and the offline commands (`read_only`), using only `open` and
+//! `owns`.
 
 pub(crate) mod files;
 pub(crate) mod read_only;

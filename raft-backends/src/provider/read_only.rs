@@ -1,4 +1,8 @@
-//! Reads a store of any kind without changing it, also if it is corrupt.
+//! The default read-only access to a store, for the offline commands.
+//!
+//! Most databases write when they open, which must not happen to the last copy of a group's data.
+//! So this opens a temporary copy. If the copy is too corrupt to open, the files are scanned for
+//! intact records.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,8 @@
-//! Replaces a corrupt store of any kind by a new one, which records what was lost.
+//! The default rebuild for any store: replaces a corrupt store by a new one, which records that the
+//! node has lost data.
+//!
+//! A crash halfway must never leave an empty store without that record, because the node could then
+//! vote twice in a term. So the new store is prepared first, and the swap can resume at any step:
 //!
 //! | step | what the next opening does after a crash |
 //! |---|---|

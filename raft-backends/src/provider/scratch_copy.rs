@@ -1,4 +1,4 @@
-//! A temporary copy of a store's files. A store that writes when it opens changes only the copy.
+//! A temporary copy of a store's files, for read-only access to a store that writes when it opens.
 
 use std::fs;
 use std::path::{Path, PathBuf};

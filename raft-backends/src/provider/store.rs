@@ -17,8 +17,10 @@ use super::{read_only, rebuild};
 /// [`open`](Self::open) and [`owns`](Self::owns) are enough for lone nodes and hosts, with self-repair, `inspect`, `recover` and
 /// `migrate`. Implement the other methods only to do better than their defaults.
 ///
-/// A store keeps all its data in the directory that it is given, and a copy of its files must open elsewhere. Every call may
-/// block. Programs call these methods through a [`StoreConfig`](crate::StoreConfig), which first checks whose the directory is.
+/// A store must keep all its data in the directory that it is given, and a copy of its files must
+/// open elsewhere. Every call may block. Programs call these methods through a
+/// [`StoreConfig`](crate::StoreConfig), which first checks that the directory does not belong to a
+/// different store.
 ///
 /// | task | default | to do better, implement |
 /// |---|---|---|
@@ -38,8 +40,9 @@ pub trait StoreProvider: CloneProvider + Send + Sync + 'static {
     /// [`StoreError::Damaged`] for corrupt data, which starts a repair. Any other error stops the node.
     fn open(&self, directory: &Path) -> Result<Stores, StoreError>;
 
-    /// Whether a file or folder at the top of a data directory belongs to the store, also as a temporary file. The names `lock`,
-    /// `floor`, `snapshots` and `reserve` always do.
+    /// Whether a file or folder at the top of a data directory belongs to the store. Include its
+    /// temporary files. The names `lock`, `floor`, `snapshots` and `reserve` always belong to the
+    /// store.
     ///
     /// A repair sets these files aside, and a migration leaves them behind. All others are the application's.
     fn owns(&self, file_name: &str) -> bool;

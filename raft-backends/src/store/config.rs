@@ -1,4 +1,6 @@
-//! Opens the configured store.
+//! Opens a data directory with the configured store, for a node or an offline tool. Every operation
+//! first checks that the directory does not hold a different store, and then calls the store's
+//! provider.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -113,9 +115,10 @@ impl StoreConfig {
         })
     }
 
-    /// Replaces corrupt stores by empty ones, for `reason`, and opens those. The corrupt files are kept in
-    /// `damaged-1` (then `-2`, `-3`) of the directory. The node gets its data from the others, and then its
-    /// vote back. Only for a node whose group has a quorum without it. Stop the node first.
+    /// Replaces corrupt stores by empty ones, and opens those. `reason` is recorded. The corrupt
+    /// files are kept in `damaged-1` (then `-2`, `-3`) of the directory. The node gets its data
+    /// from the other members, and then votes again. Use this only if the group has a quorum
+    /// without the node, and stop the node first.
     ///
     /// # Errors
     /// [`OpenError`], also if the stores were rebuilt three times already.
@@ -364,7 +367,8 @@ impl StoreConfig {
         }
     }
 
-    /// The built-in stores record themselves, in the way that every release reads.
+    /// Whether the directory needs a [`Record`] that names its store. A built-in store is
+    /// recognized by its main file instead.
     fn needs_record(&self) -> bool {
         self.registered.is_some() && self.is_durable()
     }

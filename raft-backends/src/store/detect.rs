@@ -1,4 +1,8 @@
 //! Finds out which store a data directory holds.
+//!
+//! A new, empty store beside an existing one would forget the node's votes. So a changed `store`
+//! key must be an error. A registered store is known by its record, and a built-in one by its main
+//! file. Without either, each registered store is asked whether it owns the files.
 
 use std::path::Path;
 
@@ -88,6 +92,6 @@ fn has_files(files: &StoreFiles) -> Result<bool, StoreError> {
             return Ok(true);
         }
     }
-    // A host without groups suits every store.
+    // A host without groups is compatible with every store.
     Ok(names.is_empty())
 }

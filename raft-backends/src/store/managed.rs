@@ -1,4 +1,5 @@
-//! Adds to an open store what the library relies on, and a store may lack.
+//! Wraps a registered store with what the library relies on, and the store may not implement: the
+//! directory lock, and for a host the setting that allows repairs.
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Opens a data directory with its own store, and with no other.
+//! Opens a data directory with the store that has written it, and rejects any other.
 
 mod config;
 mod detect;

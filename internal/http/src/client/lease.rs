@@ -1,7 +1,9 @@
-//! Lends each HTTP/2 connection to one call at a time.
+//! Lends each HTTP/2 connection to one forwarded call at a time.
 //!
-//! HTTP/2 punishes many excesses by ending the connection: too many small frames, huge headers, a flood of resets. Calls that
-//! are forwarded for different clients must not share that fate. A server counts each call as a connection in any case.
+//! An HTTP/2 server answers many kinds of abuse by closing the whole connection: too many small
+//! frames, huge headers, a flood of resets. One client must not be able to fail the calls of others
+//! in that way. Multiplexing would gain little, because a server counts each call as a connection
+//! anyway.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -13,12 +15,12 @@ use axum::body::{Body, Bytes, HttpBody};
 use hyper::body::{Frame, SizeHint};
 use parking_lot::Mutex;
 
-/// The connections without a call, each with its server. The last one was used most recently.
+/// The idle connections, each with its server. The most recently used is last.
 #[derive(Clone, Debug)]
 pub(super) struct Spares<S, C>(Arc<Mutex<VecDeque<(S, C)>>>);
 
-/// One call's use of a connection, which becomes a spare when the request and the response are complete. After any other end it
-/// is closed, because the remains of the call may count against its limits.
+/// One call's use of a connection, which becomes a spare when both bodies are complete. Otherwise
+/// the connection is closed, because leftovers of the call may count against its limits.
 #[derive(Clone)]
 pub(super) struct Lease(Arc<Progress>);
 

@@ -1,4 +1,5 @@
-//! Sends a request with the local token of its server.
+//! Handles [`AsLocalOperator`](crate::AsLocalOperator): fetches the server's [local
+//! token](crate::local), and adds it to the request.
 
 use std::net::SocketAddr;
 
@@ -54,14 +55,16 @@ fn add(token: &LocalToken, request: &mut Request) {
     // The server's rule decides which of two tokens counts.
     request.headers_mut().append(AUTHORIZATION, value);
 
-    // Anybody may listen at the other address of a name.
+    // Connect only to the address that the token belongs to. Anybody may listen at a different
+    // address of the same name.
     let host = host_and_port(request.uri()).map(|(host, _)| host.parse());
     if !host.is_ok_and(|ip| ip == Ok(token.address.ip())) {
         request.extensions_mut().insert(ConnectTo(token.address));
     }
 }
 
-/// Whether a rejection says nothing about this client, because the server was not offering its token when that was asked for.
+/// Whether the server has started or stopped since the token was fetched. A rejection then says
+/// nothing about this client's permission.
 async fn has_started_or_stopped(addresses: &[SocketAddr], sent: Option<&LocalToken>) -> bool {
     if addresses.is_empty() {
         return false;

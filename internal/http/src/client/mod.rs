@@ -1,7 +1,8 @@
-//! Sends requests to nodes.
+//! The HTTP client with which nodes and `raftctl` send requests to nodes.
 //!
-//! Each server has a pooled client of its own. One for all would have a single idle timeout, and could not tell apart
-//! the nodes behind one host name.
+//! It reports whether a failed request may have been executed, so that callers know if a retry is
+//! safe. Each server has a connection pool of its own: a common pool would have a single idle
+//! timeout, and could not tell apart the nodes behind one host name.
 
 #[cfg(feature = "http2")]
 mod lease;
@@ -43,7 +44,8 @@ use super::connector::{Connector, Trust, host_and_port};
 use super::http1::KEEP_ALIVE;
 use super::local::AsLocalOperator;
 
-/// Sends HTTP requests. Connections stay open for later requests, also of its clones. It needs a Tokio runtime.
+/// An HTTP client. It keeps connections open for later requests, and its clones share them. It
+/// needs a Tokio runtime.
 #[derive(Clone, Debug, Default)]
 pub struct HttpClient {
     trust: Trust,
@@ -66,9 +68,10 @@ struct Pool {
 }
 
 impl Pool {
-    /// Whether further requests may use it. A name's last known address may lead to a different node, and steady requests
-    /// would keep that connection open after DNS is back. They would also keep a former certificate in use, until the last step of
-    /// a rotation cuts one of them.
+    /// Whether further requests may use the pool. Steady requests would keep a connection open
+    /// indefinitely, which is wrong in two cases. If it was made to a cached address while DNS was
+    /// down, it may lead to a different node. If it uses a replaced certificate, the last step of
+    /// the rotation would cut a request.
     fn is_usable(&self) -> bool {
         let since = self.unconfirmed_since.get();
         !self.renewals.is_old() && since.is_none_or(|since| since.elapsed() < REUSE_MAX)
@@ -117,7 +120,8 @@ impl Proxied {
 #[derive(Debug, thiserror::Error)]
 #[error("{url} {what}: {source}")]
 pub struct RequestError {
-    /// Whether the request was certainly not carried out. If not, it may have been.
+    /// Whether the request was certainly not executed, so that a retry is safe. If false, it may
+    /// have been.
     pub is_unsent: bool,
     url: String,
     what: &'static str,
@@ -171,7 +175,8 @@ impl RequestError {
     }
 }
 
-/// The longest time for which an idle connection is used again, also if its server tells nothing.
+/// The longest idle time after which a connection is reused, whether or not its server announces a
+/// timeout.
 const REUSE_MAX: Duration = Duration::from_secs(10);
 /// The headers or trailers of a gRPC response, which hold its error message. The caller of a forwarded call has its own limit.
 #[cfg(feature = "http2")]
@@ -201,8 +206,9 @@ impl HttpClient {
         }
     }
 
-    /// A client that also uses HTTPS, for people and programs outside of the cluster. `own` are the files with
-    /// its certificate and its key, if it has any. Revocation lists in the file `authorities` apply.
+    /// A client that also uses HTTPS, for people and programs outside the cluster. `authorities` is
+    /// the file with the trusted CAs, and revocation lists in it apply. `own` is the client's
+    /// certificate file and key file, if it has any.
     ///
     /// # Errors
     /// [`TlsError`], which names the file that cannot be used.
@@ -217,10 +223,10 @@ impl HttpClient {
     /// Sends a request with an absolute URL. Returns the response when its headers have arrived; its body
     /// follows.
     ///
-    /// A server may close an idle connection at the moment when the next request arrives there. Then nobody knows
-    /// whether the request was carried out. To avoid this, a connection is not used again after half the time for
-    /// which its server keeps it, or after 10 s. A request that changes nothing, such as `GET`, is repeated once on a new
-    /// connection.
+    /// A server may close an idle connection just as the next request arrives, which leaves the
+    /// request's outcome unknown. To avoid this, a connection is not reused once it has been idle
+    /// for half the server's idle timeout, or for 10 s. A request that changes nothing, such as
+    /// `GET`, is retried once on a new connection.
     ///
     /// # Errors
     /// [`RequestError`] if there is no response.
@@ -271,7 +277,8 @@ impl HttpClient {
         answer.map_err(|error| RequestError::of(&url, &error))
     }
 
-    /// Makes a gRPC call on a connection that carries no other call meanwhile (rule 406).
+    /// Makes a gRPC call on a connection of its own, so that a misbehaving call cannot break other
+    /// clients' calls.
     #[cfg(feature = "http2")]
     async fn call(&self, origin: Origin, request: Request) -> Result<Response, legacy::Error> {
         let spare = self.spares.take(&origin).filter(Pool::is_usable);
@@ -375,7 +382,7 @@ fn is_unprocessed(error: &hyper::Error) -> bool {
     })
 }
 
-/// How long the server keeps the connection of this answer when it is idle, if it tells.
+/// The server's idle timeout, from the `Keep-Alive` header of this response.
 fn kept_by_server<B>(answer: &axum::http::Response<B>) -> Option<Duration> {
     let told = answer.headers().get(KEEP_ALIVE);
     let told = told.and_then(|value| value.to_str().ok());
@@ -384,7 +391,7 @@ fn kept_by_server<B>(answer: &axum::http::Response<B>) -> Option<Duration> {
     seconds.map(Duration::from_secs)
 }
 
-/// The same request, if it may be carried out twice and has no body.
+/// A copy of the request for a retry. `None` unless it changes nothing and has no body.
 fn repetition(request: &Request) -> Option<Request> {
     let proxied = request.extensions().get::<Proxied>();
     let is_safe = proxied.map_or(request.method().is_safe(), |proxied| proxied.is_safe);

@@ -1,4 +1,5 @@
-//! Finds the boundaries of gRPC messages.
+//! Finds the boundaries of gRPC messages in a body, without decoding them. The limits on memory,
+//! pauses and streams apply per message.
 
 /// The position within a sequence of messages, each of which follows a flag and its length.
 #[derive(Default)]

@@ -1,4 +1,7 @@
-//! Gives a gRPC call the server's limits, and its errors the form that its client understands.
+//! Applies the server's limits to gRPC calls, and converts HTTP errors into gRPC statuses.
+//!
+//! A streaming call may last for any time and carry any amount of data. So the memory budget and
+//! the idle timeout apply to its current message, and not to its whole body.
 
 mod framing;
 mod status;
@@ -31,7 +34,7 @@ use super::body::paused;
 use super::buffers::Buffers;
 use super::streams::Streams;
 
-/// Whether a request is a gRPC call. One of gRPC-Web is an ordinary request.
+/// Whether a request is a gRPC call. gRPC-Web counts as an ordinary request.
 pub fn is_call<B>(request: &Request<B>) -> bool {
     request.version() == Version::HTTP_2 && has_messages(request.headers())
 }

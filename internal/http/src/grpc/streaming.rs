@@ -1,7 +1,8 @@
 //! Counts streaming calls among the server's [`Streams`], and ends those beyond the limit.
 //!
-//! No header tells the kind of a method. A body is a stream if it has a second message, or rests between messages. A slow unary
-//! call does neither, because its response begins only with its message.
+//! No header says whether a method is streaming. So a body counts as a stream if it has a second
+//! message, or pauses between messages. A slow unary call does neither, because its response begins
+//! only with its message.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -50,7 +51,8 @@ impl<B> Counted<B> {
         }
     }
 
-    /// Call it while the body looks like a stream. It is ready with the last frame of a body that is beyond the limit.
+    /// Counts the body as a stream after [`COUNTS_AFTER`]. Call it while the body looks like one.
+    /// If the limit is reached, returns the frame that ends the body.
     fn poll_limit(&mut self, context: &mut Context<'_>) -> Poll<Result<Frame<Bytes>, BoxError>> {
         if self.open.is_some() {
             return Poll::Pending;

@@ -1,8 +1,9 @@
-//! Lets admitted requests go before the excess of a full server (rule 434).
+//! Keeps a full server working on admitted requests, instead of on rejecting the excess.
 //!
-//! A rejection costs about a third of a served request, so clients could keep a server busy with rejections alone. Therefore a
-//! connection that has had one is read only in short turns. One such connection has its turn at a time, and all admitted work runs
-//! before the next. What the server has no time to reject stays unread, and TCP holds its sender back.
+//! A rejection costs about a third of a served request, so clients could keep a server busy with
+//! rejections alone. Therefore a connection that has had a rejection is read only in short turns.
+//! One such connection has its turn at a time, and all admitted work runs before the next. What the
+//! server has no time to reject stays unread, and TCP's backpressure slows the sender.
 //!
 //! GOAWAY would reject a whole backlog unread. But Go's client then dials once for each request in it, which costs more.
 
@@ -18,7 +19,7 @@ use tokio::time::Instant;
 
 use super::turns::Turns;
 
-/// Some dozen small requests.
+/// The bytes read in one turn: a few dozen small requests.
 const TURN_BYTES: usize = 16 << 10;
 /// The requests of a connection that has been behind for this long get no place, because fresh ones are more likely to succeed. Their
 /// rejections are [held back](super::held).
@@ -90,7 +91,8 @@ impl Backlog {
         self.change = yield_now().map(|()| permit).boxed();
     }
 
-    /// An upload may keep the socket full for any time, so a turn without requests counts too.
+    /// Whether the connection may be read freely again. A turn without requests counts as caught
+    /// up, because an upload may keep the socket full indefinitely.
     fn has_caught_up(&self, turn: &Turn) -> bool {
         !turn.has_requests || (self.turns.is_drained() && !turn.has_rejections)
     }

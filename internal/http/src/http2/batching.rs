@@ -1,7 +1,8 @@
-//! Lets requests and responses change threads together.
+//! Passes requests and responses between two runtimes in batches.
 //!
-//! On a shared port, a connection and its handlers run on different runtimes. If each request woke the other thread, that would cost
-//! two context switches, and every request would get a round of Raft's messages and a system call to itself.
+//! On a port shared with Raft, a connection and its handlers run on different runtimes. If each
+//! request woke the other thread, it would cost two context switches, and would get a Raft round
+//! trip and a system call to itself.
 
 use std::sync::Arc;
 use std::task::{Wake, Waker};
@@ -12,7 +13,8 @@ use raft_core::internal::tasks::go_to_end_of_queue;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-/// Wakes a connection after the handlers that are ready have had their turn. Any other thread wakes it at once.
+/// A waker that lets all ready handlers run before it wakes the connection. Called from outside the
+/// application's runtime, it wakes the connection at once.
 pub(super) struct AfterHandlers {
     application: Handle,
     connection: Waker,

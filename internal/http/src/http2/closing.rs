@@ -1,6 +1,8 @@
-//! Closes a socket in stages (RFC 9112, section 9.6).
+//! Closes a socket in stages (RFC 9112, section 9.6), so that a slow client gets its last
+//! responses.
 //!
-//! The system may hold megabytes for a slow client, and would drop them if a window update met a closed socket.
+//! The kernel may still hold megabytes for that client, and would drop them if the client sent a
+//! window update to a closed socket.
 
 use std::future::pending;
 use std::io;

@@ -1,7 +1,8 @@
-//! Admits the streams of one connection, and decides when it ends.
+//! The main loop of an HTTP/2 connection: admits its streams, and decides when it closes.
 //!
-//! A request needs a place within `connections_max`, as it does with HTTP/1.1. One at a time borrows that of its connection, and
-//! each further one takes its own. A connection on which a peer has proved its identity needs none.
+//! Each request needs a slot within `connections_max`, as with HTTP/1.1. One request at a time
+//! borrows the connection's slot, and each further one takes its own. A connection on which a Raft
+//! peer has authenticated needs none.
 
 use std::convert::Infallible;
 use std::future::{pending, poll_fn, ready};
@@ -35,7 +36,7 @@ use crate::peers::{Answer, PeerProof};
 use crate::shared::{Client, Shared};
 use crate::socket::Socket;
 
-/// The calls of the transport on one connection whose callers have not proved their identity yet.
+/// The most Raft transport calls on one connection whose callers have not authenticated yet.
 const UNPROVEN_CALLS_MAX: usize = 32;
 
 struct Connection<'a> {
@@ -52,7 +53,7 @@ struct Connection<'a> {
     arrived: Vec<BoxFuture<'static, ()>>,
     requests: JoinSet<()>,
     rejections: JoinSet<()>,
-    /// The calls of the transport.
+    /// The calls of the Raft transport.
     calls: JoinSet<()>,
     proven_calls: watch::Sender<usize>,
     has_asked: bool,
@@ -64,13 +65,13 @@ struct Connection<'a> {
     held: HeldRejections,
 }
 
-/// The reason for which a connection will take the next step towards its end.
+/// When a connection takes its next step towards closing.
 enum Due {
     Never,
     After(Duration),
-    /// It has had no request yet, and is safe for this time.
+    /// It has had no request yet, and may stay for at least this time.
     Unused(Arc<Place>, Duration),
-    /// It makes room for others, or else stays for a time.
+    /// It closes when its slot is needed, or else after `rest`.
     Idle {
         place: Arc<Place>,
         since: Instant,
@@ -210,7 +211,7 @@ impl Connection<'_> {
         if self.has_asked && self.closing_since.is_none() && self.client.must_reconnect() {
             return Due::After(Duration::ZERO);
         }
-        // A backlog has requests that are not read yet.
+        // A backlog means that unread requests are waiting.
         if !self.requests.is_empty() || self.backlog.is_some() {
             let must_close = self.closing_since.is_none() && (is_stopping || !self.is_regular());
             return if must_close {
@@ -228,7 +229,8 @@ impl Connection<'_> {
 
         match &self.place {
             None => Due::After(Duration::ZERO),
-            // Its last response has just ended. With short pauses it would otherwise keep its place for any time.
+            // Its last response has just ended. A client with short pauses would otherwise keep its
+            // slot indefinitely.
             Some(_) if self.has_asked && self.server.capacity.is_place_wanted() => {
                 Due::After(Duration::ZERO)
             }
@@ -238,12 +240,13 @@ impl Connection<'_> {
                 rest: rest_of(self.limits.idle_timeout.0),
             },
             Some(place) if self.calls.is_empty() => Due::Unused(Arc::clone(place), Duration::ZERO),
-            // A peer needs some round trips for its proof.
+            // A peer needs a few round trips to authenticate.
             Some(place) => Due::Unused(Arc::clone(place), rest_of(FIRST_REQUEST_WITHIN)),
         }
     }
 
-    /// Tells the client which of its streams are still served, so that it can send the others elsewhere.
+    /// Sends GOAWAY, which tells the client which streams are still served, so that it can send the
+    /// others elsewhere.
     fn close(&mut self, wire: &mut Wire<'_>) {
         self.closing_since = Some(Instant::now());
         // The client's acknowledgement comes behind its requests.
@@ -256,7 +259,8 @@ impl Connection<'_> {
         }
     }
 
-    /// Runs a stage of the closing while the last responses may still be on their way. `None` if the client is given up.
+    /// Runs one stage of the close, while the last responses may still be in flight. `None` if the
+    /// connection must give up its slot first.
     async fn unless_given_up<T>(&mut self, stage: impl Future<Output = T>) -> Option<T> {
         let gives_way = async {
             match &self.place {

@@ -1,4 +1,5 @@
-//! Serves one request of a client.
+//! Serves one HTTP/2 stream: waits for admission, runs the handler, and sends the response or a
+//! rejection.
 
 use std::future::pending;
 use std::pin::pin;
@@ -63,7 +64,7 @@ impl Exchange {
         let place = Arc::clone(&self.place);
         let is_borrowed = self.loan.is_some();
         let moves_up = async {
-            // The connection moves its own place.
+            // A borrowed slot is maintained by its connection.
             if is_borrowed {
                 pending().await
             } else {

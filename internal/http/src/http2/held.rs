@@ -1,7 +1,9 @@
-//! Holds back the rejections of a connection that is far behind, until it has caught up.
+//! Delays the rejections on a connection that is far behind, until it has caught up.
 //!
-//! A client that got each rejection at once could send its next request at once, and so keep the connection behind forever. Without
-//! them it reaches its limit of streams, and the connection catches up. Most clients of an old backlog need no answer by then.
+//! A client that got each rejection at once could send its next request at once, and so keep the
+//! connection behind permanently. Without responses it reaches its limit of streams, and the
+//! connection catches up. By then most clients of an old backlog have given up, and need no
+//! response.
 
 use std::task::{Context, Waker};
 
@@ -11,7 +13,8 @@ use axum::http::header::CONTENT_TYPE;
 use bytes::Bytes;
 use h2::server::SendResponse;
 
-/// Those whose clients have left are removed whenever this many have been added. The limit of streams bounds the others.
+/// Requests whose clients have left are removed after this many additions. The limit of streams
+/// bounds the others.
 const PRUNE_EVERY: usize = 256;
 
 #[derive(Default)]

@@ -1,7 +1,8 @@
 //! Keeps the body of a request until its handler reads it.
 //!
-//! Within `h2`, each frame costs a slot of some hundred bytes, and keeps a whole read buffer in memory. So the frames are copied
-//! and joined as they arrive. The stream's window opens only when the handler reads.
+//! Within `h2`, each unread frame costs a few hundred bytes, and keeps a whole read buffer in
+//! memory. So the frames are copied out and joined as they arrive. The stream's flow-control window
+//! opens only when the handler reads.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;

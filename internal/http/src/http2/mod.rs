@@ -1,6 +1,10 @@
 //! Serves HTTP/2.
 //!
-//! It uses `h2` without hyper, which neither tells when a client stops reading one stream, nor lets a server reject one.
+//! It uses `h2` directly, because hyper neither reports that a client has stopped reading a stream,
+//! nor lets a server reject one.
+//!
+//! `connection` is the main loop, on top of `wire` and `turns`. `exchange` serves one stream, with
+//! `receive`, `inbox` and `send`. `backlog` and `held` handle overload.
 
 mod backlog;
 mod batching;
@@ -26,7 +30,8 @@ pub(super) use connection::serve;
 
 /// The beginning of HTTP/2 in plain text. No request of HTTP/1.1 has this method.
 const PREFACE: &[u8] = b"PRI ";
-/// A socket with unread bytes cannot signal further ones.
+/// The interval for polling an incomplete preface. A socket with unread bytes cannot signal that
+/// more have arrived.
 const PEEK_EVERY: Duration = Duration::from_millis(20);
 
 /// Whether a client without TLS begins with HTTP/2. Consumes nothing.

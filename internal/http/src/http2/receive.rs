@@ -1,4 +1,4 @@
-//! Gives the request of a stream the form that handlers know from HTTP/1.1.
+//! Converts an HTTP/2 request into the form that handlers know from HTTP/1.1.
 
 use axum::body::Body;
 use axum::extract::Request;

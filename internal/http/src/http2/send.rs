@@ -1,4 +1,5 @@
-//! Sends the response of one stream.
+//! Sends the response of one HTTP/2 stream. It respects flow control, and resets the stream of a
+//! client that stops reading, so that such a client cannot hold memory and a slot indefinitely.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -28,7 +29,7 @@ const OF_CONNECTION: [HeaderName; 6] = [
     UPGRADE,
 ];
 
-/// The way back to the client of a stream.
+/// The sending half of a stream.
 pub(super) struct Reply {
     head: SendResponse<Bytes>,
     /// Set once the head of a response with a body is sent.
@@ -66,8 +67,9 @@ impl Reply {
         let _ = self.head.send_informational(proceed);
     }
 
-    /// Resets the stream if the body fails, or the client takes nothing of it for `unread_timeout`. A gRPC call that can count among the
-    /// streams waits for any time.
+    /// Sends the response. Resets the stream if the body fails, or if the client reads nothing for
+    /// `unread_timeout`. A gRPC call waits without a timeout, as long as it fits within the limit
+    /// of open streams.
     pub(super) async fn send(&mut self, response: Response, unread_timeout: Duration) {
         let (mut head, body) = response.into_parts();
         complete_headers(&mut head.headers);

@@ -1,26 +1,31 @@
-//! Limits how much of a connection is read at a time. `h2` owns the socket, so the connection and the socket share this.
+//! Reads an HTTP/2 connection in bounded *turns*, so that one client cannot monopolize a thread.
+//! `h2` owns the socket, so the connection's loop and the socket's wrapper share the budget in
+//! [`Turns`].
 //!
-//! `h2` queues a reset for each invalid frame, and goes on reading while it cannot write. So a client that does not read could fill the
-//! memory. Therefore a connection that is far ahead of its output gets no further turn.
+//! Turns also bound memory. `h2` queues a reset for each invalid frame, and keeps reading while it
+//! cannot write, so a client that never reads could fill the memory. A connection whose input is
+//! far ahead of its output therefore gets no further turn.
 
 use parking_lot::Mutex;
 
-/// A turn ends with the read that passes this many bytes or tiny frames. One of those can cost as much time as a whole request.
+/// A turn ends with the read that exceeds this many bytes, or [`TURN_FRAMES`] tiny frames. A tiny
+/// frame can cost as much time as a whole request.
 const TURN_BYTES: usize = 64 << 10;
 const TURN_FRAMES: usize = 100;
-/// Frames of this average size do not count. Short turns would keep a peak of ordinary writes in the socket, where it grows stale
-/// without filling the server.
+/// Frames of this average size do not count as tiny. Otherwise short turns would leave a peak of
+/// ordinary writes in the socket, where it grows stale although the server has room.
 const ORDINARY_FRAME_BYTES: usize = 128;
 /// The bytes that one read takes beyond the frame that has begun. They may be all tiny frames.
 const READ_BYTES: usize = 2 << 10;
-/// The frames that are read while output waits. Frames count and not bytes, so that an upload goes on beside a slow download.
+/// The most frames that are read while output is blocked. The limit counts frames and not bytes, so
+/// that an upload can continue beside a slow download.
 const READ_AHEAD_FRAMES: usize = 4096;
 /// The bytes before a client's first frame (RFC 9113, section 3.4).
 const PREFACE_BYTES: usize = 24;
 /// The rest of a frame's header, after the three bytes of its length (RFC 9113, section 4.1).
 const FIELD_BYTES: usize = 6;
 
-/// Only the connection's task uses it.
+/// The read budget of a connection. Only the connection's task uses it, so the lock is uncontended.
 pub(super) struct Turns(Mutex<State>);
 
 #[derive(Default)]
@@ -126,7 +131,7 @@ impl State {
         self.bytes_left == 0 || self.frames_left == 0
     }
 
-    /// Moves past these bytes.
+    /// Advances past these bytes, and returns the number of frames that begin in them.
     fn count_frames(&mut self, mut bytes: &[u8]) -> usize {
         let mut frames = 0;
         while let Some([byte, rest @ ..]) = bytes.get(self.rest_of_frame..) {

@@ -1,4 +1,6 @@
-//! The addresses by which a client and a server on one machine name the same port.
+//! Matches a client's URL with a server's listening address on the same machine. The two may
+//! differ, as `localhost`, `127.0.0.1` and `0.0.0.0` do, but both sides must derive the same
+//! channel name for the local token.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

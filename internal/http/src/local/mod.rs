@@ -1,9 +1,13 @@
 //! The local token, by which a program proves that it runs on the server's machine, as the server's user or as root.
 //!
-//! A loopback address cannot prove that, because every client of a TCP proxy has one. So each process makes a random token, and
-//! hands it out through a channel that is named after the address of its HTTP port. A client sends the token only to the address
-//! for which it has asked, so nobody can make it show the token of one server to a different one. It sends nothing into the channel,
-//! so a program that takes the name first learns nothing. The server then uses a spare name, which nobody can foresee.
+//! A loopback address cannot prove that, because every client of a local TCP proxy has one. So each
+//! process makes a random token, and hands it out through a *channel*: a Unix socket, or elsewhere
+//! a private file, named after the address of its HTTP port.
+//!
+//! A client sends the token only to the address that it was issued for, so nobody can trick it into
+//! showing one server's token to a different server. It writes nothing into the channel, so a
+//! program that takes the channel's name first learns nothing. The server then uses a spare name
+//! with a random suffix.
 
 mod addresses;
 #[cfg(not(unix))]
@@ -35,8 +39,9 @@ use self::unix_socket as channel;
 
 pub(crate) use self::addresses::loopback_addresses;
 
-/// An extension of a request for an [`HttpClient`](crate::HttpClient): prove that this program runs on the server's machine, as the
-/// server's user or as root. [`Access::Loopback`](crate::access::Access::Loopback) grants the operate permission for that.
+/// A request extension for an [`HttpClient`](crate::HttpClient). It makes the client prove that
+/// this program runs on the server's machine, as the server's user or as root.
+/// [`Access::Loopback`](crate::access::Access::Loopback) then grants the operate permission.
 ///
 /// It has no effect on a request over TLS, or to an address that is not a loopback address. Never add it to a request
 /// that you pass on for a client whose permission you have not checked.
@@ -57,7 +62,7 @@ pub struct LocalToken {
     text: String,
 }
 
-/// The offer of this process's token to the clients of one HTTP port.
+/// The channels through which this process hands out its token for one HTTP port.
 #[derive(Debug, Default)]
 pub struct TokenOffer {
     channels: Vec<(SocketAddr, io::Result<Channel>)>,
@@ -127,8 +132,9 @@ impl TokenOffer {
         Self::at([canonical(address)].into_iter().chain(of_ipv4))
     }
 
-    /// For a server of a different kind, which tells only the address of a `client`. Linux knows the port that has accepted this
-    /// client. Elsewhere, the server's own `url` must do.
+    /// The offer for a server other than [`HttpServer`](crate::HttpServer), which reveals only the
+    /// address of a `client`. On Linux the kernel knows which port has accepted this client.
+    /// Elsewhere, the server's own `url` is used.
     pub async fn of_other_server(client: SocketAddr, url: Option<Uri>) -> Option<Self> {
         let found = spawn_blocking(move || tcp_table::own_listener_of(canonical(client))).await;
         let listener = match found.ok()? {
@@ -169,7 +175,8 @@ async fn serve(listener: SocketAddr, opened: io::Result<Channel>, token: &str) {
     );
 }
 
-/// Whether the connection from `client` to `server` is one of a process of this user that listens at one of these URLs. Only Linux tells.
+/// Whether the connection from `client` to `server` belongs to a process of this user that listens
+/// at one of these URLs. Always false outside Linux.
 pub(crate) async fn is_from_process_at(
     client: SocketAddr,
     server: Option<SocketAddr>,

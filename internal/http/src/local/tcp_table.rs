@@ -1,4 +1,6 @@
-//! Asks Linux which process has a TCP socket. These functions block, and fail on a system without `/proc/self/net/tcp`.
+//! Finds the process or user that owns a TCP socket, from Linux's `/proc/self/net/tcp`. The local
+//! token needs this to find a server's port, and to recognize other nodes on this machine. These
+//! functions block, and fail on other systems.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -46,7 +48,8 @@ pub(super) fn user_at(address: SocketAddr) -> Option<u32> {
     Some(listener.user)
 }
 
-/// Whether the connection from `client` is one of a process of this user that listens at one of these addresses.
+/// Whether the connection from `client` belongs to a process of this user that listens at one of
+/// these addresses.
 pub(super) fn is_from_process_at(
     client: SocketAddr,
     server: Option<SocketAddr>,

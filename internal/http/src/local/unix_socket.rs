@@ -112,14 +112,15 @@ pub(super) async fn read(address: SocketAddr) -> Option<String> {
         return None;
     }
 
-    // Root believes only the port's user. A port of root itself may have been handed to any user.
+    // Root trusts only the user who owns the port. If root owns it, it may have been handed to any
+    // user.
     let user = spawn_blocking(move || tcp_table::user_at(address)).await;
     let user = user.ok()?.filter(|user| *user != ROOT);
     let all = [usual.as_slice(), &spare].concat();
     timeout(ANSWER_WITHIN, read_first(&all, user)).await.ok()?
 }
 
-/// Reads from the first of these sockets at which `user` listens, or without one anybody.
+/// Reads from the first of these sockets at which `user` listens. `None` accepts any user.
 async fn read_first(paths: &[String], user: Option<u32>) -> Option<String> {
     for path in paths {
         let Ok(stream) = UnixStream::connect(path).await else {
@@ -139,7 +140,7 @@ async fn read_first(paths: &[String], user: Option<u32>) -> Option<String> {
     None
 }
 
-/// The existing sockets that stand in for these. It blocks.
+/// The existing sockets whose names are one of these with a random suffix. It blocks.
 fn spare_paths(usual: &[String]) -> Vec<String> {
     let names: BTreeSet<String> = if HAS_ABSTRACT_NAMES {
         let table = fs::read("/proc/self/net/unix").unwrap_or_default();
