@@ -72,7 +72,8 @@ pub enum Rejection {
         version: u16,
         /// The member.
         member: NodeId,
-        /// The latest version that the member knows; `None` if it has not told this leader yet.
+        /// The latest version that the member knows; `None` if it has not reported it to this
+        /// leader yet.
         known: Option<u16>,
     },
     /// No quorum has room on its disks.

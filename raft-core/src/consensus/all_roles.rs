@@ -16,13 +16,15 @@ use crate::message::{Body, Message, Round};
 
 impl NodeState {
     /// Whether this node may campaign when it hears no leader. In addition to the conditions of
-    /// [`may_take_over`](Self::may_take_over), no promise to a leader binds it (`lease`).
+    /// [`may_take_over`](Self::may_take_over), it must not have promised a leader with a lease to
+    /// wait (`lease`).
     pub(super) fn may_campaign(&self) -> bool {
         self.may_take_over() && !self.is_bound_against(self.id)
     }
 
-    /// Whether this node may campaign when its leader orders it to. In addition to the conditions of
-    /// [`could_lead`](Self::could_lead), its log has every entry on which its leader relied, and its host keeps running.
+    /// Whether this node may campaign when its leader orders it to. In addition to the conditions
+    /// of [`could_lead`](Self::could_lead), its log must have every entry that its leader counted
+    /// on it to have, and its host must not be shutting down.
     pub(super) fn may_take_over(&self) -> bool {
         if self.is_stopping() {
             return false;
@@ -49,8 +51,8 @@ impl NodeState {
         self.hosting.as_ref().is_some_and(|it| it.is_stopping)
     }
 
-    /// Whether this node could campaign if it were a voter: all conditions of
-    /// [`may_campaign`](Self::may_campaign) except the vote. Nor does its last vote wait for the disk.
+    /// Whether this node could campaign if it were a voter: it meets all other conditions of
+    /// [`may_campaign`](Self::may_campaign), and its last vote is not waiting for the disk.
     pub(super) fn is_free_to_campaign(&self) -> bool {
         self.is_able_to_lead()
             && !self.is_stopping()
@@ -59,10 +61,11 @@ impl NodeState {
             && self.covers_relied_on(self.log.last().id)
     }
 
-    /// Whether nothing on this node itself prevents it from leading. Its data must not have been lost, its
-    /// disk must work (rule 7), its newest snapshot must be readable (rule 67), and its state machine must
-    /// not be restoring a snapshot (rule 104). It also must not found a group that may exist already
-    /// (`bootstrap`), nor have just failed to deliver its entries (`lag`).
+    /// Whether nothing on this node itself prevents it from leading. Its data must not have been
+    /// lost, its disk must work (rule 7), its newest snapshot must be readable (rule 67), and its
+    /// state machine must not be restoring a snapshot (rule 104). It also must not be about to
+    /// bootstrap a group that may exist already (`bootstrap`), or have just failed to deliver its
+    /// entries (`lag`).
     fn is_able_to_lead(&self) -> bool {
         !self.must_abstain()
             && !self.waits_to_found_alone()
@@ -91,8 +94,9 @@ impl NodeState {
             || (self.hosting.as_ref()).is_some_and(|hosting| hosting.is_disk_stalled)
     }
 
-    /// Connects to the other members, so that they learn this node's address, which may have changed. Only
-    /// for a node that may not campaign: the others learn the address with the requests for their votes.
+    /// Connects to the other members, so that they learn this node's address, which may have
+    /// changed. Only a node that may not campaign needs this, because vote requests open
+    /// connections too.
     pub(super) fn contact_members(&self, out: &mut Effects) {
         if self.membership().contains(self.id) {
             for peer in self.peers() {

@@ -1,4 +1,5 @@
-//! Functions by which the checkers of the simulator read single values of a core. No other code needs them.
+//! Read-only accessors for the simulator's checkers, which inspect a core after every step. No
+//! other code needs them.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use crate::id::{ChainLink, Incarnation, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
 use crate::time::Timestamp;
 
-/// The state of one follower, as its leader believes.
+/// A leader's view of one follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Belief {
     /// The incarnation of the follower, if it has answered.
@@ -24,7 +25,7 @@ pub struct Belief {
     pub in_flight: (usize, usize),
 }
 
-/// A few values of the status, cheap to take.
+/// The few status values that are cheap to read after every step.
 #[derive(Clone, Copy, Debug)]
 pub struct Brief {
     /// The commit index.
@@ -123,8 +124,8 @@ impl Raft {
         repair.and_then(Repair::in_progress).is_some()
     }
 
-    /// Whether this node's stores were rebuilt or were empty, and its present incarnation has not been a
-    /// voter since.
+    /// Whether this node's stores were rebuilt or were empty, and its current incarnation has not
+    /// been a voter since.
     pub fn remembers_damage(&self) -> bool {
         self.state.repair.is_some()
     }

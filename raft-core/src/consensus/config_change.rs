@@ -1,8 +1,8 @@
-//! Settings that change while the node runs.
+//! Applies new settings to a running node.
 //!
-//! Most functions read the present settings in every step, so nothing else has to be done for them. This file
-//! adjusts what an earlier step has derived from the former settings: running timers, and the entries in
-//! memory. Requests that are in progress keep their deadlines.
+//! Most functions read the current settings in every step, so nothing else has to be done for them.
+//! This file adjusts what an earlier step has derived from the former settings: running timers, and
+//! the entries in memory. Requests that are in progress keep their deadlines.
 
 use std::time::Duration;
 
@@ -53,8 +53,8 @@ impl Raft {
 }
 
 impl NodeState {
-    /// The time until the next snapshot counts from the same entry as before, with the present interval in place
-    /// of `former`.
+    /// Moves the snapshot timer from the `former` interval to the current one. It still counts from
+    /// the same entry.
     fn move_snapshot_timer(&mut self, former: Option<Duration>) {
         if former == self.config.snapshot_interval {
             return;

@@ -1,4 +1,5 @@
-//! The outputs of the core.
+//! The outputs of the core. The core does no I/O itself: it returns an [`Effect`] for each write,
+//! message or call of the state machine, and its driver performs them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +16,8 @@ use crate::membership::Membership;
 use crate::message::{ForwardId, Message, ReadId};
 use crate::snapshot::SnapshotMeta;
 
-/// An output of [`super::Raft::step`]. Each may be executed the moment it is returned, because the core keeps
-/// back every message that must wait for the disk (rule 1).
+/// An output of [`super::Raft::step`]. Each may be executed the moment it is returned, because the
+/// core keeps back every message that must wait for the disk.
 #[derive(Clone, Debug)]
 #[doc(alias = "Ready")]
 pub enum Effect {
@@ -75,7 +76,7 @@ pub enum Effect {
     /// The next `count` proposals of this step were forwarded to the leader. This ends with
     /// [`Effect::ForwardAnswered`] or [`Effect::ForwardLost`].
     Forwarded {
-        /// Names them in later effects.
+        /// Identifies them in later effects.
         forward: ForwardId,
         /// The number of proposals.
         count: usize,
@@ -83,8 +84,9 @@ pub enum Effect {
     /// The leader of `term` has appended the first of the forwarded proposals, as many as there are
     /// indexes. It has rejected the others, which are in no log and never will be.
     ///
-    /// An appended proposal may still be replaced. This is certain when an entry of a different term is applied
-    /// at its index, or one of a later term at an earlier index.
+    /// An appended proposal may still be overwritten by a later leader. That is known to have
+    /// happened when an entry of a different term is applied at its index, or one of a later term
+    /// at an earlier index.
     ForwardAnswered {
         /// The proposals.
         forward: ForwardId,
@@ -110,8 +112,9 @@ pub enum Effect {
         /// Their indexes.
         indexes: IndexRange,
     },
-    /// No answer came in time. The limit is two election timeouts, plus the time that the commands may have
-    /// travelled if the connection did not break. The proposals may or may not be in the log.
+    /// The leader has not answered forwarded proposals in time, so they may or may not be in the
+    /// log. The timeout is two election timeouts, plus an allowance for their size unless the
+    /// connection broke.
     ForwardLost {
         /// The proposals.
         forward: ForwardId,
@@ -164,10 +167,10 @@ pub enum Effect {
     /// The leadership transfer has ended. Returns the new leader, which is now known to lead, or the
     /// reason why the transfer failed.
     TransferEnded(Result<NodeId, TransferError>),
-    /// A different incarnation of this node has its vote, and only an operator can give the vote to the current
-    /// one. The reason is that an old disk was put back, or that the stores were empty and
-    /// `Config::rejoin_with_empty_stores` is off. The node abstains from elections, and its acknowledgements
-    /// do not count. Reported once, when the whole committed log is on this node.
+    /// The group records a different incarnation of this node as the voter, and only an operator
+    /// can change that. Either an old disk was put back, or the stores were empty and
+    /// `Config::rejoin_with_empty_stores` is off. The node does not vote, and its acknowledgements
+    /// do not count. Reported once, when the node has the whole committed log.
     IncarnationSuperseded {
         /// The incarnation that has the vote.
         by: Incarnation,
@@ -206,8 +209,8 @@ pub enum Effect {
         /// The last entry that it certainly has.
         last: LogIndex,
     },
-    /// This node has campaigned, and this reason keeps the group from having a leader. Reported once for
-    /// each change of the reason.
+    /// This node has campaigned, and has found out why the group cannot elect a leader. Reported
+    /// whenever that reason changes.
     Obstructed(Obstacle),
     /// On a leader: a member has a different address than the membership says, according to another member.
     MemberMoved {
@@ -222,11 +225,11 @@ pub enum Effect {
     Halt(Fault),
 }
 
-/// One step of the ordered stream of writes. First `protective_stop` takes effect, then the other parts in
-/// the order of the fields.
+/// One write to the stores. Writes are performed in order. Within one, `protective_stop` takes
+/// effect first, and then the other fields in their order.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Write {
-    /// The position in the stream.
+    /// The position of this write in that order.
     pub sequence: Sequence,
     /// Replace term and vote.
     pub hard_state: Option<HardState>,
@@ -285,7 +288,7 @@ impl Leadership {
     }
 }
 
-/// The reason why a proposal or a read was rejected. Nothing was changed.
+/// The reason why a proposal or a read was rejected. It has had no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[doc(alias = "Rejection")]
@@ -322,13 +325,13 @@ pub enum Refusal {
     Transferring(NodeId),
     /// No quorum has room, and the disk of this voter is nearly full. Try again later.
     DiskFull(NodeId),
-    /// A member may not know the command.
+    /// The command's version is too new for a member, or that member's version is unknown.
     TooNew {
         /// The version of the command.
         version: u16,
         /// The member.
         member: NodeId,
-        /// The latest version that the member knows, if it has told it in this term.
+        /// The latest version that the member knows, if it has reported it in this term.
         known: Option<u16>,
     },
 }
@@ -365,8 +368,8 @@ pub enum TransferError {
     /// The target has no vote, so it cannot lead.
     #[error("node {0} has no vote, so it cannot lead: promote it first, or name a voter")]
     NotVoter(NodeId),
-    /// The incarnation of the target that has its vote is not recorded yet, or differs from the one that
-    /// was heard.
+    /// The group has not recorded the target's incarnation yet, or has recorded a different one
+    /// than the one that is running.
     #[error(
         "node {0} does not count as a voter yet, or has lost its disk: wait until the membership records its \
          incarnation, or remove it and add it again"
@@ -408,14 +411,14 @@ pub enum InvalidMessage {
         /// The sender.
         from: NodeId,
     },
-    /// A term that no elections can have reached.
+    /// The message's term is too far ahead for real elections to have reached it.
     TermTooFar {
         /// The sender.
         from: NodeId,
         /// The term.
         term: Term,
     },
-    /// Entries with a gap, a falling term, or a later term than that of the message.
+    /// Entries with a gap, a decreasing term, or a later term than that of the message.
     MalformedEntries {
         /// The sender.
         from: NodeId,
@@ -440,7 +443,7 @@ pub enum InvalidMessage {
     },
 }
 
-/// The reason why a node must stop. It names what was found, and where.
+/// The reason why a node must stop: continuing would lose data, or let its state diverge.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Fault {

@@ -1,4 +1,5 @@
-//! The inputs of the core.
+//! The inputs of the core. Its driver turns everything that happens (messages, calls, completed
+//! I/O, the passing of time) into an [`Event`].
 
 use std::ops::Range;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use crate::id::{LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::message::{Message, ReadId};
 use crate::snapshot::SnapshotMeta;
 
-/// An input of [`super::Raft::step`]. Events have happened, so their names are in the past tense.
+/// An input of [`super::Raft::step`]. Events report what has happened, so their names are in the
+/// past tense.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// The time [`super::Raft::deadline`] may have come. If not, this event changes nothing.

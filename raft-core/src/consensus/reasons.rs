@@ -57,14 +57,15 @@ impl fmt::Display for LeadershipReason {
     }
 }
 
-/// The reason why a node can elect no leader, although it can be reached. Its text has the remedy.
+/// The reason why a running node cannot elect a leader. Its `Display` text says what to do.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Obstacle {
-    /// The group is not bootstrapped yet. This needs the vote of every initial member once, and these have not
-    /// answered.
+    /// The group is not bootstrapped yet. The first election needs the vote of every initial
+    /// member, and these have not answered.
     FoundersMissing(BTreeSet<NodeId>),
-    /// This node is the only initial member, so no other can tell it whether the group exists.
+    /// This node is the only initial member, and waits to be told to bootstrap. It has no peer that
+    /// could tell it whether the group exists already.
     FoundsAlone,
     /// This node's stores are new, and another member has data of the group.
     GroupExists {

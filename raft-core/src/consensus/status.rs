@@ -1,4 +1,4 @@
-//! The state of the core for users: one consistent value.
+//! [`RaftStatus`]: a consistent view of the protocol's state on one node, for monitoring and tools.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::id::{Incarnation, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
 use crate::time::{ClusterTime, Timestamp};
 
-/// The state of a node's core at one moment.
+/// The protocol's state on one node at one moment.
 #[derive(Clone, Debug)]
 pub struct RaftStatus {
     /// The node.
@@ -31,9 +31,9 @@ pub struct RaftStatus {
     /// The time for which the oldest write has been waiting for the disk; zero if none waits. A leader
     /// steps down after [`Config::disk_stall_timeout`](crate::config::Config::disk_stall_timeout).
     pub disk_waits: Duration,
-    /// How long ago the oldest entry was committed that the state machine has not applied, at the last
-    /// heartbeat. Zero if the state machine keeps up. A leader that is behind transfers its leadership to a
-    /// voter that keeps up.
+    /// How long the oldest committed entry that is not applied yet has been waiting, as of the last
+    /// heartbeat. Zero if the state machine keeps up. A leader that is behind transfers its
+    /// leadership to a voter that keeps up.
     pub apply_lag: Duration,
     /// Whether the disk is nearly full. A leader rejects commands while no quorum has room.
     pub disk_is_full: bool,
@@ -50,8 +50,8 @@ pub struct RaftStatus {
     pub snapshot: Option<LogId>,
     /// The incarnation of the node.
     pub incarnation: Incarnation,
-    /// The incarnation that has its vote, if that is a different one. Then this node abstains from all
-    /// elections until it is removed from the group and added again.
+    /// Set if the group records a different incarnation of this node as the voter, and names that
+    /// one. This node then does not vote until it is removed from the group and added again.
     pub superseded_by: Option<Incarnation>,
     /// Set while the node is being repaired: its stores were corrupt and have been rebuilt, and the group
     /// does not count this incarnation yet. The node abstains, gets the lost data from the leader, and
@@ -99,7 +99,7 @@ pub struct PeerStatus {
     pub incarnation: Option<Incarnation>,
     /// Whether its acknowledgements count: it is a voter, and its recorded incarnation answers.
     pub counts: bool,
-    /// The latest command version that its state machine knows, if it has told it in this term.
+    /// The latest command version that its state machine knows, if it has reported it in this term.
     pub command_version: Option<u16>,
 }
 
@@ -120,7 +120,7 @@ impl Raft {
         self.state.successor().is_some()
     }
 
-    /// Whether this node is the only initial member, and was not told to found the group.
+    /// Whether this node is the only initial member, and was not told to bootstrap the group.
     pub(crate) fn waits_to_be_founded(&self) -> bool {
         self.state.waits_to_found_alone()
     }

@@ -1,5 +1,5 @@
-//! One step: an event in, effects out. Each event and each message has one line that names its function, and
-//! those that are ignored have the reason.
+//! [`Raft::step`], the core's entry point: one event in, effects out. It dispatches each event and
+//! each message to its function. Where one is ignored, a comment says why.
 
 use super::Raft;
 use super::effect::{ChangeRefusal, Effect, Effects, InvalidMessage, Refusal, TransferError};

@@ -1,4 +1,5 @@
-//! The contents of a node's disk when it starts.
+//! Rebuilds the core's state from a node's disk at its start, and checks that the snapshot and the
+//! log fit together.
 
 use std::sync::Arc;
 
@@ -199,8 +200,8 @@ impl Recovery {
         }
 
         let through = entry.index();
-        // An entry can only tell that earlier ones are committed. A damaged claim must not count for later
-        // ones.
+        // An entry can only tell that earlier ones are committed. A corrupt claim must not count
+        // for later ones.
         let committed = entry.committed().min(through.previous());
         self.committed = self.committed.max(committed);
         self.log.append([entry].into());

@@ -1,4 +1,5 @@
-//! The only functions that change a node's role.
+//! The only functions that change a node's role, as in figure 3.3 of the thesis. Each checks which
+//! role it comes from, and resets the timers and the data of the former role.
 
 use super::Raft;
 use super::effect::{Effects, Leadership};

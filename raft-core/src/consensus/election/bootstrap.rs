@@ -1,16 +1,17 @@
-//! Bootstrap: the first election of a group, which needs the vote of every initial member. Some names call it a founding.
+//! Keeps a group from being bootstrapped twice, which would cause split brain. The danger is that
+//! initial members lose their disks, and start again from their initial membership. (Public and
+//! stored names call the bootstrap a *founding*.)
 //!
-//! Later elections count only votes of recorded incarnations (`incarnations`). But an initial membership has
-//! no recorded incarnation, because no member has been heard yet. The same is true for a membership that a
-//! recovery forces. Then a vote counts by the id of its node, although that node may have lost the disk with
-//! the data of an existing group. So the first election is won only with the vote of *every* voter, and one
-//! refusal ends it. A voter refuses if its log has more than the initial membership, as in every election. So
-//! as long as one disk with data of the group survives among the founders, they cannot found the group a
-//! second time.
+//! Normal elections count only the votes of recorded incarnations (`incarnations`), which excludes
+//! lost disks. But an initial membership records no incarnation, and neither does one that a
+//! recovery forces. Votes then count by node ID. So the first election needs the vote of *every*
+//! voter, and one rejection ends it. As in every election, a voter rejects the candidate if its own
+//! log has more than the initial membership. So as long as one initial member still has data of the
+//! group, the others cannot bootstrap it again.
 //!
-//! The first leader writes its first entry with the incarnation of every voter, and with a random number
-//! that distinguishes this group from any other with the same founders ([`FoundingId`]). From then on
-//! majorities decide.
+//! The first leader's first entry records the incarnation of every voter, and a random bootstrap ID
+//! ([`FoundingId`]) that distinguishes this group from any other with the same initial members.
+//! From then on a majority is enough.
 
 use std::collections::BTreeSet;
 
@@ -24,17 +25,17 @@ use crate::id::{ChainLink, FoundingId, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
 use crate::message::{Body, Message};
 
-/// A node founds no group if it has heard a member of an existing one within this number of election
-/// timeouts.
+/// A node does not bootstrap a group if it has heard from a member of an existing one within this
+/// many election timeouts.
 const GROUP_HEARD_FOR: u32 = 4;
 
 /// The term of the initial membership, which is the first entry or a backup. No leader has this term.
 const INITIAL_TERM: Term = Term::new(1);
 
 impl NodeState {
-    /// Whether this node is the only initial member, and no operator has told it to found the group. It does
-    /// not do so by itself, because its disk may have been lost, and a restart after that must not found a
-    /// second group.
+    /// Whether this node is the only initial member, and no operator has told it to bootstrap the
+    /// group. It does not do so by itself, because a restart after the loss of its disk would then
+    /// create a second group.
     pub(crate) fn waits_to_found_alone(&self) -> bool {
         let membership = self.membership();
         // The membership of a recovery is later in the log, and was requested explicitly.
@@ -43,22 +44,23 @@ impl NodeState {
         is_alone && is_initial && self.is_founding() && !self.may_found_alone
     }
 
-    /// Whether the next election founds or recovers the group: the log ends with a membership without
-    /// recorded incarnations, so it has no entry of a leader after that.
+    /// Whether the next election bootstraps or recovers the group: the log ends with a membership
+    /// without recorded incarnations, so it has no entry of a leader after that.
     pub(crate) fn is_founding(&self) -> bool {
         self.memberships.current_at() == self.log.last().id && self.membership().is_founding()
     }
 
-    /// The founding of the group that this node's data belongs to. `None` if it has no data of a founded
-    /// group.
+    /// The bootstrap ID of the group that this node's data belongs to. `None` if it has no data of
+    /// a bootstrapped group.
     pub(crate) fn founding(&self) -> Option<FoundingId> {
         self.memberships.founding()
     }
 
-    /// Whether `entries` must wait until the bootstrap among them is committed. Until then a different bootstrap
-    /// can replace it, unless one of its recorded voters stores it and so votes for no other. Any other node
-    /// would belong to a group that never existed, and ignore its real one. A recovery is final, so the entries
-    /// before it never wait.
+    /// Whether this node must ignore `entries` until the bootstrap entry among them is committed.
+    /// Until then a different bootstrap can replace that entry. A voter that the entry records may
+    /// store it, because it then votes for no other bootstrap. Any other node might end up with the
+    /// ID of a group that never existed, and ignore its real group. A recovery is final, so the
+    /// entries before it never wait.
     pub(crate) fn awaits_bootstrap(&self, entries: &[Entry], commit: LogIndex) -> bool {
         let may_fail = |entry: &Entry| match entry.payload() {
             Payload::Membership { membership, .. } if membership.founding().is_some() => {
@@ -70,19 +72,20 @@ impl NodeState {
         self.founding().is_none() && entries.iter().find_map(may_fail) == Some(true)
     }
 
-    /// Records that `from` has data of a founded group, if this node has none.
+    /// Records that `from` has data of a bootstrapped group, if this node has none.
     pub(crate) fn note_founding(&mut self, from: NodeId, theirs: Option<FoundingId>) {
         if theirs.is_some() && self.founding().is_none() {
             self.group_heard = Some((from, self.now));
         }
     }
 
-    /// A member that has data of the group, while this node has only the initial membership. Then this node
-    /// founds no group. This matters if all founders have lost their disks, and members that were added later
-    /// have the data.
+    /// A member that has data of the group, while this node has only the initial membership. This
+    /// node must not bootstrap then. This matters if all initial members have lost their disks, and
+    /// members that were added later have the data.
     ///
-    /// Such a member sends a message at least once in two election timeouts. If no more come, the message may
-    /// have been left over from a founding that failed. So it is forgotten after [`GROUP_HEARD_FOR`].
+    /// Such a member sends a message at least once in two election timeouts. If no more come, the
+    /// message may have been left over from a bootstrap that failed. So it is forgotten after
+    /// [`GROUP_HEARD_FOR`].
     pub(crate) fn founded_group(&self) -> Option<NodeId> {
         let (member, at) = self.group_heard?;
         let is_recent = self.now.since(at) < GROUP_HEARD_FOR * self.config.election_timeout;
@@ -103,8 +106,8 @@ impl NodeState {
         listens
     }
 
-    /// Whether this node refuses its vote to a candidate whose log ends with `last`: the candidate would
-    /// found a group, and this node has heard that the group exists.
+    /// Whether this node denies its vote to a candidate whose log ends with `last`, because the
+    /// candidate would bootstrap a group that this node knows to exist.
     pub(crate) fn refuses_founder(&self, last: LogId) -> bool {
         last.term <= INITIAL_TERM && self.founded_group().is_some()
     }
@@ -131,9 +134,9 @@ impl NodeState {
         foreign.is_some()
     }
 
-    /// Removes this node's initial membership if the leader's log begins with another one. This node was then
-    /// started with another initial membership than the group, and that of the group counts. Does nothing if
-    /// this node has data of a founded group.
+    /// Removes this node's initial membership if the leader's log begins with a different one. This
+    /// node was then misconfigured, and the group's membership counts. Does nothing if this node
+    /// has data of a bootstrapped group.
     pub(crate) fn discard_conflicting_bootstrap_entry(
         &mut self,
         previous: LogId,
@@ -162,10 +165,11 @@ impl NodeState {
         }
     }
 
-    /// Whether this node must learn the present term of `voter` before it can be elected, because it started on
-    /// empty stores and votes count by name. Otherwise it could take late votes for its former incarnation as
-    /// its own, and lead that term a second time. Votes do not name a question, so it asks for a read index:
-    /// every node answers that, with its term and the question's random number.
+    /// Whether this node must ask `voter` for its current term (*greet* it) before it can be
+    /// elected. That is so if it started on empty stores, and votes count by node ID. Otherwise it
+    /// could take late votes for its former incarnation as its own, and lead that term a second
+    /// time. A vote does not say which request it answers. So the greeting is a ReadIndex request:
+    /// every node answers that with its term, and with the request's random number.
     pub(crate) fn must_greet(&self, voter: NodeId) -> bool {
         let is_new = self.repair.is_some() && self.is_founding();
         is_new && voter != self.id && !self.greeted_by.contains(&voter)
@@ -238,8 +242,8 @@ impl VoteTally {
 }
 
 impl Leader {
-    /// The content of a new leader's first entry. Usually it is blank. The first leader of a group records
-    /// the incarnations of the voters and the founding.
+    /// The content of a new leader's first entry. Usually it is blank. The first leader of a group
+    /// records the incarnations of the voters and the bootstrap ID.
     pub(crate) fn first_payload(&self, state: &mut NodeState) -> Payload {
         if !state.is_founding() {
             return Payload::Blank;
@@ -251,7 +255,7 @@ impl Leader {
         let membership = state.membership();
         let known = membership.recording(incarnation_of);
         let known = known.unwrap_or_else(|| Membership::clone(membership));
-        // A recovered group continues with the data of its founding.
+        // A recovered group keeps its bootstrap ID.
         let draw = || FoundingId::new(state.timers.random_number().max(1));
         let founding = known.founding().unwrap_or_else(draw);
         // A membership that was encoded once can be encoded again.

@@ -1,8 +1,9 @@
-//! Keeps the leadership away from a member whose state differs from that of a majority, is in doubt, or is missing, and
-//! from one that waits for an upgrade.
+//! Keeps the leadership away from a member that cannot serve clients: its state has diverged, has
+//! failed a check or is missing, or its program is too old.
 //!
-//! Its log is intact, so it still votes and stores entries. It may also be the only running member with the newest
-//! entries. Then it has to win the election, and hands the leadership over as soon as a different voter has them.
+//! Its log is intact, so it still votes and stores entries. It may also be the only running member
+//! with the newest entries. It then has to win the election, and transfers the leadership as soon
+//! as a different voter has them.
 
 use crate::consensus::Raft;
 use crate::consensus::state::progress::Replication;
@@ -11,7 +12,8 @@ use crate::entry::{Findings, Suspect};
 use crate::id::{LogIndex, NodeId};
 
 impl NodeState {
-    /// The finding against a member, whatever its incarnation: a state can outlast the log beside it.
+    /// What the last verification has found against a member. It holds for any incarnation, because
+    /// a state on disk can outlive the node's log.
     #[inline]
     pub(crate) fn suspect(&self, node: NodeId) -> Option<Suspect> {
         let mut suspects = self.findings.as_ref()?.suspects.iter();
@@ -28,7 +30,7 @@ impl NodeState {
         self.suspect(node).is_some_and(|it| it.has_diverged)
     }
 
-    /// Whether this node's state must answer no client.
+    /// Whether this node must not answer clients from its state.
     #[inline]
     pub(crate) fn withholds_state(&self) -> bool {
         self.apply.is_halted() || self.has_diverged(self.id)
@@ -46,7 +48,7 @@ impl Raft {
         self.state.has_diverged(self.state.id)
     }
 
-    /// The finding against a member.
+    /// What the last verification has found against a member.
     pub(crate) fn suspect(&self, node: NodeId) -> Option<Suspect> {
         self.state.suspect(node)
     }
@@ -55,7 +57,7 @@ impl Raft {
         self.state.apply.integrity
     }
 
-    /// Begins or ends the doubt about a state that is in use.
+    /// Records that the state has failed a check but is still in use, or that this doubt has ended.
     pub(crate) fn set_in_doubt(&mut self, is_in_doubt: bool) {
         if self.state.apply.is_halted() {
             return;
@@ -68,30 +70,35 @@ impl Raft {
         });
     }
 
-    /// The state machine has halted at an entry that it cannot understand, and ends no restore.
+    /// The state machine has halted at an entry that is too new for it. It will not finish a
+    /// restore in progress.
     pub(crate) fn set_outdated(&mut self) {
         self.state.apply.restoring = None;
         self.set_integrity(Integrity::Outdated);
     }
 
-    /// The machine has commands that a recovery may have given up, so only a snapshot can make it usable (rule 231).
+    /// The machine has applied commands that a recovery may have discarded, so only a snapshot can
+    /// make it usable (rule 231).
     pub(crate) fn set_outlived(&mut self) {
         self.set_integrity(Integrity::Missing);
     }
 
-    /// The machine's database is the state before the first entry. It gets entries when it next reports progress.
+    /// Accepts the machine's existing database as the group's initial state. The machine gets
+    /// entries when it next reports progress.
     pub(crate) fn adopt_database(&mut self) {
         self.set_integrity(Integrity::Intact);
     }
 
-    /// Begins, continues or gives up the replacement of a state that differs. It gets entries again when it next reports progress.
+    /// Records the progress of replacing a diverged state. If that is abandoned, the machine gets
+    /// entries again when it next reports progress.
     pub(crate) fn set_healing(&mut self, integrity: Integrity) {
         self.set_integrity(integrity);
     }
 
     fn set_integrity(&mut self, integrity: Integrity) {
         self.state.apply.integrity = integrity;
-        // A leader learns of it by the reply to a heartbeat, and hands over with one of its own.
+        // The leader must learn of this from a heartbeat reply. If this node leads, it transfers
+        // its leadership with its next heartbeat.
         self.end_delegation();
         self.settle_hosted();
     }
@@ -121,7 +128,7 @@ impl Raft {
         Some(findings)
     }
 
-    /// As [`Self::findings`], with those against former members.
+    /// As [`Self::findings`], including those against former members.
     pub(crate) fn last_findings(&self) -> Option<&Findings> {
         self.state.findings.as_deref()
     }

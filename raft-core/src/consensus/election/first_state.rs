@@ -1,12 +1,16 @@
-//! Stores the first state of a group in memory: a leader appends its own, right after the bootstrap (rule 444).
+//! Replicates the initial state of a machine in memory. Each member computes that state itself, and
+//! the results may differ. So the leader appends a snapshot of its own, in parts, right after the
+//! bootstrap entry (rule 444).
 //!
 //! ```text
 //! | 1: initial membership | 2: bootstrap | 3 and on: parts of the first state | commands ...
 //! ```
 //!
-//! The entries share their messages and their fsync with the bootstrap, and every replay meets them before the first command. A leader
-//! appends all parts at once. So a log lacks the state only if it ends with the bootstrap, or with a part that is not the last, and then
-//! the next leader begins with its own state. A log that continues with anything else is that of a group without a stored first state.
+//! These entries share their messages and their fsync with the bootstrap entry, and every replay
+//! applies them before the first command. A leader appends all parts at once. So a log lacks the
+//! state only if it ends with the bootstrap entry, or with a part that is not the last. The next
+//! leader then appends its own state. If the log continues with anything else, the group does not
+//! store its initial state.
 
 use bytes::Bytes;
 
@@ -19,7 +23,8 @@ use crate::entry::kind::EntryKind;
 use crate::id::{ChainLink, LogIndex};
 
 impl NodeState {
-    /// These entries are appended, and this node may still have to provide the first state.
+    /// Notes an unfinished initial state among these appended entries, because this node may have
+    /// to replace it as a leader.
     #[cold]
     pub(crate) fn note_first_state_parts(&mut self, entries: &[Entry]) {
         let is_unfinished = |entry: &&Entry| matches!(EntryKind::of(entry), EntryKind::FirstState(part) if !part.is_last());

@@ -1,4 +1,5 @@
-//! Records why the last leader was lost, and reports a group without a leader.
+//! Diagnostics for operators: records why the last leader was lost, and reports a group that stays
+//! without one.
 
 use crate::consensus::Raft;
 use crate::consensus::effect::{Effect, Effects};
@@ -63,7 +64,7 @@ impl Raft {
         }
     }
 
-    /// Records the loss of the leader if a message has a greater term, which ends the present one.
+    /// Records the loss of the leader if a message has a greater term, which ends the current one.
     pub(crate) fn note_greater_term(&mut self, message: &Message) {
         if message.term <= self.state.term() {
             return;

@@ -1,8 +1,9 @@
 //! Elections: when a node campaigns, and how it counts the votes (thesis §3.4, §9.6). `vote` has the voter's side.
 //!
-//! An election lasts as long as the disks need for the votes. A node whose vote is not durable yet neither campaigns nor
-//! grants a pre-vote, so no later term begins unless a quorum can do without it. And a candidate whose timeout has passed
-//! still counts the votes of its term.
+//! Slow disks must not make elections fail again and again, so an election lasts as long as the
+//! disks need to store the votes. A node whose vote is not durable yet neither campaigns nor grants
+//! a pre-vote, so no later term begins unless a quorum can do without that node. And a candidate
+//! whose timeout has passed still counts the votes of its term.
 
 mod bootstrap;
 mod divergence;
@@ -215,7 +216,8 @@ impl Raft {
 
     /// An operator or a test has requested an election. It begins with a pre-vote, as any other.
     pub(super) fn on_campaign_requested(&mut self, out: &mut Effects) {
-        // The only initial member of a new group needs this request to found the group (`bootstrap`).
+        // The only initial member of a new group needs this request to bootstrap the group
+        // (`bootstrap`).
         self.state.may_found_alone = true;
         if !matches!(self.role, Role::Leader(_)) && self.state.may_campaign() {
             self.doubt_leader();

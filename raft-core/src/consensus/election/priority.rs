@@ -1,4 +1,5 @@
-//! Priorities: which voter should lead.
+//! Moves the leadership to the voters with the highest priority, without ever leaving the group
+//! leaderless.
 //!
 //! Priorities never prevent a node from leading (rule 66). A node of lower priority campaigns later, but it
 //! does campaign. So if only one node has the newest log, it leads, whatever its priority. A leader transfers
@@ -17,12 +18,13 @@ use crate::consensus::state::{NodeState, PriorityBackoff};
 use crate::id::{LogIndex, NodeId};
 use crate::membership::Priority;
 
-/// The largest number of election timeouts that a node leaves to voters of higher priority. With more, an
-/// election would take too long.
+/// The largest number of election timeouts for which a node lets voters of higher priority go
+/// first. With more, an election would take too long.
 const TURNS_MAX: usize = 3;
-/// The number of election timeouts that a drained host leaves to the others.
+/// The number of election timeouts for which a drained host lets the others go first.
 const DRAINED_TURNS: usize = 2;
-/// The number of election timeouts that a node whose state answers no client leaves to the others.
+/// The number of election timeouts for which a node that cannot serve clients lets the others go
+/// first.
 const DIVERGED_TURNS: u32 = 10;
 /// The number of election timeouts for which a voter of higher priority must have been ready before the
 /// leadership is transferred to it. This is also the shortest time between two attempts, so that the
@@ -43,8 +45,9 @@ impl NodeState {
         };
     }
 
-    /// Leaves the present election timeout to voters of higher priority, if there are any. Returns whether it
-    /// did. A node leaves one timeout for each different priority above its own, and then campaigns.
+    /// Skips this election timeout if there are voters of higher priority, to let them go first.
+    /// Returns whether it did. A node skips one timeout for each distinct priority above its own,
+    /// and then campaigns.
     pub(crate) fn defer_timeout(&mut self) -> bool {
         let PriorityBackoff { turns, lost } = self.backoff;
         let membership = self.membership();
@@ -95,8 +98,8 @@ impl NodeState {
         failures.is_some_and(|failures| self.now < failures.until)
     }
 
-    /// Leaves no further election timeout to others until a leader was heard, because another node campaigns
-    /// and cannot win.
+    /// Stops letting others go first until a leader is heard, because a different node is
+    /// campaigning and cannot win.
     pub(crate) fn stop_deferring(&mut self) {
         self.backoff.turns = u32::MAX;
     }

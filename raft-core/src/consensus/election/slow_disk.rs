@@ -3,12 +3,14 @@
 //! Every answer waits for the leader's own disk (rule 46), but not for that of a slow follower. So a leader whose writes
 //! are steadily committed long before it has stored them hands over to one of the followers that were faster.
 //!
-//! Three things prevent flapping. The comparison is relative, so equally slow disks change nothing. Each further handover
-//! needs twice as long a streak, in case it is the leading that makes a node slow. And a priority does not bring the
-//! leadership back while the disk stays slow.
+//! Three things prevent flapping. The comparison is relative, so equally slow disks change nothing.
+//! The disk must be slow for twice as long before each further transfer, in case the work of
+//! leading is what makes a node slow. And a priority does not bring the leadership back while the
+//! disk stays slow.
 //!
-//! A leader whose disk stalls steps down without a successor. If every quorum is that slow, no term would commit anything.
-//! A long election shows this, because a faster quorum would have won meanwhile. So its winner gives its disk more time.
+//! A leader whose disk stalls steps down without a successor. But if every quorum is that slow, no
+//! term would commit anything. A long election shows this case, because a faster quorum would have
+//! won meanwhile. So the winner of a long election allows its disk more time.
 
 use std::time::Duration;
 
@@ -22,17 +24,21 @@ use crate::id::NodeId;
 /// A leader first hands over when its disk has been slow for this many election timeouts.
 const STREAK_TIMEOUTS: u32 = 10;
 const DOUBLINGS_MAX: u32 = 8;
-/// The doubling begins again if a node has not handed over for this many of its streaks.
+/// The required streak returns to its first length if a node has not handed over for this many
+/// streaks.
 const FORGOTTEN_AFTER_STREAKS: u32 = 32;
 /// A disk has recovered when its writes are this many times as fast as at the handover.
 const RECOVERY_FACTOR: u32 = 3;
-/// A write may wait this many times as long as the election took. It may queue behind a different write, and fsyncs vary.
+/// A leader's write may wait this many times as long as its election took, because it may queue
+/// behind a different write, and fsyncs vary.
 const ELECTION_FACTOR: u32 = 4;
-/// It may wait at most this many times as long as the fastest write of the term, and as `disk_stall_timeout`.
+/// That allowance is at most this many times the fastest write of the term, and at most this many
+/// times `disk_stall_timeout`.
 const ALLOWANCE_FACTOR_MAX: u32 = 16;
 
 impl Leader {
-    /// The election of this leader took this long.
+    /// Extends the stall timeout if this leader's election, which `took` this long, has shown that
+    /// the quorum is slow.
     pub(crate) fn allow_for_election(&mut self, state: &NodeState, took: Duration) {
         let timeout = state.config.stall_timeout();
         let allowance = ELECTION_FACTOR * took;

@@ -1,9 +1,9 @@
 //! Limits how far one message can raise the term of its receiver.
 //!
-//! Each election raises the term by one, so a message with a term far ahead is damaged or forged. If nodes
-//! accepted every such term, one message could use up all terms. On the other hand, a node that was down
-//! while the others accepted such a term must be able to follow them. So one message raises the term of its
-//! receiver by at most [`TERM_JUMP_MAX`]:
+//! Each election raises the term by one, so a message with a term far ahead is corrupt or forged.
+//! If nodes accepted every such term, one message could use up all terms. On the other hand, a node
+//! that was down while the others accepted such a term must be able to follow them. So one message
+//! raises the term of its receiver by at most [`TERM_JUMP_MAX`]:
 //!
 //! | the message has a term that is | the receiver |
 //! |---|---|

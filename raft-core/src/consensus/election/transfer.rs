@@ -1,8 +1,8 @@
 //! Leadership transfer (thesis §3.10): the target catches up, then begins an election at once.
 //!
-//! A transfer must not cost the group its working leader. So the target first asks the other voters whether
-//! they would follow it. Meanwhile the leader accepts proposals as before. When a majority has agreed, the
-//! leader refuses proposals until the target has the rest of the log and leads:
+//! A transfer must not cost the group its working leader. So the target first asks the other voters
+//! whether they would follow it. Meanwhile the leader accepts proposals as before. When a majority
+//! has agreed, the leader rejects proposals until the target has the rest of the log and leads:
 //!
 //! ```text
 //!  leader                    target                     other voters

@@ -1,4 +1,5 @@
-//! The facts for the health verdict that a host reads from a core after each turn, without allocating.
+//! Collects the facts for the health verdict from a core. A host does this after each turn of a
+//! replica, so it must not allocate.
 
 use std::time::Duration;
 
@@ -31,7 +32,8 @@ impl Raft {
             ..Evidence::default()
         };
         let is_recorded = state.memberships.own_incarnation() == Some(state.incarnation);
-        // A repair lasts until the vote is committed. Before that, a different leader could take it back.
+        // A repair lasts until the membership that restores the vote is committed, because a
+        // different leader could still undo it.
         let repair = state.repair.as_deref();
         if !is_recorded || repair.is_some() {
             evidence.is_repairing = repair.and_then(Repair::in_progress).is_some();
@@ -80,7 +82,7 @@ impl Raft {
         }
     }
 
-    /// Whether a verification has found a state that differs, without taking it out of service.
+    /// Whether a verification has found states that differ, and they are still in service.
     #[inline]
     pub(crate) fn has_dispute(&self) -> bool {
         self.state.findings.as_ref().is_some_and(|findings| {

@@ -1,4 +1,5 @@
-//! The health of a group: the rules, and the facts that one core has for them. Nothing here changes the state.
+//! The health of a group: `verdict` has the rules, and `evidence` collects a core's facts for them.
+//! Nothing here changes the state.
 
 mod evidence;
 pub(crate) mod verdict;

@@ -1,4 +1,6 @@
-//! The rules of the health verdict: which members a group can rely on, and what follows from that.
+//! The rules that decide which members a group can rely on, whether it can commit, and how many
+//! more failures it tolerates. Health checks, metrics and the operator's tools must agree on that,
+//! so the rules exist only here.
 //!
 //! `raft-cluster` applies them to the reports of one group's nodes. A host applies them to each of its replicas.
 
@@ -11,8 +13,8 @@ use crate::id::NodeId;
 pub const SILENT_MILLIS: u64 = 3_000;
 /// A member that has lacked an entry for this many milliseconds cannot take the place of one that fails.
 pub const BEHIND_MILLIS: u64 = 3_000;
-/// Nor can one that lacks more entries than this.
-/// The alert `RaftMemberLags` repeats this limit for leaders that publish no verdict.
+/// A member that lacks more entries than this cannot take the place of one that fails either. The
+/// alert `RaftMemberLags` repeats this limit for leaders that publish no verdict.
 pub const LAG_MAX: u64 = 100_000;
 /// A state machine is reported if it is this many milliseconds behind.
 pub const SLOW_MACHINE_MILLIS: u64 = 3_000;
@@ -23,15 +25,16 @@ pub const SLOW_MACHINE_MILLIS: u64 = 3_000;
 pub enum Fault {
     /// The leader has not heard it for this many milliseconds.
     Silent(u64),
-    /// A recovery has continued the group without it.
+    /// The group was recovered from a lost quorum without this member.
     GivenUp,
     /// Its free disk space is below the reserve.
     DiskFull,
     /// Its disk completes no writes.
     DiskStalled,
-    /// It gets lost data from the other members.
+    /// It is fetching lost data from the other members.
     Repairing,
-    /// A different incarnation has its vote, and only an operator can change that.
+    /// The group records a different incarnation of it as the voter, and only an operator can
+    /// change that.
     OldDisk,
     /// It has acknowledged nothing since the leader last reached it.
     Probing,
@@ -65,7 +68,7 @@ pub struct MemberLag {
     pub lasts: Duration,
 }
 
-/// The known facts about one member. The default is a member against which nothing is known.
+/// The known facts about one member. The default is a healthy member.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Evidence {
@@ -77,9 +80,10 @@ pub struct Evidence {
     pub disk_is_full: bool,
     /// Its disk has completed no write for [`SILENT_MILLIS`].
     pub disk_is_stalled: bool,
-    /// It gets lost data from the other members.
+    /// It is fetching lost data from the other members.
     pub is_repairing: bool,
-    /// A different incarnation has its vote, and no repair will change that.
+    /// The group records a different incarnation of it as the voter, and no automatic repair will
+    /// change that.
     pub has_old_disk: bool,
     /// The leader does not know where their logs agree.
     pub is_probing: bool,
@@ -132,7 +136,8 @@ impl Evidence {
             }
             () if self.api_is_silent => Fault::ApiSilent,
             () if self.has_new_disk => Fault::NewDisk,
-            // These come last, so that they vouch for the log and the vote.
+            // These come last, so that reporting one of them implies that the log and the vote are
+            // intact.
             () if self.is_outdated => Fault::Outdated,
             () if self.has_diverged => Fault::Diverged,
             () if self.has_backlog => Fault::Applying,
@@ -140,8 +145,8 @@ impl Evidence {
         })
     }
 
-    /// The most important fault that keeps the member from answering clients. A full disk is none: it stops no read, and
-    /// equal disks fill up together.
+    /// The most important fault that keeps the member from answering clients. A full disk does not
+    /// count: it stops no read, and disks of equal size fill up together.
     #[inline]
     pub fn fault_in_service(&self) -> Option<Fault> {
         let with_room = Self {
@@ -163,7 +168,7 @@ impl Evidence {
         !has_no_vote && !matches!(self.fault(), Some(Fault::Silent(_) | Fault::GivenUp))
     }
 
-    /// Whether its state answers no client, however far it catches up.
+    /// Whether the member cannot answer clients from its state, even when it has caught up.
     pub fn withholds_state(&self) -> bool {
         self.lacks_state || self.is_outdated || self.has_diverged || self.is_unmigrated
     }
@@ -187,7 +192,7 @@ pub fn spare_voters<Id: Copy>(
     each.min().flatten()
 }
 
-/// Whether a quorum stores commands. It overlooks the faults that delay a commit only for a moment.
+/// Whether a quorum can commit commands. Ignores the faults that only delay a commit briefly.
 pub fn commits<Id: Copy>(
     voter_sets: impl Iterator<Item = impl Iterator<Item = Id>> + Clone,
     evidence: impl Fn(Id) -> Evidence,
@@ -199,7 +204,7 @@ pub fn commits<Id: Copy>(
         && spare_voters(voter_sets, |id| stores(evidence(id))).is_some()
 }
 
-/// Whether the leader answers clients, or can hand over to one of the `voters` that does (rule 310).
+/// Whether the leader answers clients, or can hand over to one of the `voters` that does.
 pub fn serves(leader: Evidence, mut voters: impl Iterator<Item = Evidence>) -> bool {
     // Such a leader may have no snapshot to send, and a voter whose state has failed a check takes no leadership.
     let takes_over =
@@ -226,7 +231,8 @@ impl Fault {
         "outdated",
     ];
 
-    /// Whether the member only answers no clients. It votes and stores entries as any other.
+    /// Whether the fault only keeps the member from answering clients. It still votes and stores
+    /// entries.
     pub fn spares_quorum(self) -> bool {
         matches!(self, Self::Diverged | Self::Outdated)
     }

@@ -1,4 +1,5 @@
-//! The facts about a core's log by which a host decides about its replica's data.
+//! Queries about a core's log, from which a host decides whether it may delete or replace the
+//! replica's data.
 
 use crate::consensus::{Raft, Recovery};
 use crate::id::{ChainLink, FoundingId, Incarnation, LogIndex};

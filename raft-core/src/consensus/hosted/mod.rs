@@ -1,4 +1,5 @@
-//! The inputs and queries of a core that runs in a [`Host`](crate::host::Host).
+//! Lets an idle group on a [`Host`](crate::host::Host) do without heartbeats and timers of its own.
+//! This file has the inputs and queries that the host uses for that.
 //!
 //! A host watches the other hosts once for all its groups, and tells each core its [`Contact`] with each member. It also
 //! decides when an election timeout takes effect, so that not all groups campaign at once.
@@ -28,8 +29,9 @@ use crate::time::Timestamp;
 pub enum Contact {
     /// By the group's own heartbeats, as a lone node does.
     Plain,
-    /// By the host. The member counts as heard until the host says otherwise. This holds only between a leader and its
-    /// follower, and ends with the role.
+    /// The core *delegates* this to the host, which exchanges heartbeats with the member's host.
+    /// The member counts as heard until the host says otherwise. This holds only between a leader
+    /// and its follower, and ends with the role.
     Delegated,
     /// The member cannot be reached. A leader sends it nothing.
     Down,
@@ -87,8 +89,8 @@ impl Raft {
         }
     }
 
-    /// Moves the next election timeout, if this node waits for a leader. `None` holds it until the next such call, or until
-    /// the node hears a leader or votes.
+    /// Moves the next election timeout, if this node waits for a leader. `None` suspends it until
+    /// the next such call, or until the node hears a leader or votes.
     pub fn set_election_deadline(&mut self, deadline: Option<Timestamp>) {
         match deadline.filter(|_| self.waits_for_leader()) {
             Some(deadline) => self.state.timers.set(Timer::Election, deadline),
@@ -96,7 +98,7 @@ impl Raft {
         }
     }
 
-    /// The time by which a leader now waits longer for replies, because of overload.
+    /// How much longer a leader currently waits for replies, because of overload.
     pub fn overload_allowance(&self) -> Duration {
         self.state.overload_allowance()
     }
@@ -194,7 +196,8 @@ impl Raft {
         self.state.hosting.get_or_insert_default()
     }
 
-    /// Tells the state of the host. The first call makes this the core of a host.
+    /// Tells the core whether the host's disk is stalled, and whether it is drained. The first call
+    /// makes this the core of a host.
     pub(crate) fn set_host_state(&mut self, is_disk_stalled: bool, is_draining: bool) {
         let hosting = self.hosting();
         (hosting.is_disk_stalled, hosting.is_draining) = (is_disk_stalled, is_draining);

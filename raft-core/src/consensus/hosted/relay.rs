@@ -1,8 +1,9 @@
-//! Tells a delegated follower of a commit by a heartbeat that needs no reply.
+//! Spares an idle group a round of heartbeats after each commit: the leader tells a delegated
+//! follower the new commit index by a heartbeat that needs no reply.
 //!
-//! The link between the hosts carries such a *relayed* heartbeat, and either delivers it or ends the delegation. The
-//! follower checks it like any other. If its reply would have had news, it ends the delegation instead. In both cases the
-//! leader sends an ordinary round.
+//! The link between the hosts carries such a *relayed* heartbeat, and either delivers it or ends
+//! the delegation. The follower checks it like any other. If it has anything new to report, it ends
+//! the delegation instead. In both cases the leader sends an ordinary round.
 //!
 //! A relayed heartbeat belongs to no round, so it confirms no read and renews no lease.
 
@@ -20,7 +21,8 @@ impl Raft {
         due.is_some_and(|due| due <= self.state.now)
     }
 
-    /// The heartbeat for `peer`, if that has nothing to do but tell the commit. The caller must give it to the link.
+    /// Takes the heartbeat for `peer`, if its only purpose is to tell the commit index. The caller
+    /// must give it to the link.
     pub(crate) fn take_relayed_heartbeat(&mut self, peer: NodeId) -> Option<Message> {
         let Role::Leader(leader) = &mut self.role else {
             return None;

@@ -1,9 +1,12 @@
-//! Keeps a voter that can serve from leaving for members that cannot yet (rule 378).
+//! Keeps a membership change from making the group unavailable: a working voter is not removed or
+//! demoted until the voters that remain can serve clients (rule 378).
 //!
-//! A vote needs only the log, so a new voter does not wait for its state machine. The departure of a working voter does. So
-//! the replacement of a dead member takes no longer with a large state.
+//! A new voter gets its vote as soon as it has the log, while its state machine may still be
+//! loading. Only the removal of a working voter waits for that state machine. So a large state does
+//! not delay the replacement of a dead member.
 //!
-//! A dead voter stays only if it may have the group's only state (rule 410).
+//! A dead voter is removed at once, unless it may have the only copy of the group's state (rule
+//! 410).
 
 use std::collections::BTreeSet;
 
@@ -14,8 +17,9 @@ use crate::consensus::state::role::{Leader, Role};
 use crate::id::NodeId;
 
 impl Leader {
-    /// Whether a change to these voters must wait. It does if it takes the vote of a working member while a new voter cannot
-    /// serve, while no voter of the goal can, or while those that still catch up are needed for a majority.
+    /// Whether a change to the voters `goal` must wait. It must if it removes or demotes a working
+    /// voter while a new voter cannot serve yet, while no voter of the goal can, or while a
+    /// majority needs voters that are still catching up.
     pub(super) fn holds_departure(&self, state: &NodeState, goal: &BTreeSet<NodeId>) -> bool {
         if self.abandons_state(state, goal) {
             return !self.accepts_loss;
@@ -50,7 +54,7 @@ impl Leader {
             .is_some_and(|evidence| evidence.can_serve())
     }
 
-    /// Whether `node` works, and has not told yet that it has caught up.
+    /// Whether `node` is working, but has not yet reported that its state machine has caught up.
     pub(super) fn catches_up(&self, state: &NodeState, node: NodeId) -> bool {
         self.working(state, node).is_some_and(|it| it.has_backlog)
     }

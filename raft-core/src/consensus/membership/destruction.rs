@@ -1,7 +1,8 @@
 //! The destruction of a group, which is its last membership change.
 //!
-//! The leader appends the membership in force with a goal that no member belongs to, and accepts no command after it. Once that
-//! entry is committed, every later leader has it. The core only reports this; its host deletes the replica.
+//! The leader marks it by appending the current membership with a goal that contains none of the
+//! members, and accepts no command after it. Once that entry is committed, every later leader has
+//! it. The core only reports this; its host deletes the replica.
 //!
 //! The entry is an ordinary membership, so snapshots carry it.
 

@@ -1,7 +1,8 @@
 //! Lets a node without data join a group that was recovered from the loss of its quorum.
 //!
-//! Nodes of different recovery epochs reject each other, and a new disk begins in epoch zero. Without data it has nothing of
-//! that epoch to bring along, so it takes the later epoch of a node that dials it.
+//! Nodes of different recovery epochs reject each other, and a new disk begins in epoch zero. A
+//! node without data has no old history that could conflict, so it adopts the later epoch of a node
+//! that connects to it.
 
 use crate::consensus::Raft;
 use crate::consensus::effect::Effects;

@@ -1,4 +1,5 @@
-//! Decides which incarnation of a node counts: the one that the group has recorded (rules 25 and 26).
+//! Keeps a voter that has lost its disk from counting as if it still had its data (rules 25 and
+//! 26).
 //!
 //! A node whose disk was wiped has forgotten its votes and acknowledgements. It comes back with the same id,
 //! and its messages must not be taken for those of the node that had the data. So a node gets a random number
@@ -29,9 +30,9 @@ impl NodeState {
         self.log.last().id.term < self.epoch.first_term()
     }
 
-    /// Whether a granted vote of this incarnation may be counted. It may be for a node that is no voter,
-    /// because the majority is taken only of the voters. Such a node can be the leader that has ordered this
-    /// election, whose answer is awaited (`VoteTally::awaits_leader`).
+    /// Whether a granted vote of this incarnation may be counted. It may be for a node that is not
+    /// a voter, because the majority is taken only of the voters. Such a node can be the leader
+    /// that has ordered this election, whose answer is awaited (`VoteTally::awaits_leader`).
     pub(crate) fn may_count_vote(&self, voter: NodeId, incarnation: Incarnation) -> bool {
         match self.membership().incarnation(voter) {
             Some(recorded) => recorded == incarnation,
@@ -60,7 +61,8 @@ impl NodeState {
     /// give it the vote.
     pub(crate) fn note_other_incarnation(&mut self, has_all: bool, out: &mut Effects) {
         let other = self.other_incarnation_with_vote().filter(|_| has_all);
-        // If that incarnation is known to be over, the leader gives its vote to the present one (`repair`).
+        // If that incarnation is known to have ended, the leader gives its vote to the current one
+        // (`repair`).
         let is_over = other.is_some() && self.ended_incarnation_with_vote() == other;
         if let Some(by) = other.filter(|_| other != self.superseded_by && !is_over) {
             out.push(Effect::IncarnationSuperseded { by });
@@ -143,8 +145,9 @@ impl Leader {
         }
     }
 
-    /// If the present membership no longer records an incarnation of `peer`, and `before` did, the recorded
-    /// one must prove again that it is running, by a reply to a later round. The node may have been wiped.
+    /// If the current membership no longer records an incarnation of `peer`, and `before` did, the
+    /// recorded one must prove again that it is running, by a reply to a later round. The node may
+    /// have been wiped.
     pub(crate) fn forget_incarnation(
         &mut self,
         state: &NodeState,

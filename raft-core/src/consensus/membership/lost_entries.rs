@@ -55,9 +55,9 @@ impl Follower {
 }
 
 impl NodeState {
-    /// Whether a log that ends with `last` can contain the entries on which the last leader relied. Without
-    /// lost data, the comparison of the logs ensures this. With it, no node is elected until one is back that
-    /// has the entries.
+    /// Whether a log that ends with `last` can contain the entries that the last leader counted on
+    /// this node to have. If no data is lost, the usual comparison of the logs ensures this.
+    /// Otherwise this check blocks elections until a node with those entries is back.
     pub(crate) fn covers_relied_on(&self, last: LogId) -> bool {
         last.covers(self.relied_on)
     }

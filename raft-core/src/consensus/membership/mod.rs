@@ -63,8 +63,9 @@ impl Leader {
             return Err(ChangeRefusal::NotReady);
         }
 
-        // A repair replaces a change that waits, perhaps for a long load, or for the dead nodes themselves.
-        // A new learner has an election timeout to answer, even if its link is still down.
+        // A change that removes dead members replaces one that is waiting, perhaps for a slow
+        // snapshot, or for those very members. A new learner has an election timeout to answer,
+        // even if its link is still down.
         let is_silent = |node| self.peers.get(&node).is_some_and(|it| !state.has_heard(it));
         let is_dead_voter = |node| self.is_dead(state, node) && state.membership().is_voter(node);
         let is_repair = change.only_removes(is_silent) || change.removes_any(is_dead_voter);
@@ -98,7 +99,8 @@ impl Leader {
         self.append_membership(state, step, out)
     }
 
-    /// Whether the membership may be changed now. A membership after an open jump would be void.
+    /// Whether the membership may be changed now. A membership after an open jump would be skipped
+    /// by it.
     pub(super) fn may_step(&self, state: &NodeState) -> bool {
         self.is_step_committed(state) && state.jump.is_none()
     }
@@ -185,8 +187,8 @@ impl Leader {
     /// The guard of every step: the voters of `step` that are running, each in its recorded incarnation, must
     /// form a quorum. Otherwise the group could commit nothing any more, including its next change.
     fn check_quorum(&self, state: &NodeState, step: &Membership) -> Result<(), ChangeRefusal> {
-        // If the step takes the vote of a lost disk, other disks may have been lost together with it. So only
-        // voters count that have answered a round since that disk was last heard.
+        // If the step revokes the vote of a lost disk, other disks may have been lost together with
+        // it. So count only the voters that have answered a round since that disk was last heard.
         let is_lost = |node: NodeId, progress: &Progress| {
             let recorded = state.membership().incarnation(node);
             recorded.is_some()
@@ -292,7 +294,8 @@ impl Leader {
         self.peers.retain(|_, progress| stays(progress));
     }
 
-    /// Whether every node of `joining` has told that its program knows the commands in the log (rule 308).
+    /// Whether every node of `joining` has reported that its program knows the commands in the log
+    /// (rule 308).
     fn know_commands(&self, state: &NodeState, joining: &[NodeId]) -> bool {
         let known = |node| self.peers.get(node)?.command_version;
         let mut others = joining.iter().filter(|node| **node != state.id);

@@ -1,9 +1,9 @@
 //! Tells a node that it was removed from the group while it was down or cut off.
 //!
-//! Otherwise it would campaign indefinitely. So a member that refuses its pre-vote names the committed entry
-//! whose membership no longer contains the node. The node then reports its removal once, and campaigns only
-//! rarely. The word of one member is enough, because a mistake does no harm: the node still answers every
-//! message, and counts as a member again when it hears a leader.
+//! Otherwise it would campaign indefinitely. So a member that refuses its pre-vote names the
+//! committed entry whose membership no longer contains the node. The node then reports its removal
+//! once, and campaigns only rarely. One member's reply is enough, because a mistake does no harm:
+//! the node still answers every message, and counts as a member again when it hears a leader.
 //!
 //! A node that restarts may have its removal in its log, and not know that it is committed. It is told in the same way. A
 //! learner never campaigns, so it asks by a pre-vote that no member can grant.
@@ -82,10 +82,10 @@ impl NodeState {
 }
 
 impl Raft {
-    /// A member has refused a pre-vote, because this node was removed with the entry `at`. Returns whether
-    /// this node accepts that. If its log has a later membership, the member's knowledge is old. If it hears a
-    /// leader, the refusal is late, and it must go on refusing to vote against that leader. A node that accepts the
-    /// removal stops its campaign.
+    /// A member has refused a pre-vote, because this node was removed with the entry `at`. Returns
+    /// whether this node accepts that. If its log has a later membership, the member's knowledge is
+    /// old. If it hears a leader, the refusal is late, and this node must keep rejecting that
+    /// leader's rivals. A node that accepts the removal stops its campaign.
     pub(crate) fn on_removal(&mut self, at: LogId, out: &mut Effects) -> bool {
         let is_news = at >= self.state.memberships.current_at();
         if !is_news || self.hears_a_leader_other_than(self.state.id) {

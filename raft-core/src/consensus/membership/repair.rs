@@ -4,8 +4,8 @@
 //! (`incarnations`). The repair goes like this:
 //!
 //! 1. The rebuilt stores record the former incarnation, or that they were empty ([`FormerIncarnations`]).
-//! 2. The node abstains from elections, and gets the log from the leader. With its replies to heartbeats it
-//!    reports that the former incarnation is over (`supersedes`).
+//! 2. The node abstains from elections, and gets the log from the leader. With its replies to
+//!    heartbeats it reports that the former incarnation has ended (`supersedes`).
 //! 3. The leader changes the membership: the former incarnation loses its vote.
 //! 4. When the new incarnation has caught up, the leader records it, and so gives it the vote.
 //!
@@ -41,8 +41,9 @@ impl Repair {
 }
 
 impl NodeState {
-    /// Whether this node must neither vote nor campaign, because it has lost data on which others rely. This
-    /// is so if another incarnation has its vote, or if its vote could count in a founding.
+    /// Whether this node must neither vote nor campaign, because it has lost data on which others
+    /// rely. This is so if another incarnation has its vote, or if its vote could count in a
+    /// bootstrap.
     ///
     /// Otherwise it votes when it is asked, even if its log does not give it a vote. A later membership,
     /// which the candidate has, may do so (rule 17).
@@ -50,9 +51,9 @@ impl NodeState {
         self.refuses_foundings() || self.other_incarnation_with_vote().is_some()
     }
 
-    /// Whether this node has lost data, and its log has no membership with recorded incarnations. Then its
-    /// vote could count in the founding of a group, or in the first election after a recovery, in place of
-    /// the lost data (`bootstrap`).
+    /// Whether this node has lost data, and its log has no membership with recorded incarnations.
+    /// Then its vote could count in the bootstrap of a group, or in the first election after a
+    /// recovery, in place of the lost data (`bootstrap`).
     pub(crate) fn refuses_foundings(&self) -> bool {
         let is_repairing = self
             .repair
@@ -65,7 +66,8 @@ impl NodeState {
         is_repairing && is_founding && !self.membership().admits(self.id, self.incarnation)
     }
 
-    /// The incarnation that has this node's vote, if this node's stores tell that it is over.
+    /// The incarnation that the group records as this voter, if this node's stores say that it has
+    /// ended.
     pub(crate) fn ended_incarnation_with_vote(&self) -> Option<Incarnation> {
         let former = &self.repair.as_ref()?.former;
         if former.stores_were_empty && !self.config.rejoin_with_empty_stores {
@@ -140,8 +142,8 @@ impl NodeState {
 }
 
 impl Leader {
-    /// `node` reports that its incarnation `over` is over. If that incarnation has the vote, it loses the
-    /// vote. The present one gets it when it has caught up (`Leader::record_voters`).
+    /// `node` reports that its incarnation `over` has ended. If that incarnation has the vote, it
+    /// loses the vote. The current one gets it when it has caught up (`Leader::record_voters`).
     ///
     /// This is possible in the middle of another change of membership, which may be waiting for this very
     /// vote. The report is ignored during a transfer of leadership, while the last membership is not committed,

@@ -1,5 +1,6 @@
-//! The group's time, which leaders write into the entries. It is the same on every node, never goes back, and
-//! does not depend on any wall clock: each leader counts on from the time in its log.
+//! A clock that every replica reads alike, for timeouts in the state machine: the group's time,
+//! which leaders write into the entries. It is the same on every node, never goes back, and does
+//! not depend on any wall clock: each leader counts on from the time in its log.
 
 use std::time::Duration;
 

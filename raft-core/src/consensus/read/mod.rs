@@ -305,8 +305,8 @@ impl NodeState {
                 break;
             }
             for batch in first.remove() {
-                // A lease relies on the clocks of several nodes, so it does not count for bounded reads,
-                // which rely only on the clock of this one. For a known index, no leader was asked.
+                // A lease relies on the clocks of several nodes, but bounded reads must rely only
+                // on this node's. A read at a known index has asked no leader.
                 if !matches!(batch.freshness, Freshness::Lease | Freshness::Known) {
                     let complete = self.reads.complete_as_of.max(Some(batch.requested_at));
                     self.reads.complete_as_of = complete;
@@ -451,8 +451,9 @@ impl Leader {
         }
     }
 
-    /// A read on another node waits for the entry at `index`. A heartbeat is certain to tell the reader of the commit
-    /// only if the entry is committed and stored there by now. Otherwise the reader needs a notice.
+    /// A read on another node waits for the entry at `index`. A heartbeat is certain to tell the
+    /// reader of the commit only if the entry is committed and stored there by now. Otherwise the
+    /// reader needs an extra heartbeat once it is (a *commit notice*).
     fn notice_after_heartbeat(&mut self, state: &NodeState, reader: NodeId, index: LogIndex) {
         let stored = self.peers.get(&reader).map(|progress| progress.matched);
         if stored.min(Some(state.committed)) < Some(index) {

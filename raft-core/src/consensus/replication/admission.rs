@@ -1,4 +1,5 @@
-//! Decides whether a leader accepts a command. Besides its size and the leader's backlog, two things matter.
+//! Decides whether a leader accepts a command. It rejects one that is too large, or if too many are
+//! waiting to be applied (backpressure). There are two more reasons:
 //!
 //! **Full disks** (rule 188). The leader rejects commands while no quorum has room for them. Every other entry is
 //! appended, and a follower stores every entry, so the group can still elect a leader, serve reads and add
@@ -119,7 +120,8 @@ impl Leader {
         if state.membership().is_being_destroyed() {
             return Some(Refusal::NotLeader(None));
         }
-        // Its response would be wrong, or would never come. A verification may still end the finding.
+        // This state machine would give a wrong response, or none. Entries of a verification may
+        // still pass, because they can clear the state.
         if state.withholds_state()
             && (state.apply.is_halted() || matches!(command.payload(), Payload::Command(_)))
         {
@@ -133,7 +135,7 @@ impl Leader {
         let waiting = self.unapplied_bytes + before;
         let is_full = waiting > 0 && waiting + bytes > state.unapplied_bytes_max();
 
-        // A command after a jump would be void.
+        // The jump would skip a command after it.
         (is_full || state.jump.is_some()).then_some(Refusal::Overloaded)
     }
 }

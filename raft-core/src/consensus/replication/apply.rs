@@ -23,8 +23,9 @@ impl ApplyQueue {
         }
     }
 
-    /// Notes `committed` with the present time, if the state machine has applied everything through the index
-    /// that was noted last. Must be called with every heartbeat, so that [`lag`](Self::lag) is right.
+    /// Samples how far the state machine is behind: records `committed` with the current time, once
+    /// the machine has applied the index that was recorded before. Must be called with every
+    /// heartbeat, so that [`lag`](Self::lag) is right.
     pub(crate) fn check_lag(&mut self, now: Timestamp, committed: LogIndex) {
         if self
             .behind
@@ -171,7 +172,8 @@ impl NodeState {
         let last = meta.id().index;
         self.apply.handed = last;
         self.apply.backlog.0 = Some(Box::default());
-        // An outdated machine would never end the restore, and the node may have to campaign.
+        // A machine whose program is too old would never finish the restore, and the node may have
+        // to campaign.
         self.apply.restoring = Some(last).filter(|_| !self.apply.is_outdated());
         out.push(Effect::Restore(meta));
     }

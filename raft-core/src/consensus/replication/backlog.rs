@@ -1,8 +1,10 @@
 //! Decides whether a node has caught up: its state machine has applied the log, so that it can serve (rule 377).
 //!
-//! A node has a backlog after its start, after it has received a snapshot, and when it follows with a slow state machine. Under
-//! load no member has ever applied everything, so a backlog is applied in rounds, as a new voter gets the log (thesis §4.2.1).
-//! Each round covers the entries that were committed when it began. The backlog ends with a round of at most an election timeout.
+//! A node has a backlog after its start, after it has received a snapshot, and when it follows with
+//! a slow state machine. Under load no member ever has applied everything. So catching up is
+//! measured in rounds, as it is for a new voter's log (thesis §4.2.1). Each round covers the
+//! entries that were committed when it began. The backlog ends with a round of at most an election
+//! timeout.
 //!
 //! A state machine that is no faster than the writes never has such a round. Waiting for it would not help, so its backlog no longer
 //! counts once its rounds stop getting shorter.
@@ -39,7 +41,8 @@ impl NodeState {
             self.apply.backlog.0.get_or_insert_default();
         }
 
-        // Before its first commit, a leader does not know how much of this log is committed. Entry 1 is not a command.
+        // Before its first commit, a leader does not know how much of this log is committed. Entry
+        // 1 is the initial membership, and not a command.
         let has_tail = self.log.last().id.index > commit.index.max(LogIndex::FIRST);
         self.advance_backlog(commit.term == self.term() || !has_tail);
     }
@@ -88,8 +91,8 @@ impl NodeState {
 }
 
 impl Leader {
-    /// `node` has told in its reply to `round` whether it has a backlog. Returns whether it is now known to have caught up, and
-    /// was not before.
+    /// `node` has reported in its reply to `round` whether it has a backlog. Returns whether it is
+    /// now known to have caught up, and was not before.
     pub(crate) fn note_backlog(&mut self, node: NodeId, round: Round, has_backlog: bool) -> bool {
         let progress = self.peers.get_mut(&node);
         let Some(progress) = progress.filter(|it| round >= it.round) else {

@@ -240,7 +240,8 @@ impl Follower {
                 || state.committed < through
                 || (!may_lead && state.membership().is_voter(state.id))
                 || state.ended_incarnation_with_vote().is_some();
-            // A reply could be lost, but the end of a delegation reaches the leader, which then asks (`relay`).
+            // A reply could be lost. Ending the delegation reliably reaches the leader, which then
+            // sends a normal heartbeat (`relay`).
             self.is_delegated = !has_news;
             return;
         }
@@ -302,7 +303,7 @@ impl Follower {
 
 impl NodeState {
     fn lineage(&self) -> Lineage {
-        // The void entries after a jump may have later terms than its landing.
+        // The entries that a jump skips may have later terms than its landing.
         let committed = self.until_jump(self.committed);
         let Some((membership_at, membership)) = self.memberships.committed(committed) else {
             return Lineage::default();

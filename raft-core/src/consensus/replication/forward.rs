@@ -1,4 +1,5 @@
-//! Proposals that are made on one node and appended by its leader.
+//! Forwards proposals from a follower to its leader, so that any member can accept writes. A
+//! command must be appended at most once, whatever the network does.
 //!
 //! The node sends the commands to the leader, and the leader answers at which indexes it has appended them.
 //! Neither of them repeats a message or passes it on. If a message is lost, the node does not know whether
@@ -9,7 +10,8 @@
 //! has not appended. So it keeps these numbers after it has lost its leadership, and a node that has not led
 //! the term of the message answers nothing.
 //!
-//! A message that a later one of the same node has overtaken is refused. Its callers may have given up and sent their next commands.
+//! A message is rejected if a later one from the same node has overtaken it, because its callers
+//! may have given up and sent their next commands.
 //!
 //! After each start a node numbers its messages from another random number, so an answer to a message from
 //! before does not fit a new one.
@@ -102,8 +104,9 @@ impl Raft {
         None
     }
 
-    /// If a leader is known, ends the waits for the silent leaders of earlier terms, so that the callers can try the new
-    /// one. A leader that was heard to the last, as in a transfer, is about to answer, and so to tell the outcome.
+    /// Once a new leader is known, stops waiting for answers from silent leaders of earlier terms,
+    /// so that the callers can retry. It keeps waiting for a leader that was heard until the end,
+    /// as in a transfer, because that one is about to answer.
     pub(crate) fn end_former_forwards(&mut self) {
         if self.leader().is_none() {
             return;

@@ -1,4 +1,5 @@
-//! Decides which heartbeats a leader in a host can leave out, and when it needs no timer (`hosted`).
+//! Decides which heartbeats a leader on a host can skip, and when it needs no timer at all. With
+//! thousands of groups, their heartbeats would otherwise keep the host busy (`hosted`).
 //!
 //! Nothing puts a leader to sleep or wakes it. After every step its timer runs exactly if it is not [idle](Leader::is_idle).
 
@@ -14,7 +15,7 @@ use crate::message::{Body, Round};
 const OVERDUE_WITHHELD_MAX: u32 = 2;
 
 impl Leader {
-    /// Sends the regular heartbeats that have a purpose. Those of a lone node all have.
+    /// Sends those regular heartbeats that are needed. On a lone node, all are.
     ///
     /// Otherwise each group whose work waits would add messages with every interval, and a host that has fallen behind would
     /// never catch up (rule 200).
@@ -23,7 +24,8 @@ impl Leader {
             return;
         }
 
-        // A lost disk gives up its vote only if the other voters have answered a round since (`check_quorum`).
+        // A lost disk's vote is revoked only if the other voters have answered a round since
+        // (`check_quorum`).
         let awaits_vote = |(peer, it): (&NodeId, &Progress)| {
             state.membership().is_voter(*peer)
                 && self.counted_progress(state, *peer).is_none()
@@ -163,7 +165,7 @@ impl Leader {
             && !state.has_unneeded(|| self.needed_after(state))
     }
 
-    /// Notes the peers to which the round that begins now tells that the whole log is committed.
+    /// Records that the round which begins now tells these peers that the whole log is committed.
     pub(super) fn note_informed(&mut self, state: &NodeState) {
         let last = state.log.last().id.index;
         if state.hosting.is_none() || state.committed < last {

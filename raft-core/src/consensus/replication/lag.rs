@@ -1,7 +1,10 @@
-//! The one measure of progress: for how long a member has lacked an entry (rules 417 to 419).
+//! Measures replication lag as a time: for how long a member has lacked an entry (rules 417 to
+//! 419).
 //!
-//! Heartbeats have their own lane, so contact does not show that entries arrive. Nor does a number of entries show how long they
-//! take. The health verdict, the admission of proposals and the leader's own fitness therefore rest on this time.
+//! The obvious measures mislead. Heartbeats have their own lane, so contact with a member does not
+//! show that entries arrive. And the number of missing entries does not show how long they will
+//! take. So this time decides the health verdict, the admission of proposals, and whether a leader
+//! that cannot deliver its entries steps down.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -15,10 +18,11 @@ use crate::id::{LogIndex, NodeId};
 use crate::message::ForwardId;
 use crate::time::Timestamp;
 
-/// A leader whose entries were lost has the longest log, and would win the next election. So it does not campaign for this many
-/// election timeouts. That ends, because it may be the only node that can lead.
+/// A leader whose entries were lost has the longest log, and would win the next election. So it
+/// does not campaign for this many election timeouts. It campaigns after that, because it may be
+/// the only node that can lead.
 const ABSTINENCE_TIMEOUTS: u32 = 10;
-/// It takes no leadership by a transfer for this many.
+/// Such a node also declines leadership transfers for this many election timeouts.
 const UNWILLING_TIMEOUTS: u32 = 200;
 /// Forwarded commands without an answer count as on their way for this long, because a transport may lose them silently.
 const UNANSWERED_MAX: Duration = Duration::from_secs(5);
@@ -252,7 +256,8 @@ impl Raft {
         since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
-    /// The size of those proposals, in bytes. On a leader it includes those that wait for its state machine.
+    /// The size of the proposals that wait for their commit, in bytes. On a leader it includes
+    /// those that wait for its state machine.
     pub(crate) fn bytes_under_way(&self) -> usize {
         let forwarded = self.state.uncommitted_forwards().map(|(_, bytes)| bytes);
         self.unapplied_bytes() + forwarded.sum::<usize>()

@@ -17,10 +17,11 @@ use crate::id::{ChainLink, Incarnation, LogIndex, NodeId};
 use crate::message::{Acknowledged, Body, Round};
 use crate::time::{ClusterTime, Timestamp};
 
-/// A group is at rest if nothing was written for this many election timeouts.
+/// A group is idle if nothing was written for this many election timeouts.
 const REST_AFTER_TIMEOUTS: u32 = 10;
-/// The pause between the heartbeats of a group at rest, in percent of the heartbeat interval. Two such pauses end at least
-/// one interval before an election timeout, and a leader that is later than that suspends the check of its quorum.
+/// The pause between the heartbeats of an idle group, in percent of the heartbeat interval. Two
+/// such pauses end at least one interval before an election timeout, and a leader that is later
+/// than that suspends the check of its quorum.
 const REST_PAUSE_PERCENT: u32 = 250;
 
 impl Leader {
@@ -120,7 +121,7 @@ impl Leader {
         }
         Self::end_rest(state);
 
-        // The end of a restoration has the time of the restored state.
+        // The end of a restore has the time of the restored state.
         for time in commands.iter().filter_map(Proposal::not_before) {
             self.advance_time_to(state, time);
         }
@@ -200,7 +201,8 @@ impl Leader {
                 let claim = "to store entries that were never sent";
                 return state.drop_invalid(InvalidMessage::Impossible { from, claim }, out);
             }
-            // The follower has landed first, so it lacks nothing of this log.
+            // The follower has completed the jump before this leader, so it lacks nothing of this
+            // log.
             matched = state.log.last().id.index;
         }
 
@@ -299,7 +301,7 @@ impl Leader {
         }
     }
 
-    /// Makes the next heartbeat come within the usual interval, also if the group was at rest.
+    /// Makes the next heartbeat come within the usual interval, also if the group was idle.
     pub(crate) fn end_rest(state: &mut NodeState) {
         let heartbeat = state.now + state.config.heartbeat_interval;
         state.timers.bring_forward(Timer::Heartbeat, heartbeat);

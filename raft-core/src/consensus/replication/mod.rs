@@ -23,7 +23,7 @@ use crate::entry::{Entries, Entry};
 use crate::id::{LogId, LogIndex, NodeId};
 use crate::message::Body;
 
-/// The next message that can be sent to a follower.
+/// What a leader sends to a follower next.
 enum Next {
     /// Nothing: the follower has everything, or its reply is awaited, or a snapshot is being sent.
     Nothing,

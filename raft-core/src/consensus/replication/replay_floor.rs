@@ -1,4 +1,5 @@
-//! Lets a leader send a new replica a snapshot in place of entries that the log still has (rule 249).
+//! Lets a leader send a new replica a snapshot although its log still has the entries. The replica
+//! may run a different build, which could give old commands different results (rule 249).
 //!
 //! A follower's *replay floor* is the last entry that it should not apply itself. The leader treats the entries through it as
 //! purged. That is only a preference: if the snapshot keeps failing, the follower gets the entries.
@@ -12,8 +13,8 @@ use crate::id::{Incarnation, LogIndex, NodeId};
 const SNAPSHOT_FAILURES_MAX: u32 = 8;
 
 impl Raft {
-    /// If this node leads: sets the floor for one incarnation of a member. It never rises, because the member would then
-    /// need one snapshot after the other.
+    /// If this node leads: sets the replay floor for one incarnation of a member. It never rises,
+    /// because the member would then need one snapshot after the other.
     pub(crate) fn set_replay_floor(
         &mut self,
         member: NodeId,

@@ -1,13 +1,18 @@
-//! Lets the log skip to a much later index, at the end of a restore from a backup that is far ahead (rules 213 to 215).
+//! Lets the log skip ahead to a much later index. The state in a restored backup may contain log
+//! indexes, so the group's own must continue above them (rules 213 to 215).
 //!
 //! ```text
 //! | begin | chunks | jump | blank | blank |      at least 2³² indexes      | landing | blank | commands
 //!                         `-- void: the first entries of later leaders         `-- the backup, as a snapshot
 //! ```
 //!
-//! A jump is *open* from its append until it is applied. Meanwhile a leader appends only the first entry of its term.
-//! The applier stores the backup as a snapshot at the landing, and reports that index. The node then *lands*: it replaces
-//! its log by that snapshot. Members land in any order. `docs/internals/divergences.md` shows why that is safe.
+//! The restore then ends with a *jump* entry, which names a later position, its *landing*. The jump
+//! is *open* from its append until it is applied. Meanwhile a leader appends only the first entry
+//! of its term. Such entries after the jump are *void*: they are never applied.
+//!
+//! The applier stores the backup as a snapshot at the landing, and reports that index. The node
+//! then *lands*: it replaces its log by that snapshot. Members land in any order.
+//! `docs/internals/divergences.md` shows why that is safe.
 
 use crate::consensus::Raft;
 use crate::consensus::effect::Effects;

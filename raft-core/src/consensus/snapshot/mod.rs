@@ -52,8 +52,8 @@ impl NodeState {
         self.await_snapshot();
     }
 
-    /// The time for a snapshot has come: an entry that no snapshot contains was applied long enough ago, or the host
-    /// needs the room.
+    /// The snapshot timer has fired: `snapshot_interval` has passed, or the host needs the space of
+    /// this group's log.
     pub(super) fn on_snapshot_due(&mut self, needed_after: LogIndex, out: &mut Effects) {
         if self.is_crowded() {
             self.purge_unneeded(needed_after);
@@ -99,8 +99,9 @@ impl NodeState {
 
     /// The last index of the oldest snapshot that the node can start from. It is useless without the log after it.
     ///
-    /// With sessions, the empty state counts as the snapshot before the first one. Otherwise that one would cut off every
-    /// subscriber that is behind it, although the log keeps the trailing entries (rule 380).
+    /// With sessions, the empty state counts as the snapshot before the first one. Otherwise the
+    /// first snapshot would cut off every subscriber that is behind it, although the log keeps the
+    /// trailing entries (rule 380).
     pub(super) fn fallback_end(&self) -> LogIndex {
         let empty_state = self.compaction.has_sessions.then_some(LogId::ORIGIN);
         let previous = self
@@ -252,12 +253,12 @@ impl Raft {
         &mut self.state.compaction.cost
     }
 
-    /// Tells that the state machine has sessions.
+    /// Records that the state machine has sessions.
     pub(crate) fn note_sessions(&mut self) {
         self.state.compaction.has_sessions = true;
     }
 
-    /// A snapshot that was to be sent in `term` is damaged or missing.
+    /// A snapshot that was to be sent in `term` is corrupt or missing.
     pub(super) fn on_snapshot_unreadable(&mut self, to: NodeId, term: Term, out: &mut Effects) {
         self.state.replace_unreadable_snapshot(out);
         self.if_leader_of(term, |leader, state| {

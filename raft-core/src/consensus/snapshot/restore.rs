@@ -1,8 +1,8 @@
-//! Restores a backup in a running group. The backup is in the log, in chunks. This file decides whether the
-//! log has all of it. It uses only the log, so that every member decides the same.
+//! Decides whether the log holds the whole backup of a restore, which arrives in chunks. It uses
+//! only the log, so that every member decides the same.
 //!
-//! A backup replaces the state when the end of its restoration is applied, provided that the log holds all
-//! of it:
+//! A backup replaces the state when the end of its restore is applied, provided that the log holds
+//! all of it:
 //!
 //! ```text
 //! | begin 7 | command | chunk 0.. | chunk 512.. | command | end |      all of one term
@@ -23,13 +23,14 @@ use crate::id::{LogId, LogIndex};
 use crate::restoration::{Restoration, Unfinished};
 use crate::snapshot::ContentDigest;
 
-/// Follows the entries as they are applied, beginning with the first one after a snapshot.
+/// Tracks the restore in progress. It must be given every applied entry, beginning with the first
+/// one after a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Gathering {
     pub(crate) open: Option<Unfinished>,
 }
 
-/// The effect of an entry.
+/// What an applied entry means for a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Gathered {
@@ -58,10 +59,10 @@ impl Gathering {
         self.open.is_some()
     }
 
-    /// The next entry is applied.
+    /// Takes the next applied entry.
     pub fn take(&mut self, entry: &Entry) -> Gathered {
-        // An entry of another term ends a restoration. Its leader has lost the leadership, and has already
-        // told the caller that the restoration has failed.
+        // An entry of a different term ends a restore. Its leader has lost the leadership, and has
+        // already told the caller that the restore has failed.
         self.open.take_if(|open| open.begin.term != entry.term());
 
         let EntryKind::Restore(part) = EntryKind::of(entry) else {

@@ -1,20 +1,21 @@
-//! Takes the snapshots that keep a disk from filling, or that free a full one.
+//! Takes extra snapshots to keep a disk from filling, or to free space on a full one.
 //!
-//! Only a snapshot shortens the log, and it needs space itself. So it is taken while it still fits, whatever the thresholds
-//! say. A full disk rejects the writes that make the next snapshot due, so a timer repeats one that has failed there.
+//! Only a snapshot shortens the log, and it needs space itself. So it is taken while it still fits,
+//! whatever the thresholds say. On a full disk no writes arrive that would trigger the next
+//! snapshot, so a timer retries one that has failed.
 
 use std::time::Duration;
 
 use crate::consensus::state::NodeState;
 use crate::consensus::state::timer::Timer;
 
-/// A snapshot for room must free more than this.
+/// Such a snapshot is taken only if it frees more than this many bytes.
 const GAIN_BYTES_MIN: u64 = 1 << 20;
 /// The same on a host, whose disk many short logs can fill.
 const HOSTED_GAIN_BYTES_MIN: u64 = 16 << 10;
 /// It must also free this fraction of its own size or of the reserve, whichever is less.
 const GAIN_DIVISOR: u64 = 8;
-/// The pause after a failure doubles from a second, at most this often.
+/// The backoff after a failure starts at a second, and doubles at most this often.
 const DOUBLINGS_MAX: u8 = 6;
 
 impl NodeState {
@@ -63,7 +64,8 @@ impl NodeState {
             return false;
         }
 
-        // The whole snapshot for a member or a backup is a second copy of such a state. A placeholder can replace it.
+        // If the state is on disk, a full snapshot that was taken for a member or a backup is a
+        // second copy of it. A placeholder can replace that.
         let has_second_copy = (room.is_on_disk || room.copies_nothing)
             && !room.is_newest_minimal
             && compaction.snapshot_bytes > GAIN_BYTES_MIN;

@@ -1,8 +1,10 @@
-//! Keeps the snapshot from which a subscriber can reach the trailing entries.
+//! Keeps an old enough snapshot for subscribers, so that they can read the trailing entries of the
+//! log.
 //!
-//! With sessions, a subscription begins at a snapshot, or at the start of the log. Stops and backups take snapshots at any time, so
-//! the newest two may be a few entries apart. A new snapshot therefore takes the place of one that is still among the trailing
-//! entries, and the one before stays.
+//! With sessions, a subscription needs a session table to filter out retries, so it must begin at a
+//! snapshot, or at the start of the log. Shutdowns and backups take snapshots at any time, so the
+//! newest two may be only a few entries apart. Therefore a new snapshot replaces one that is still
+//! among the trailing entries, and the snapshot before that stays.
 //!
 //! ```text
 //!  previous            | trailing entries
@@ -55,7 +57,7 @@ impl Raft {
         self.state.keeps_previous(newest).then_some(previous.index)
     }
 
-    /// Tells that a backup has replaced the state at this index.
+    /// Records that a backup has replaced the state at this index.
     pub(crate) fn note_restore(&mut self, at: LogIndex) {
         self.state.compaction.restored_at = at;
     }

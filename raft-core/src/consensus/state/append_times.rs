@@ -1,4 +1,5 @@
-//! The times at which a leader has appended its entries, as far as some member still lacks them.
+//! Remembers when a leader has appended the entries that some member still lacks, so that lag can
+//! be measured as a time. It keeps only a few samples, called marks.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -6,7 +7,8 @@ use std::time::Duration;
 use crate::id::LogIndex;
 use crate::time::Timestamp;
 
-/// It may report a later time than the true one, and never an earlier one. So no lag is overstated.
+/// The append times of a leader's entries. It may report a later time than the true one, but never
+/// an earlier one, so no lag is overstated.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AppendTimes {
     /// The time of the first append after the last mark.

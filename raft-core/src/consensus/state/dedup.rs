@@ -1,4 +1,5 @@
-//! Recognises repeated numbers, in any order. Knows nothing of Raft.
+//! Detects a repeated message by its number, even if messages arrive out of order. Knows nothing of
+//! Raft.
 
 use std::collections::BTreeMap;
 

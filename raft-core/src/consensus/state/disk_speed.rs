@@ -13,7 +13,8 @@ const SLOW_FACTOR: u32 = 4;
 /// A smaller difference is not worth a change of the leader.
 const SLOW_DIFFERENCE_MIN: Duration = Duration::from_millis(10);
 
-/// A measurement by which the model check does not tell states apart.
+/// A value that is left out of the state's hash. Safety does not depend on it, so the model check
+/// need not tell states apart by it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Unhashed<T>(pub(crate) T);
 
@@ -61,7 +62,7 @@ pub(crate) struct SlowHandover {
     pub(crate) count: u32,
     /// The duration of a write at that time.
     pub(crate) took: Duration,
-    /// Judges the writes since.
+    /// Scores the writes since that handover.
     pub(crate) score: SlowScore,
     /// The last time at which those were steadily slow.
     pub(crate) slow_at: Timestamp,

@@ -1,7 +1,8 @@
-//! The state of a node in every role: the box "State" in figure 2 of the Raft paper, and later additions.
+//! The state of a node in every role: the box "State" in figure 2 of the Raft paper, and this
+//! implementation's additions.
 //!
-//! This file has only data, and does not depend on the roles. The documentation of each part names the file
-//! with its functions in backquotes.
+//! This file has only data, and does not depend on the roles. Where a comment ends with a name in
+//! parentheses, such as (`jump`), that module has the functions for the field.
 
 pub(super) mod append_times;
 mod dedup;
@@ -72,8 +73,8 @@ pub(crate) struct NodeState {
 
     /// The index through which everything is committed, as far as this node knows.
     pub(crate) committed: LogIndex,
-    /// The last entry on which the last leader relied, whether this log has it or not: its commit, or an entry
-    /// that this node has acknowledged and lost (`lost_entries`).
+    /// The last entry that the last leader counted on, even if this log lacks it: its commit index,
+    /// or an entry that this node has acknowledged and then lost (`lost_entries`).
     pub(crate) relied_on: LogId,
     pub(crate) apply: ApplyQueue,
     pub(crate) compaction: Compaction,
@@ -91,7 +92,7 @@ pub(crate) struct NodeState {
     pub(crate) former_promise: Timestamp,
     /// The transfer of leadership that this node has begun, until it ends.
     pub(crate) transfer: Option<Transfer>,
-    /// The number of election timeouts that this node has left to nodes of higher priority.
+    /// How long this node has let nodes of higher priority campaign first.
     pub(crate) backoff: PriorityBackoff,
     /// The nodes that did not take over after a transfer of leadership, or that fell silent as leaders.
     pub(crate) failures: BTreeMap<NodeId, Failures>,
@@ -106,11 +107,12 @@ pub(crate) struct NodeState {
     /// Whether this node has let one election timeout pass since its start to hear members of an existing
     /// group.
     pub(crate) has_listened: bool,
-    /// The number of this node's question for the terms of the other initial members (`bootstrap`).
+    /// The ID of the request by which this node asks the other initial members for their terms
+    /// (`bootstrap`).
     pub(crate) greeting: ReadId,
-    /// The members that have answered that question.
+    /// The members that have answered that request.
     pub(crate) greeted_by: Vec<NodeId>,
-    /// Whether an operator has told this node to found a group of one.
+    /// Whether an operator has told this node to bootstrap a group of one.
     pub(crate) may_found_alone: bool,
     /// Set while this node may have to provide the group's first state (`first_state`).
     pub(crate) first_state: Option<Box<OwnFirstState>>,
@@ -118,7 +120,7 @@ pub(crate) struct NodeState {
     pub(crate) removed: Option<LogId>,
     /// The incarnation of this node that has the vote in place of the present one, as it was last reported.
     pub(crate) superseded_by: Option<Incarnation>,
-    /// The repair of damaged or empty stores. `None` when the group counts this incarnation.
+    /// The repair of corrupt or empty stores. `None` when the group counts this incarnation.
     pub(crate) repair: Option<Box<Repair>>,
 
     /// `None` for a lone node.
@@ -140,7 +142,7 @@ pub(crate) struct NodeState {
     pub(crate) halted: bool,
 }
 
-/// The state that this node's machine has made itself (`first_state`).
+/// The initial state that this node's own machine has computed (`first_state`).
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct OwnFirstState {
     pub(crate) snapshot: Bytes,
@@ -192,7 +194,8 @@ pub(crate) struct Backlog {
     pub(crate) rounds: u32,
 }
 
-/// This node's own knowledge of its state, apart from the findings of a verification (`divergence`).
+/// What this node itself knows about the soundness of its state, apart from the findings of a
+/// verification (`divergence`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum Integrity {
     #[default]
@@ -203,8 +206,9 @@ pub(crate) enum Integrity {
     Missing,
     /// The program cannot understand an entry. Its state machine gets no further work until the process ends.
     Outdated,
-    /// The state machine has a database, and no state of this group yet. It gets no entries until it has restored a snapshot, or its
-    /// database was adopted. That is no fault: it counts as a backlog.
+    /// The state machine has a database, and no state of this group yet. It gets no entries until
+    /// it has restored a snapshot, or its database was adopted. That is not a fault: it counts as a
+    /// backlog.
     New,
     /// The state differs from that of other members, and gets no entries while it is replaced. That counts as a backlog too.
     Healing {
@@ -272,7 +276,8 @@ pub(crate) struct SentForward {
     pub(crate) since: Timestamp,
     /// The time at which this node stops waiting for the answer.
     pub(crate) until: Timestamp,
-    /// The same if a later term has a leader: the time from which the receiver counts as silent.
+    /// The deadline instead of `until` once a later term has a leader: from then on the receiver
+    /// counts as silent.
     pub(crate) silent_at: Timestamp,
 }
 
@@ -355,9 +360,10 @@ pub(crate) struct LostLeader {
 /// How far a node has deferred to others since a leader was last heard (`priority`).
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct PriorityBackoff {
-    /// The number of election timeouts since the last leader that this node has left to others.
+    /// The number of election timeouts that this node has skipped since the last leader, to let
+    /// others go first.
     pub(crate) turns: u32,
-    /// The last leader. This node does not defer to it, because it is lost when an election timeout passes.
+    /// The last leader. This node does not wait for it, because it has just fallen silent.
     pub(crate) lost: Option<NodeId>,
 }
 
@@ -393,7 +399,7 @@ pub(crate) enum TransferStage {
     Ordered,
 }
 
-/// The repair of a node whose stores were damaged or empty (`repair`).
+/// The repair of a node whose stores were corrupt or empty (`repair`).
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Repair {
     /// The incarnations whose data was lost.
@@ -419,7 +425,7 @@ pub(crate) struct Hosting {
     pub(crate) is_draining: bool,
     /// Whether the host shuts down, so that a leadership would only cost the group a further election.
     pub(crate) is_stopping: bool,
-    /// The time by which a leader waits longer for replies, because messages queue up between the hosts.
+    /// How much longer a leader waits for replies, because messages queue up between the hosts.
     pub(crate) allowance: Duration,
     /// This group's share of the host's limit for proposals that are not applied, in bytes.
     pub(crate) unapplied_bytes_max: Option<usize>,
@@ -463,7 +469,7 @@ impl NodeState {
         (self.hosting.as_ref()).is_some_and(|hosting| hosting.down.contains(&node))
     }
 
-    /// Whether the host needs the room that this group's log takes.
+    /// Whether the host's log is full, so that this group must purge its part.
     pub(crate) fn is_crowded(&self) -> bool {
         let purged = self.log.base().id.index;
         (self.hosting.as_ref()).is_some_and(|hosting| purged < hosting.purge_wanted)

@@ -58,7 +58,7 @@ pub(crate) struct Progress {
     /// The time at which the follower was last asked how many of the entries in flight have arrived. `None`
     /// if more entries have arrived since.
     pub(crate) asked_at: Option<Timestamp>,
-    /// The losses of entries since then (`lag`).
+    /// The losses of entries since entries last arrived (`lag`).
     pub(crate) losses: Unhashed<Losses>,
     /// Whether entries for the follower are being read from disk.
     pub(crate) fetching: bool,
@@ -135,7 +135,7 @@ impl Progress {
         }
     }
 
-    /// Whether the follower has told that it has no backlog.
+    /// Whether the follower has reported that it has no backlog.
     pub(crate) fn has_caught_up(&self) -> bool {
         self.has_backlog.0 == Some(false)
     }
@@ -168,8 +168,8 @@ impl Progress {
         }
     }
 
-    /// A message of the follower has come that is no reply to a heartbeat. It proves that the incarnation is
-    /// running, unless only a reply to a later round can prove that.
+    /// A message of the follower has come that is not a reply to a heartbeat. It proves that the
+    /// incarnation is running, unless only a reply to a later round can prove that.
     pub(crate) fn note_message(&mut self) {
         self.is_alive |= self.incarnation_round == Round::default();
     }

@@ -1,4 +1,5 @@
-//! Keeps the work for snapshots proportional to the bytes logged (thesis §5.1.2).
+//! Keeps the work for snapshots proportional to the bytes logged, so that a large state is not
+//! rewritten for every few entries (thesis §5.1.2).
 //!
 //! The cost of the next snapshot is the size of the last one that this node has written to purge its log. A stored or a
 //! received snapshot, or a backup, tells nothing about that, because the state machine may purge with placeholders.
