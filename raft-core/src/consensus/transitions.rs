@@ -1,5 +1,5 @@
-//! The only functions that change a node's role, as in figure 3.3 of the thesis. Each checks which
-//! role it comes from, and resets the timers and the data of the former role.
+//! The only functions that change a node's role: the transitions between follower, candidate and
+//! leader (thesis §3.3).
 
 use super::Raft;
 use super::effect::{Effects, Leadership};

@@ -1,12 +1,14 @@
-//! The record that a host stores for each group: the origin of its replica, or a tombstone.
+//! The catalog tells a starting host which replicas it has. The store keeps one record for each
+//! group, with either the [`Origin`] of its replica (what it was created from), or a [`Tombstone`]
+//! (why it was deleted).
 //!
 //! ```text
 //!  0         1           1+n      5+n
 //!  | version | value (n) | crc32c |
 //! ```
 //!
-//! The value is a [`Record`], encoded by [`crate::codec`]. The checksum is little-endian, and covers the group's id and
-//! everything before it.
+//! The record's value is a [`Record`], encoded by [`crate::codec`]. The checksum is little-endian,
+//! and covers the group's id and everything before it.
 //!
 //! Version 2 adds the flags of an [`Origin`], and the last two kinds of [`Cause`]. A record without these has version 1.
 
@@ -53,7 +55,7 @@ pub(super) struct Record {
 pub(super) enum Entry {
     /// The host has a replica, with this encoded [`Origin`].
     Replica(Bytes),
-    /// The replica is being deleted. A start repeats that.
+    /// The replica is being deleted. After a crash, the next start repeats the deletion.
     Deleting {
         label: String,
         tombstone: Tombstone,
@@ -61,7 +63,8 @@ pub(super) enum Entry {
     Deleted(Tombstone),
 }
 
-/// The record that a rebuilt store gives a group whose own record is lost. No encoded record is this short.
+/// The marker that a rebuilt store puts in place of a group's lost record. No encoded record is
+/// this short.
 pub const LOST_RECORD: &[u8] = b"lost";
 
 const FIRST_VERSION: u8 = 1;
@@ -149,7 +152,8 @@ fn replica(cluster: ClusterId, group: GroupId, node: NodeId) -> Box<Identity> {
 
 impl Origin {
     fn is_extended(&self) -> bool {
-        // A build of the first version would give the directory to the user's state machines.
+        // A build that knows only version 1 would open the cluster directory with the user's state
+        // machines.
         self.flags() != 0 || self.label == INTERNAL_LABEL
     }
 
@@ -160,7 +164,7 @@ impl Origin {
 }
 
 impl Entry {
-    /// Whether the first version cannot hold the entry.
+    /// Whether the entry needs version 2 of the record.
     fn is_extended(&self) -> bool {
         match self {
             Self::Replica(origin) => Origin::decode(origin).is_some_and(|it| it.is_extended()),

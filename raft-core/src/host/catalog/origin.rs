@@ -1,4 +1,5 @@
-//! The part of a group's record that outlasts the loss of its replica's data.
+//! What a host must know to create a replica: the group's label, and a membership that contains
+//! this node. It is stored in the catalog, so it survives the loss of the replica's data.
 
 use std::sync::Arc;
 
@@ -10,8 +11,9 @@ use crate::host::machines::is_valid_label;
 use crate::id::{FoundingId, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::membership::Membership;
 
-/// The facts with which a replica is created. They travel in the notice that creates it, and an initial member stores them
-/// again with the bootstrap id. If a flag is set, one byte of flags follows the encoded value.
+/// What a replica is created from. The leader sends it in the notice `Create`. An initial member
+/// stores it again when it learns the bootstrap ID. If a flag is set, one byte of flags follows the
+/// encoded value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::host) struct Origin {
     pub(in crate::host) label: String,
@@ -23,7 +25,7 @@ pub(in crate::host) struct Origin {
     /// Whether a caller has created the group with this node as its only voter, and it is not bootstrapped yet.
     #[serde(skip)]
     pub(in crate::host) may_bootstrap_alone: bool,
-    /// Whether an operator has brought this replica back, or the one that has invited it.
+    /// Whether an operator has undeleted this replica, or the replica that has invited it.
     #[serde(skip)]
     pub(in crate::host) is_revived: bool,
 }
@@ -82,7 +84,8 @@ impl Origin {
         is_valid_label(&self.label)
     }
 
-    /// Whether the label is the group's. A lone node stores none.
+    /// Whether `label` is known to be the group's. A replica that was taken over from a lone node
+    /// has none.
     pub(in crate::host) fn knows_label(&self) -> bool {
         self.membership.is_some() || !self.label.is_empty()
     }
@@ -98,13 +101,15 @@ impl Origin {
         (is_first && is_initial && is_allowed).then_some(membership)
     }
 
-    /// Whether both can be of the same creation. The members change after the bootstrap, and addresses at any time.
+    /// Whether both origins can come from the same call to create the group. Members are compared
+    /// only before the bootstrap, and addresses never, because both may change.
     pub(in crate::host) fn agrees_with(&self, other: &Self) -> bool {
         let members = self.initial_members().zip(other.initial_members());
         self.label == other.label && members.is_none_or(|(own, theirs)| own == theirs)
     }
 
-    /// Whether this creation wins against one that it does not agree with. Any order serves, if all hosts use the same.
+    /// Whether this creation wins against a conflicting one. Any order would do, as long as all
+    /// hosts use the same.
     pub(in crate::host) fn precedes(&self, other: &Self) -> bool {
         self.founding().is_some()
             || (&self.label, self.initial_members()) < (&other.label, other.initial_members())

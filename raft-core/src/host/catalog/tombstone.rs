@@ -1,4 +1,5 @@
-//! The record of a deleted replica, with the evidence for its deletion.
+//! Keeps a deleted replica from coming back. A member with outdated knowledge may still invite this
+//! host to the group, so the catalog keeps a [`Tombstone`], with the evidence for the deletion.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +7,8 @@ use super::origin::Origin;
 use crate::id::{FoundingId, Incarnation, LogId, NodeId, RecoveryEpoch};
 use crate::membership::Membership;
 
-/// Keeps a deleted replica from being created by a member whose knowledge is older.
+/// The record of a deleted replica. Only an invitation with newer knowledge can create the replica
+/// again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Tombstone {
     /// `None` if the group had not been bootstrapped.
@@ -21,7 +23,8 @@ pub(crate) enum Cause {
     Removed(LogId),
     /// This replica alone was deleted, as if its disk had been lost.
     Discarded,
-    /// The group was destroyed, and only the host that has the tombstone vouches for that.
+    /// The group was destroyed, and the only evidence is the claim of the host that has this
+    /// tombstone.
     Destroyed,
     /// The group has committed its destruction.
     DestroyedInLog {
@@ -54,11 +57,12 @@ impl Tombstone {
         matches!(self.cause, Cause::DestroyedInLog { voters, .. } if voters == checksum_of_voters(membership))
     }
 
-    /// Whether this destruction, which the host `holder` knows of, applies to a replica whose latest membership is that of the
-    /// entry `at`.
+    /// Whether this destruction, which the host `holder` reports, applies to a replica whose latest
+    /// membership is that of the entry `at`.
     ///
-    /// A deleted replica never gets a vote. So a host that has one has been a member since before the destruction, and one that
-    /// was removed and is being added again has none.
+    /// It applies only if that membership counts the reporting host as a voter. A deleted replica
+    /// never gets a vote. So a host with a vote has been a member since before the destruction,
+    /// whereas one that was removed and is being added again has none.
     pub(in crate::host) fn reaches(
         &self,
         holder: NodeId,
@@ -98,14 +102,16 @@ impl Tombstone {
         !origin.is_revived && membership.is_some_and(|it| self.reaches(holder, origin.since, it))
     }
 
-    /// Whether a member that sends this origin knows more than the deleted replica on the host `holder` did.
+    /// Whether an invitation with this origin may create the replica again, because its sender
+    /// knows more than the deleted replica on the host `holder` did.
     pub(in crate::host) fn admits(&self, holder: NodeId, origin: &Origin) -> bool {
         let is_different_group = origin.founding().is_some() && origin.founding() != self.founding;
         let is_later_than = |entry| (origin.epoch, origin.since) > (self.epoch, entry);
         match self.cause {
             Cause::Removed(as_of) => is_different_group || is_later_than(as_of),
             Cause::Discarded => true,
-            // A replica that was destroyed before its bootstrap could not tell the group.
+            // A replica that was destroyed before its bootstrap could not tell which group it
+            // belonged to.
             _ if is_different_group => self.founding.is_none(),
             Cause::DestroyedInLog { at, .. } => is_later_than(at),
             // Only a replica that a recovery had abandoned was destroyed.

@@ -1,4 +1,5 @@
-//! The starts, repairs and destructions that a host has not finished. This file decides nothing.
+//! The data of a host's unfinished lifecycle work: starts to retry, corrupt replicas to repair, and
+//! groups to destroy. `lifecycle/` makes the decisions.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
@@ -15,15 +16,15 @@ pub(super) struct Agenda {
     pub(super) tasks: BTreeSet<(Timestamp, Task)>,
     /// The number of stored replicas whose first start has not ended.
     pub(super) first_starts: usize,
-    /// The time at which the host makes its links without them.
+    /// The time at which the host stops waiting for them, and opens its links.
     pub(super) opens_at: Timestamp,
     /// The groups that a caller wants destroyed, while the host tries that through their logs.
     pub(super) destroying: BTreeSet<GroupId>,
     /// As [`HostStore::may_repair`](crate::store::HostStore::may_repair).
     pub(super) may_repair: bool,
-    /// No repair of a state may move this directory.
+    /// The directory of the host's store. The repair of a state must never move it aside.
     pub(super) store_directory: Option<PathBuf>,
-    /// The groups whose replica corruption has stopped since the host started.
+    /// The groups whose replica has stopped because of corruption since the host started.
     pub(super) corrupt: BTreeMap<GroupId, Corrupt>,
     /// The last group for which the host has failed to create a replica, with the reason, until it has created that.
     pub(super) declined: Option<(GroupId, String)>,

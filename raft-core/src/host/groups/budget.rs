@@ -1,6 +1,7 @@
-//! Keeps the sums over all replicas, and shares the host's memory, bandwidth and disk among them.
+//! Keeps one busy group from using up the host's memory, bandwidth or disk. It tracks the totals
+//! over all replicas, and gives each replica a share of the host's limits.
 //!
-//! Each sum is corrected when a replica has had input, so reading it visits none.
+//! A total is updated whenever a replica has had input, so reading it never visits the replicas.
 
 use std::time::Duration;
 
@@ -148,7 +149,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Performs a read from the log or a snapshot for `peer`, or holds it back until fewer are under way.
+    /// Starts a log read or a snapshot transfer that lets `peer` catch up, or holds it back until
+    /// fewer are running.
     pub(super) fn throttle(
         &mut self,
         hosted: &mut Hosted<D::Workers>,
@@ -174,7 +176,8 @@ impl<D: Driver> Groups<D> {
         peer: NodeId,
         mut output: Output,
     ) {
-        // A delivery may have waited for room, or for a whole snapshot. The newest one may then be of a later term.
+        // A snapshot transfer may have waited for its turn, or for a full snapshot to be taken. The
+        // newest snapshot may then be of a later term.
         if let Some(delivery) = output.delivery_mut()
             && !hosted.replica.raft().leadership().leads_in(delivery.term)
         {

@@ -1,4 +1,6 @@
-//! Gives the scheduled comparisons their turns, so that all together take at most a hundredth of the time.
+//! Paces the scheduled verifications, which compare the members' states. Each reads a whole state,
+//! and a host may lead thousands of groups. So they run one at a time, and together take at most 1
+//! % of the time.
 
 use std::time::Duration;
 
@@ -9,7 +11,8 @@ use crate::time::Timestamp;
 
 /// The pause after a comparison is this many times its cost.
 const PAUSE_FACTOR: u32 = 100;
-/// A replica that stops tells no cost, so the next one begins after this time. A longer comparison is charged when it ends.
+/// A replica that stops reports no cost, so the next comparison begins after this time. A longer
+/// comparison is charged when it ends.
 const TURN_MAX: Duration = Duration::from_secs(60);
 
 impl<D: Driver> Groups<D> {

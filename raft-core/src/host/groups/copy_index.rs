@@ -1,4 +1,5 @@
-//! The copies that a host has set aside, and the work on them that is under way. This file decides nothing.
+//! The host's index of the copies that it keeps of deleted replicas, and of the work in progress on
+//! them. `lifecycle/copies.rs` and `lifecycle/erasure.rs` make the decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -51,7 +52,7 @@ pub(super) struct Erasure {
     pub(super) is_irreversible: bool,
     /// The copy to keep when the tombstone is durable.
     pub(super) pending: Option<Name>,
-    /// The error of the return whose remains are being erased.
+    /// Set if bringing a copy back has failed, while the half-filled stores are being erased.
     pub(super) failed_return: Option<GroupError>,
 }
 

@@ -1,10 +1,14 @@
-//! Lets a follower delegate its election timer to the link with its leader's host, so that an idle group sends nothing.
+//! Lets an idle group send nothing. The two hosts exchange heartbeats anyway, so a follower
+//! *delegates* its election timer to their link: it counts its leader as alive until the link says
+//! otherwise.
 //!
-//! A follower that gets a heartbeat of its leader says `FollowsAs`, and stops its timer. The leader's host accepts that, or
-//! answers `Ends`. Either host says `Ends` as soon as its replica no longer has that role in that term. The follower's host
-//! also says it when the leader's host has: so the follower's last notice always tells its state.
+//! A follower that gets a heartbeat from its leader sends the notice `FollowsAs`, and stops its
+//! timer. The leader's host accepts that, or answers `Ends`. Either host sends `Ends` as soon as
+//! its replica no longer has that role in that term. The follower's host also sends it in reply to
+//! the leader's, so the follower's last notice always tells its current state.
 //!
-//! A delegation thus outlasts its leader only until a notice arrives, or the generation of the link ends (rule 196).
+//! So after its leader is gone, a delegation lasts only until a notice arrives, or until the link
+//! goes down (rule 196).
 
 use std::collections::VecDeque;
 
@@ -97,7 +101,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// At the end of a turn: ends the bonds that the core no longer has.
+    /// At the end of a turn: ends the delegations that the core has given up.
     pub(super) fn review_ties(&mut self, hosted: &mut Hosted<D::Workers>) {
         self.update_peers(hosted);
         let has_absent = hosted
@@ -121,7 +125,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Makes the members the peers, if these have changed.
+    /// Updates the replica's peers if its membership has changed.
     pub(super) fn update_peers(&mut self, hosted: &mut Hosted<D::Workers>) {
         if !std::mem::take(&mut hosted.has_new_members) {
             return;
@@ -186,7 +190,8 @@ impl<D: Driver> Groups<D> {
         neighbor.snapshots.under_way -= usize::from(peer_state.sends_snapshot);
     }
 
-    /// Begins again with the peer in the present state of the link. The other host does the same, so it needs no notice.
+    /// Resets the delegation with `peer` to match the link's current state. The other host does the
+    /// same, so it needs no notice.
     fn renew_peer_state(&mut self, hosted: &mut Hosted<D::Workers>, peer: NodeId) {
         if let Some(peer_state) = hosted.peer_state(peer) {
             peer_state.delegation = Delegation::None;
@@ -229,7 +234,8 @@ impl<D: Driver> Groups<D> {
     /// Brings a replica up to date with the host.
     pub(super) fn tell_host_changes(&mut self, hosted: &mut Hosted<D::Workers>) {
         let seen = std::mem::replace(&mut hosted.host_change, self.host_change);
-        // The directory admits the hosts and records the moves that free a disk. Its small writes use the reserve.
+        // The cluster directory must keep working on a full disk, because it admits the hosts and
+        // records the moves that free space. Its small writes use the reserve.
         if hosted.disk_is_full != self.disk.is_full && !hosted.is_internal {
             let (is_full, free) = (self.disk.is_full, self.disk.free);
             hosted.disk_is_full = is_full;
@@ -279,14 +285,15 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Tells the host changes to a slice of the replicas. A leader may then send heartbeats and entries, so it needs a permit, or
-    /// the other host could not keep up. Followers never wait for that, because the change may be that their leader is lost.
+    /// Passes the host changes to the next slice of replicas. A leader may then send heartbeats and
+    /// entries, so it needs a permit, or it could flood the other host. Followers never wait for a
+    /// permit, because the change may be that their leader is lost.
     pub(super) fn continue_sweep(&mut self) {
         if self.sweep_deadline().is_none() {
             return;
         }
 
-        // New slots are on the way to those that are left.
+        // The sweep must also pass the slots that were added since it began.
         let slots = self.slots.capacity();
         self.sweep.left += slots - std::mem::replace(&mut self.sweep.slots, slots);
 

@@ -1,16 +1,19 @@
-//! Decides whether a replica is deleted, and what becomes of its data.
+//! Decides whether a replica is deleted, and whether its data is erased or *set aside*, which keeps
+//! a copy for some days. It is a pure function of the replica's facts and the evidence.
 //!
-//! A host never erases the last copy of a committed entry, or a quorum, unless a current member has destroyed the group.
+//! The evidence may be outdated, or come from a forked history. So a host never erases what may be
+//! the last copy of a committed entry, or part of a quorum, unless a current member has destroyed
+//! the group.
 //!
 //! | evidence | data |
 //! |---|---|
 //! | The replica's own log has its removal, or a member that has its whole log reports it. | erased |
 //! | A member reports a removal that the replica's log does not contradict. | set aside |
-//! | The leader offers a snapshot in which the group has gone on without the replica. | set aside |
+//! | The leader offers a snapshot in which the group has continued without the replica. | set aside |
 //! | The voters of the replica's latest membership have committed the destruction. | erased |
 //! | One member of that membership has destroyed the group, or reports that later voters have. | set aside |
 //! | The replica is corrupt, and the leader has just heard a quorum without it. | set aside if possible |
-//! | An operator discards the replica. | set aside, unless the operator gives it up |
+//! | An operator discards the replica. | set aside, unless the operator asks to erase it |
 
 use std::sync::Arc;
 
@@ -66,14 +69,14 @@ pub(super) enum Evidence {
         founding: Option<FoundingId>,
         epoch: RecoveryEpoch,
     },
-    /// A different creation of the same id takes precedence.
+    /// The same group ID was created twice, and the other creation wins.
     RivalCreation {
         is_bootstrapped: bool,
     },
-    /// A caller destroys the group, and its log cannot be used.
+    /// A caller wants the group destroyed, and the group cannot commit that.
     DestroyRequest,
     DiscardRequest,
-    /// A caller gives the data of this replica up.
+    /// A caller wants this replica deleted without a copy.
     EraseRequest,
 }
 
@@ -94,7 +97,7 @@ pub(super) struct Deletion {
     pub(super) disposal: Disposal,
 }
 
-/// The fate of a deleted replica's data.
+/// What happens to a deleted replica's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Disposal {
     /// The group has every entry elsewhere, or was destroyed through its log.
@@ -177,7 +180,8 @@ fn after_removal(
     })
 }
 
-/// Whether no leader can overrule the committed destruction `at`. A later leader does so if an operator has brought it back.
+/// Whether the committed destruction `at` is final. A later leader overrules it if an operator has
+/// brought that leader's replica back.
 fn is_final(replica: &ReplicaFacts, at: LogId, current_term: Term) -> bool {
     let is_of_current_term = at.term == current_term;
     match replica.leader {
@@ -190,8 +194,9 @@ fn is_final(replica: &ReplicaFacts, at: LogId, current_term: Term) -> bool {
     }
 }
 
-/// The tombstone that this host keeps and passes on. It names the host that vouches for the destruction. Otherwise a lagging
-/// voter would lend its own vote to the word of a former member.
+/// The tombstone that this host keeps and passes on. It names the host that has first claimed the
+/// destruction. Otherwise a lagging voter would repeat a former member's claim, and give it the
+/// weight of its own vote.
 fn attributed(replica: &ReplicaFacts, holder: NodeId, tombstone: Tombstone) -> Tombstone {
     if tombstone.cause != Cause::Destroyed {
         return tombstone;
@@ -252,12 +257,12 @@ fn for_repair(
     }
 }
 
-/// A replica gives way only if it has no sign of a bootstrap (rule 203).
+/// A replica yields to a rival creation only if it has no sign of a bootstrap (rule 203).
 fn for_rival(replica: &ReplicaFacts, is_bootstrapped: bool) -> Option<Disposal> {
     match replica.contents {
         _ if replica.founding.is_some() => None,
         Contents::Nothing => Some(Disposal::Erase),
-        // Corruption has taken its log, and the state machine may have outlasted that.
+        // Its log was lost to corruption, but the state machine may still have data.
         Contents::Log(own) if own.last == ChainLink::ORIGIN => {
             is_bootstrapped.then_some(Disposal::SetAside)
         }
@@ -265,7 +270,8 @@ fn for_rival(replica: &ReplicaFacts, is_bootstrapped: bool) -> Option<Disposal> 
     }
 }
 
-/// The cause by which this host alone destroys the group. `None` if no member would accept it.
+/// The cause with which this host destroys the group without a quorum. `None` if no member would
+/// accept it.
 fn own_word(replica: &ReplicaFacts) -> Option<Cause> {
     let incarnation = match replica.contents {
         Contents::Unread => return replica.founding.map(|_| Cause::Destroyed),

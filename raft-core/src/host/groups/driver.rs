@@ -1,4 +1,5 @@
-//! The contract between the groups of a host and the code that does their I/O.
+//! [`Driver`], which separates a host's decisions from its I/O, so that the simulator can run the
+//! same decisions as the event loop.
 
 use std::fmt;
 use std::sync::Arc;
@@ -54,7 +55,8 @@ pub trait Driver {
     /// The state machine has reported its progress.
     fn applied(&mut self, _workers: &mut Self::Workers) {}
 
-    /// Whether a replica with these snapshots has a place for the copy that precedes a healing.
+    /// Whether a replica with this snapshot store can save a copy of a diverged state before that
+    /// is replaced.
     fn has_place_for_copies(&self, _: &dyn SnapshotStore) -> bool {
         true
     }

@@ -1,4 +1,5 @@
-//! Decides which host should lead a group, and transfers leaderships for a rebalance, a drain, a shutdown and a slow disk.
+//! Decides which host should lead a group, and transfers the leadership for a rebalance, a drain, a
+//! shutdown or a slow disk.
 //!
 //! Each group ranks its voters by priority, and then by a hash of group and node. So all hosts agree on the ranks, and the
 //! leaders spread evenly without a coordinator.
@@ -27,7 +28,8 @@ impl<D: Driver> Groups<D> {
         self.sums.handovers = 0;
     }
 
-    /// Begins to transfer every leadership, and takes none. With `false`, takes them again, unless the host shuts down.
+    /// Begins to transfer every leadership away, and accepts none. With `false`, accepts them
+    /// again, unless the host is shutting down.
     pub fn set_draining(&mut self, is_draining: bool) {
         self.is_draining = is_draining || self.leaves_at.is_some();
         self.announce();

@@ -1,4 +1,5 @@
-//! Applies the rules of the health verdict to each replica that has had input, so that reading the sums visits none.
+//! Keeps a host's health up to date without visiting its idle groups: it judges a replica whenever
+//! that has had input, and `verdicts` keeps the totals.
 //!
 //! An idle group sends nothing, so the facts about whole hosts travel in the host heartbeats. A sweep tells the replicas of a change.
 
@@ -39,7 +40,8 @@ impl<D: Driver> Groups<D> {
         own.disk_is_full = self.disk.is_full;
         own.disk_is_stalled = self.verdicts.disk_is_stalled;
         own.must_catch_up = !judged.has_the_log;
-        // A replica that catches up passes through the memberships of its former incarnations.
+        // A replica that is catching up passes through old memberships, which record its former
+        // incarnations.
         own.has_old_disk &= judged.has_the_log;
         let needs_repair = own.is_repairing || own.lacks_vote;
 
@@ -179,7 +181,7 @@ impl<D: Driver> Groups<D> {
         judged.note(Finding::Electing, may_succeed && !is_lost);
     }
 
-    /// `peer` has said that it runs no replica of the group.
+    /// `peer` has reported that it runs no replica of the group.
     pub(super) fn note_absent(&mut self, peer: NodeId, group: GroupId) {
         let Some(key) = self.slots.key_of(group) else {
             return;
@@ -193,7 +195,7 @@ impl<D: Driver> Groups<D> {
         });
     }
 
-    /// `peer` has said that it runs a replica of the group.
+    /// `peer` has reported that it runs a replica of the group.
     pub(super) fn note_present(&mut self, peer: NodeId, group: GroupId) {
         let absent = self.verdicts.absent.get_mut(&group);
         if absent.is_some_and(|absent| absent.remove(&peer).is_some())
@@ -203,7 +205,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Records the condition in a host's heartbeat. `None` if it tells none, or if its link has ended.
+    /// Records the condition in a host's heartbeat. `None` if the heartbeat has none, or if its
+    /// link has ended.
     pub(super) fn note_condition(&mut self, peer: NodeId, condition: Option<HostCondition>) {
         let peers = &mut self.verdicts.peers;
         let former = match condition {

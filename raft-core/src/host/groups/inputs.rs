@@ -1,4 +1,5 @@
-//! Passes the input from the transport, the workers and the callers to the replica or the link that it concerns.
+//! Routes a host's input (messages from the transport, reports from the workers, and callers'
+//! requests) to the replica or the link that it concerns.
 
 use super::driver::Driver;
 use super::slots::{Hosted, Stage};

@@ -1,6 +1,7 @@
-//! Tells the layer above the host, which keeps a cluster's directory, about the replicas and the links.
+//! What a host reports to `raft-cluster`, the layer that keeps the cluster directory on top of it:
+//! the state of its replicas and its links.
 //!
-//! The layer hears which groups have changed, so it visits none while they are idle.
+//! The layer is told which groups have changed, so it never has to visit idle ones.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -31,7 +32,7 @@ pub struct Survey {
     pub changed: BTreeSet<GroupId>,
 }
 
-/// A host's knowledge of one group.
+/// What a host has of one group.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Holding {
@@ -50,7 +51,7 @@ pub enum Holding {
     },
 }
 
-/// A replica that a host has deleted, of a group that goes on.
+/// A replica that a host has deleted, of a group that still exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FormerReplica {
@@ -66,7 +67,7 @@ pub struct FormerReplica {
 pub struct ReplicaView {
     /// The group.
     pub info: GroupInfo,
-    /// Whether the label is known. Corruption may have taken it.
+    /// Whether the label is known. It may have been lost to corruption.
     pub knows_label: bool,
     /// The state of the replica.
     pub state: GroupState,

@@ -1,4 +1,6 @@
-//! Keeps a link with each host that shares a group with this one, and sends their heartbeats.
+//! Manages this host's links: one with each host that shares a group with it. One heartbeat on a
+//! link replaces those of all the groups that the two share. `host/link` has the protocol of a
+//! single link.
 
 use std::time::Duration;
 
@@ -57,7 +59,8 @@ impl<D: Driver> Groups<D> {
         self.link_state(peer) == LinkState::Lone
     }
 
-    /// Whether the link takes a notice that the peer's next message would cause again.
+    /// Whether the link has room for an optional notice: one that the peer's next message would
+    /// trigger again.
     pub(super) fn has_room_for_notices(&self, peer: NodeId) -> bool {
         let neighbor = self.neighbors.get(&peer);
         neighbor.is_some_and(|it| it.link.backlog() < self.settings.notices_max)
@@ -258,7 +261,7 @@ impl<D: Driver> Groups<D> {
         stated.is_some_and(|known| known == address)
     }
 
-    /// Announces a link that has come up, or has ended.
+    /// Tells the replicas if a link has come up or gone down.
     fn review_link(&mut self, peer: NodeId) {
         let Some(neighbor) = self.neighbors.get_mut(&peer) else {
             return;

@@ -1,4 +1,6 @@
-//! All replicas of a host, without threads, timers or I/O. Its driver is the event loop or the simulator. A turn is:
+//! All replicas of a host, and every decision about them. This code has no threads, timers or I/O:
+//! a [`Driver`] provides those, and is either the event loop or the simulator. The driver works in
+//! *turns*, each of which handles all waiting input:
 //!
 //! ```text
 //! set_time
@@ -9,8 +11,19 @@
 //! until there is a stop_reason, come back by the deadline
 //! ```
 //!
-//! No turn visits all replicas. A change that concerns many, such as the end of a link, is a *host change*. A *sweep* tells it to
-//! them in slices, and a replica that gets input earlier is told first.
+//! A host may have 100,000 groups, so no turn visits all replicas. A change that concerns many,
+//! such as a link that goes down, is a *host change*. A *sweep* passes it to them a slice at a
+//! time, and a replica that gets input earlier is told first.
+//!
+//! The files use these further terms:
+//!
+//! - A *neighbor* is a host that shares a group with this one. The two have a *link*, which carries
+//!   heartbeats and *notices*: small reliable messages about single groups.
+//! - A follower *delegates* when it stops its election timer, and relies on the link.
+//! - A replica's *origin* is what it was created from, and a *tombstone* says why it was deleted.
+//!   The host's *catalog* stores one of the two for each group.
+//! - A deleted replica is *set aside* if the host keeps a copy of it.
+//! - The *internal* group stores the cluster directory, and is hidden from users.
 //!
 //! | file | decides |
 //! |---|---|
@@ -18,7 +31,7 @@
 //! | `inputs` | the replica that an input belongs to |
 //! | `links` | when hosts send heartbeats, and which links exist |
 //! | `delegation` | when a follower delegates its election timer to the link |
-//! | `relay` | which commits the link tells |
+//! | `relay` | which commit indexes travel in the link's heartbeats |
 //! | `lifecycle/` | how a replica is created, started, stopped, repaired and deleted |
 //! | `deletion` | whether a replica is deleted, and what becomes of its data |
 //! | `pacing` | when an election, a creation or a retry has its turn |

@@ -1,4 +1,5 @@
-//! A different host that shares groups with this one: the link with it, and the sums over those groups.
+//! What a host keeps about a *neighbor*, a different host that shares groups with it: the link, the
+//! addresses to try, and the totals over those groups.
 
 use std::collections::VecDeque;
 
@@ -13,9 +14,9 @@ use crate::node::requests::request::ReplicaKey;
 use crate::time::Timestamp;
 
 pub(super) struct Neighbor {
-    /// The address at which it is dialed. Empty until a membership tells one.
+    /// The address at which it is dialed. Empty until a membership has one.
     pub(super) peer: Peer,
-    /// The other addresses that memberships have told, which are tried in turn while the link is down.
+    /// Its other addresses in memberships, which are tried in turn while the link is down.
     spare_addresses: VecDeque<String>,
     /// The time at which the link last worked, or the address was changed.
     tried_since: Timestamp,
@@ -26,7 +27,7 @@ pub(super) struct Neighbor {
     pub(super) last_heard: Option<Timestamp>,
     /// Whether a lone node has answered under its id since the link was last up.
     pub(super) has_lone_nodes: bool,
-    /// The state that the replicas are told, with the generation of a link that is up.
+    /// The link state that the replicas are told, with the link's generation if it is up.
     pub(super) told: (LinkState, Option<u64>),
     /// The host change in which that state changed, and the time.
     pub(super) changed: (u64, Timestamp),
@@ -50,7 +51,7 @@ pub(super) struct Neighbor {
     pub(super) snapshots: Throttle,
 }
 
-/// One kind of work by which the neighbor's replicas catch up.
+/// Limits one kind of catch-up work for the neighbor's replicas: log reads, or snapshot transfers.
 #[derive(Default)]
 pub(super) struct Throttle {
     pub(super) under_way: usize,
@@ -120,7 +121,7 @@ impl Neighbor {
         false
     }
 
-    /// It says itself where it is. Returns whether the address has changed.
+    /// The neighbor has advertised this address itself. Returns whether the address has changed.
     pub(super) fn move_to(&mut self, address: &str) -> bool {
         let is_new = self.peer.address != address;
         if is_new {

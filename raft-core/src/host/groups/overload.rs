@@ -1,8 +1,9 @@
 //! Keeps hosts that are short of CPU time from multiplying their own work (rule 200).
 //!
-//! Every timeout takes a late answer for a lost one: a leader repeats its heartbeat and steps down, a follower campaigns, and
-//! a link ends with all its delegations. Each of these adds to the queues that have made the answer late. So while the
-//! heartbeats of a link are delayed, the host waits longer and begins less.
+//! Every timeout mistakes a late answer for a lost one: a leader repeats its heartbeat and steps
+//! down, a follower campaigns, and a link ends with all its delegations. Each of these adds to the
+//! queues that have made the answer late. So while the heartbeats of a link are delayed, the host
+//! waits longer and begins less.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use crate::host::status::LinkState;
 
 /// No timeout grows by more than this many election timeouts.
 const ALLOWANCE_TIMEOUTS_MAX: u32 = 10;
-/// A link waits this many election timeouts longer while the turns are full, because its heartbeat may be in the inbox.
+/// A link waits this many election timeouts longer while this host has a backlog of input, because
+/// the link's heartbeat may be in the inbox.
 const BACKLOG_TIMEOUTS: u32 = 4;
 /// The delay is measured a round trip late, and may have grown by this factor since.
 const DELAY_GROWTH: u32 = 4;

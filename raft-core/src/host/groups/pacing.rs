@@ -1,8 +1,11 @@
-//! Decides when elections, creations and retries have their turn, so that a storm of them harms nobody.
+//! Prevents election storms. When a host dies, thousands of groups time out at once, and their
+//! elections would overload the others. So elections, creations, transfers and retries queue up for
+//! a limited number of permits.
 //!
-//! A replica's election timeout does not take effect by itself. The host holds it, and queues the replica. Only a bounded
-//! number campaign at once, and those that keep failing share a slow rate. A replica that has failed and reaches no member
-//! is in no queue, so it costs nothing until a link changes.
+//! A replica's election timeout does not take effect by itself. The host suspends it, and queues
+//! the replica. Only a bounded number campaign at once, and those that keep failing share a slow
+//! rate. A replica that has failed and reaches no member is in no queue, so it costs nothing until
+//! a link changes.
 
 use std::time::Duration;
 
@@ -20,11 +23,11 @@ use crate::time::Timestamp;
 const FAILURES_MAX: u8 = 3;
 /// A member that has not created its replica is invited again after this many election timeouts.
 const INVITE_TIMEOUTS: u32 = 10;
-/// Slow work that was not done for this long may be done at once.
+/// Rate-limited work may catch up on this much unused time in one burst.
 const SLOW_BURST: Duration = Duration::from_millis(10);
 
 impl<D: Driver> Groups<D> {
-    /// Holds an election timeout that is due.
+    /// Suspends an election timeout that is due, until the replica has its turn.
     pub(super) fn hold_election(&mut self, hosted: &mut Hosted<D::Workers>) {
         let due = hosted.replica.raft().election_deadline();
         let Some(due) = due.filter(|due| *due <= self.now) else {
@@ -62,8 +65,9 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// The link with the leader's host has ended at `lost_at`. The first voter by rank campaigns a heartbeat interval later,
-    /// when the other hosts have noticed it too. The others wait as usual, so votes rarely split.
+    /// The link with the leader's host went down at `lost_at`. The group's preferred voter
+    /// campaigns a heartbeat interval later, when the other hosts have noticed it too. The others
+    /// wait as usual, so votes rarely split.
     pub(super) fn campaign_first(&mut self, hosted: &mut Hosted<D::Workers>, lost_at: Timestamp) {
         if self.is_first(hosted) && !self.is_draining {
             let soon = self
@@ -259,7 +263,8 @@ impl<D: Driver> Groups<D> {
             Queue::Handovers => self.hand_over(hosted),
             Queue::Urgent | Queue::Elections | Queue::Creations => self.time_out(hosted),
         };
-        // Retries usually fail, and would keep the permits from other work. But their rate may be more than a slow host bears.
+        // Retries usually fail, and would keep permits from other work. So they need one only under
+        // overload, when even their rate may be too much.
         let is_counted = queue != Queue::Retries || self.pacing.campaigns.is_throttled();
         // An election that cannot reach a quorum sends next to nothing.
         if has_worked && is_counted && hosted.replica.raft().reaches_quorum() {

@@ -1,7 +1,9 @@
-//! A bounded number of permits, each of which expires. So work that hangs delays other work only for a while.
+//! An adaptive limit on concurrent work, such as elections. Each piece of work holds a permit.
+//! Permits expire, so work that hangs delays other work only for a while.
 //!
-//! Their number follows the speed of the hosts. With a fixed one, a slow host would begin further work for each permit that
-//! expires, and so become slower still, and a fast one would wait for its disk and the network in vain.
+//! The number of permits follows the speed of the hosts. With a fixed number, a slow host would
+//! begin further work for each permit that expires, and so become slower still, and a fast one
+//! would wait for its disk and the network in vain.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,12 +11,13 @@ use std::time::Duration;
 use crate::node::requests::request::ReplicaKey;
 use crate::time::Timestamp;
 
-/// The holder keeps the time at which its permit expires.
+/// A pool of permits. Each holder stores the time at which its permit expires.
 #[derive(Debug)]
 pub(super) struct Permits {
     held: BTreeSet<(Timestamp, usize)>,
     lifetime: Duration,
-    /// The number of permits now. Each that comes back promptly adds one, and each other takes one away.
+    /// The current number of permits. One that is returned promptly raises it by one, and any other
+    /// lowers it by one.
     count: usize,
     /// Slow work does not take the count below this, because a slow disk or network needs many permits. Overload lowers it.
     min: usize,
@@ -25,7 +28,7 @@ pub(super) struct Permits {
 const COUNT_MIN: usize = 128;
 /// The same under overload.
 const OVERLOADED_COUNT_MIN: usize = 4;
-/// A permit comes back promptly within this part of its lifetime.
+/// A permit counts as returned promptly within its lifetime divided by this.
 const PROMPT_PART: u32 = 4;
 
 impl Permits {

@@ -1,4 +1,5 @@
-//! Describes the host and its groups, for callers and in the log.
+//! Read-only views of a host for callers: its status, and pages of its groups. It also logs a
+//! summary each second, in place of a line for each group's events.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Tells the commits of many groups in one host heartbeat, in place of a round of heartbeats for each.
+//! After a write, an idle group's followers still need the new commit index. This sends the commit
+//! indexes of many groups in one host heartbeat, instead of a round of heartbeats for each.
 
 use super::driver::Driver;
 use super::slots::Hosted;
@@ -9,7 +10,8 @@ use crate::message::{Body, Message, Round};
 use crate::transport::Inbound;
 
 impl<D: Driver> Groups<D> {
-    /// Before a leader's regular heartbeats: gives those to the links that would only tell the commit.
+    /// Before a leader's regular heartbeats: passes those that would only carry the commit index to
+    /// the links.
     pub(super) fn relay_commit(&mut self, hosted: &mut Hosted<D::Workers>) {
         for peer in hosted.peer_states.iter().map(|it| it.peer) {
             let Some(neighbor) = self.neighbors.get_mut(&peer) else {

@@ -1,4 +1,6 @@
-//! The replicas of a host, each in a numbered slot, and the host's data about each. This file decides nothing.
+//! The table of a host's replicas. Each group has a numbered [`Slot`], with its stage in the
+//! lifecycle and, while it runs, the replica itself ([`Hosted`]). This file has only data, and
+//! decides nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -63,9 +65,9 @@ pub(super) struct Slot<W> {
     pub(super) awaits_sweep: bool,
     /// Set if the replica is to be deleted when it has stopped, and while it is.
     pub(super) tombstone: Option<Box<Tombstone>>,
-    /// The fate of its data, while it has a tombstone.
+    /// What happens to its data, while it has a tombstone.
     pub(super) disposal: Disposal,
-    /// The creation's place among the campaigns.
+    /// The permit for the creation, from the pool for campaigns.
     pub(super) permit: Option<Timestamp>,
 }
 
@@ -76,7 +78,8 @@ pub(super) enum Stage<W> {
     Starting(Option<Box<dyn StateMachine>>),
     /// `None` while the replica handles an input.
     Running(Option<Box<Hosted<W>>>),
-    /// The replica has stopped, and so many of the log and the driver still use its parts.
+    /// The replica has stopped. The number says how many of its two users, the log and the driver,
+    /// still hold its parts.
     Closing(Box<StopReason>, u8),
     /// With the reason, and whether it has run.
     Stopped(Box<(String, Option<StopReason>)>),
@@ -115,9 +118,9 @@ pub(super) struct Hosted<W> {
     /// The last host change that the replica has been told.
     pub(super) host_change: u64,
     pub(super) disk_is_full: bool,
-    /// Its place among the deadlines.
+    /// Its entry in the host's set of deadlines.
     pub(super) due: Option<Timestamp>,
-    /// Whether it is in the lists of these names.
+    /// Whether it is in the host's lists `unsettled` and `touched`.
     pub(super) is_unsettled: bool,
     pub(super) is_touched: bool,
     /// Whether it has had its first timeout, and whether it has announced its stop.
@@ -127,7 +130,8 @@ pub(super) struct Hosted<W> {
     pub(super) counted: Counted,
 }
 
-/// The comparison of a replica's identity with that of the replica on a different host.
+/// A check that a different host's replica belongs to the same group as this one
+/// (`lifecycle/identity.rs`).
 pub(super) struct Meeting {
     pub(super) peer: NodeId,
     pub(super) outcome: Match,
@@ -151,7 +155,8 @@ impl Match {
     }
 }
 
-/// A read that shows whether the group has a quorum without one start of a member's replica.
+/// A linearizable read that shows whether the group has a quorum without a member's corrupt replica
+/// (`lifecycle/repair.rs`).
 pub(super) struct QuorumCheck {
     pub(super) peer: NodeId,
     pub(super) serial: u32,
@@ -171,11 +176,12 @@ pub(super) struct PeerState {
     pub(super) sends_snapshot: bool,
 }
 
-/// The agreement of two replicas in the present generation of their hosts' link.
+/// Whether one of two replicas has delegated its election timer to their hosts' link. It holds for
+/// the link's current generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Delegation {
     None,
-    /// The other host runs no replica, and was invited to.
+    /// The other host runs no replica, and was invited to create one.
     Absent,
     /// This replica has said that it follows the other one.
     Follows(Term),
@@ -190,7 +196,7 @@ pub(super) struct Pace {
     pub(super) failures: u8,
     /// A bit for each queue that the replica is in.
     pub(super) queued: u8,
-    /// Its places among the campaigns, and among the rounds of a sweep.
+    /// Its permits: for a campaign, and for a round of heartbeats in a sweep.
     pub(super) permit: Option<Timestamp>,
     pub(super) round_permit: Option<Timestamp>,
     /// The time at which absent members are invited again.

@@ -1,7 +1,8 @@
 //! Keeps the logs within `log_bytes_max`, and frees a full disk. Neither waits for a client's write, which a full disk rejects.
 //!
-//! The log thread checks the store after every few MiB. The event loop asks for a check when those have ended, and repeats
-//! it while the disk is full or the logs are too large. Otherwise it has no deadline. A lone node checks only a full disk.
+//! The log thread checks the store's size after every few MiB of writes. When the writes have
+//! ended, the event loop asks for one more check, and repeats it while the disk is full or the logs
+//! are too large. Otherwise it sets no timer. A lone node checks only while its disk is full.
 
 use std::time::Duration;
 

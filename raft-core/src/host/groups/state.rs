@@ -1,4 +1,5 @@
-//! The state of all groups of a host. The other files of this folder have its functions.
+//! [`Groups`], the state of all groups of a host. This file has only the data. The other files of
+//! this folder have the functions, one file for each concern.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -51,7 +52,8 @@ pub struct Groups<D: Driver> {
     /// The number of stored replicas that the start still waits for. Until it is zero the host has no links.
     pub(super) opening: usize,
 
-    /// The replicas that have had input since they last settled, and in this turn.
+    /// The replicas that have had input since they last [settled](Self::settle), and those that
+    /// have had input in this turn.
     pub(super) unsettled: VecDeque<ReplicaKey>,
     pub(super) touched: Vec<ReplicaKey>,
     /// The replicas that return to both lists after the inputs of this turn.
@@ -124,7 +126,7 @@ pub struct Settings {
     pub notices_max: usize,
     /// The largest number of slots that one turn visits for a sweep, and for deadlines.
     pub slice: usize,
-    /// The number of replicas with input from which on [`Groups::finish_some`] finishes them.
+    /// [`Groups::finish_some`] acts once this many replicas have had input.
     pub finished_together: usize,
     /// Set if the host keeps track of builds.
     pub(crate) ledger: Option<Arc<BuildLedger>>,
@@ -193,7 +195,7 @@ pub(super) struct Disk {
     pub(super) is_stalled: bool,
     /// The time of the last commit or fsync, or since which a write waits.
     pub(super) progressed: Timestamp,
-    /// The time of the last fsync that the store has told of.
+    /// The time of the last fsync that the store has reported.
     pub(super) fsynced: Timestamp,
     /// The number of jobs that wait for the disk on behalf of replicas that start or are deleted.
     pub(super) awaited_jobs: usize,
@@ -227,7 +229,7 @@ pub(super) struct Sums {
     pub(super) handovers: usize,
 }
 
-/// Bytes that the replicas share.
+/// A byte limit that all replicas share, with its current use.
 #[derive(Debug, Default)]
 pub(super) struct Shared {
     pub(super) bytes: usize,
@@ -319,7 +321,8 @@ impl<D: Driver> Groups<D> {
         self.settings.identity.node
     }
 
-    /// Something has changed that concerns many replicas. Returns the number of this host change.
+    /// Starts a sweep, because something has changed that concerns many replicas. Returns the
+    /// number of this host change.
     pub(super) fn announce(&mut self) -> u64 {
         self.host_change += 1;
         (self.sweep.left, self.sweep.slots) = (self.slots.capacity(), self.slots.capacity());
@@ -346,7 +349,8 @@ impl Shared {
         self.users = self.users - usize::from(former > 0) + usize::from(bytes > 0);
     }
 
-    /// The bytes that a replica may have which has `own` now: all that are free, and at least an equal share.
+    /// How many bytes a replica that uses `own` now may use: all that are free, and at least an
+    /// equal share.
     pub(super) fn share(&self, own: usize, bytes_max: usize) -> usize {
         let equal = bytes_max / (self.users + usize::from(own == 0));
         equal.max(bytes_max.saturating_sub(self.bytes - own))

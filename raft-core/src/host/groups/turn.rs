@@ -1,4 +1,6 @@
-//! The parts of a turn, and the one way in which a replica gets input.
+//! One turn of the event loop: give each replica its input, let it settle, and collect the results.
+//! All input reaches a replica through [`Groups::visit`], which also keeps a panic from stopping
+//! the other groups.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -72,7 +74,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Lets each replica that has had input do everything that needs no thread. So its proposals of a turn become one write.
+    /// Lets each replica that has had input do everything that needs no thread. All its proposals
+    /// of a turn become one write.
     pub fn settle(&mut self) {
         while let Some(key) = self.postponed.pop() {
             self.unsettled.push_front(key);
@@ -94,12 +97,13 @@ impl<D: Driver> Groups<D> {
             end(groups, hosted);
         });
         if settled.is_none() {
-            // After a panic the replica resigns.
+            // After a panic the replica stops.
             self.enter(key, end);
         }
     }
 
-    /// Draws the conclusions from the turn, and sends the notices.
+    /// Ends the turn: updates each touched replica's totals, health and timers, and sends the
+    /// notices.
     pub fn end_turn(&mut self) {
         self.drain_touched(Self::end_turn_of);
 
@@ -208,7 +212,7 @@ impl<D: Driver> Groups<D> {
         let mut hosted = self.slots.take(key)?;
         hosted.replica.begin_input(self.now, &mut self.queues);
         hosted.replica.raft_mut().note_fsync(self.disk.fsynced);
-        // After a panic the replica makes no further step.
+        // After a panic the replica takes no further step.
         let done = catch_unwind(AssertUnwindSafe(|| {
             let result = work(self, &mut hosted);
             self.advance(&mut hosted);

@@ -1,4 +1,5 @@
-//! Measures how long the heartbeats of a link wait in queues, on their way there and back.
+//! Detects overload between two hosts, by measuring how long their heartbeats wait in queues, there
+//! and back.
 //!
 //! Each heartbeat has its sender's time. The other host echoes the last such time, advanced by how long it has kept it. So the
 //! clocks need not agree, and the measure includes the sockets, the inboxes and the turns of both hosts.
@@ -20,7 +21,8 @@ pub(crate) struct DelayMeter {
 }
 
 impl DelayMeter {
-    /// The last round trip, without the part that the network always takes. Zero if the other host's build tells no times.
+    /// The last round trip, without the part that the network always takes. Zero if the other
+    /// host's build sends no times.
     pub(crate) fn delay(&self, timeout: Duration) -> Duration {
         // A host that starts during an overload has seen no round trip without queues.
         let network = self.shortest.unwrap_or(0).min(millis(timeout / 2));

@@ -1,9 +1,11 @@
-//! One end of the link between two hosts: it detects failures for all their groups, and delivers notices. It has no I/O,
-//! and stores nothing.
+//! One end of the link between two hosts. It is the failure detector for all groups that they
+//! share, and it delivers their *notices*: small messages about single groups, reliably and in
+//! order. It has no I/O, and stores nothing.
 //!
-//! A heartbeat *counts* if its round is new and it names the receiver's boot id, because it then shows that both directions
-//! work. The link is *up* from the first one that counts until its *generation* ends. A host ends the generation, and begins
-//! a greater one, in these cases:
+//! Each end has a random *boot ID*. A heartbeat *counts* if its round is new and it names the
+//! receiver's boot ID, because it then shows that both directions work. A *generation* is like one
+//! connection: the link is *up* from the first heartbeat that counts until the generation ends. A
+//! host ends the generation, and begins a greater one, in these cases:
 //!
 //! - It has heard the other host in this generation, and no heartbeat has counted for an election timeout.
 //! - A boot id does not match, so one of the hosts has forgotten the link.

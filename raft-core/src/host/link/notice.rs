@@ -1,4 +1,5 @@
-//! The messages between two hosts. Their encoding by [`crate::codec`] is part of protocol 4.
+//! The messages between two hosts: the heartbeat of their link, and the notices about single groups
+//! that it carries. Their encoding by [`crate::codec`] is part of protocol 4.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -73,7 +74,7 @@ pub(crate) enum Notice {
     Destroyed(Option<FoundingId>, RecoveryEpoch),
     /// The sender follows the receiver in this term, and has stopped its election timer. `label` is the checksum of its label.
     FollowsAs { term: Term, label: u32 },
-    /// Asks for `Identity`, and tells the sender's own unless its record is lost.
+    /// Asks for `Identity`, and carries the sender's own unless its record is lost.
     Identify(Option<Introduction>),
     /// The group, as the sender's replica knows it.
     Identity(Introduction),
@@ -90,13 +91,15 @@ pub(crate) enum Notice {
         /// The last entry in the question, if the sender's log has it.
         holds: Option<ChainLink>,
     },
-    /// Asks the leader to destroy the group, with the tombstone that the sender would make on its own word.
+    /// Asks the leader to destroy the group, with the tombstone that the sender would make if it
+    /// acted alone.
     Destroy(Tombstone),
     /// The group was destroyed, with this evidence.
     Tombstone(Tombstone),
-    /// Corruption has stopped the start of the sender's replica that has this serial number.
+    /// The sender's replica with this serial number has stopped because of corruption.
     Corrupt { serial: u32 },
-    /// The leader of this group has heard a quorum since it got `Corrupt`.
+    /// Answers `Corrupt`: the leader has since heard from a quorum without that replica, so it may
+    /// be deleted and created again.
     Replaceable {
         serial: u32,
         founding: Option<FoundingId>,

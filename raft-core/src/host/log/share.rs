@@ -1,4 +1,5 @@
-//! Decides how much of one group a commit takes.
+//! Keeps one group's large writes from delaying the others, by limiting how much of each group one
+//! commit takes.
 //!
 //! A small write waits for the running commit, and then for its own. So commits must stay short while other groups are in
 //! use, even if none of those waits at the moment.

@@ -1,4 +1,5 @@
-//! The part of a copy that describes the others.
+//! The metadata file of a replica's copy: what the copy contains, and the checksums of its other
+//! parts.
 //!
 //! ```text
 //!  0            8         9           9+n     13+n

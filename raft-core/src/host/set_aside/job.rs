@@ -1,4 +1,5 @@
-//! The work on copies that may block.
+//! The blocking work on copies of deleted replicas: saving one, writing it back into stores, and
+//! removing it. It runs on a worker thread, one [`Step`] at a time.
 
 use std::io;
 use std::path::Path;
@@ -64,7 +65,7 @@ pub struct CopyDone {
     pub(in crate::host) outcome: Outcome,
 }
 
-/// The result of each [`Step`]. The errors are for people.
+/// The result of each [`Step`]. The errors are human-readable text.
 #[derive(Debug)]
 pub(in crate::host) enum Outcome {
     /// `None` if the replica is empty.

@@ -12,8 +12,8 @@ use crate::host::stored::StoredGroup;
 use crate::id::{GroupId, LogId};
 use crate::store::{ReadOnlyStores, StoreError};
 
-/// The copy that a host has set aside before it deleted a replica. [`Host::bring_back`](crate::host::Host::bring_back) makes it
-/// the host's replica again.
+/// The copy that a host keeps of a deleted replica.
+/// [`Host::bring_back`](crate::host::Host::bring_back) makes it the host's replica again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[doc(alias("trash", "quarantine", "undelete"))]
@@ -32,8 +32,8 @@ pub struct ReplicaCopy {
     pub last: LogId,
     /// The copy's share of [`set_aside_bytes_max`](crate::host::HostLimits::set_aside_bytes_max), in bytes.
     pub bytes: u64,
-    /// The time until the copy expires. At zero it stays while its group is not known to work.
-    /// `None` unless a running host has listed it.
+    /// The time until the copy expires. An expired copy stays while its group is not known to be
+    /// working. `None` unless a running host has listed it.
     pub expires_in: Option<Duration>,
     /// The reason why the copy is incomplete or cannot be read, for people.
     pub problem: Option<String>,

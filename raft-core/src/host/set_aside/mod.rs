@@ -1,4 +1,6 @@
-//! Copies of deleted replicas, which a host keeps for a limited time. `groups/lifecycle/copies.rs` decides when the work here is done.
+//! An undo for deletions. A host deletes replicas by itself, on evidence that may be wrong, so it
+//! first *sets the replica aside*: it saves a copy, and keeps it for a limited time. This module
+//! does the I/O, and `groups/lifecycle/copies.rs` decides when.
 //!
 //! ```text
 //! set-aside/7-3/          copy 3 of this host, a replica of group 7

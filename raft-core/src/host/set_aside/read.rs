@@ -1,4 +1,5 @@
-//! Reads a copy as the stores of a replica, and verifies every byte that it returns.
+//! Presents the copy of a deleted replica as read-only stores, for bringing it back and for the
+//! offline tools. It verifies every byte that it returns.
 
 use std::io::{self, Read};
 use std::ops::Range;

@@ -1,4 +1,5 @@
-//! Copies a stopped replica. It skips corrupt data and notes the loss. Any other error fails the copy.
+//! Saves the copy of a stopped replica before it is deleted. The replica may be corrupt, so corrupt
+//! data is skipped, and the copy records the loss. Any other error fails the copy.
 
 use std::fs::File;
 use std::io::{self, Write};

@@ -1,4 +1,5 @@
-//! Keeps the parts of the copies, in a directory or in memory, within a limit of bytes.
+//! Stores the copies of deleted replicas, in a directory or in memory, within a size limit. A copy
+//! consists of named parts, and changes its phase atomically by a rename.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,8 +1,9 @@
-//! Lets the log thread run the event loop between its writes
-//! ([`Config::blocking_sync_timeout`](crate::config::Config::blocking_sync_timeout)).
+//! Lowers the latency of a single writer, by letting the log thread run the event loop between its
+//! writes ([`Config::blocking_sync_timeout`](crate::config::Config::blocking_sync_timeout)).
 //!
-//! A runtime of one thread runs on any thread that blocks on it. While the disk is fast, that is the log thread: it
-//! receives an entry, stores it and answers, and wakes no other thread. The node's thread stands by meanwhile.
+//! A single-threaded Tokio runtime runs on any thread that blocks on it. While the disk is fast,
+//! that is the log thread: it receives an entry, stores it and answers, and wakes no other thread.
+//! The node's thread stands by meanwhile.
 //!
 //! ```text
 //! log thread     | loop | write | loop | a slow write ............. | wait | write | loop | write |
@@ -68,9 +69,10 @@ pub(super) struct Commit {
 
 /// The timeout if none is set, unless the heartbeat interval permits less. The node's thread wakes up once in this time.
 const DEFAULT_TIMEOUT: Duration = Duration::from_millis(5);
-/// The two hops that a loan saves are no noticeable part of a longer commit.
+/// The two thread switches that a loan saves are not a noticeable part of a longer commit.
 const FAST_COMMIT: Duration = Duration::from_millis(1);
-/// Of the last 16 commits. The exceptions allow for regular heartbeats, and for an occasional slow fsync.
+/// The runtime is lent if this many of the last 16 commits were solitary. The rest allow for
+/// regular heartbeats, and for an occasional slow fsync.
 const SOLITARY_COMMITS_MIN: u32 = 14;
 
 impl Commit {

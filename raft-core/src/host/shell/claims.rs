@@ -1,7 +1,8 @@
-//! The disk space that unfinished restores still need.
+//! Keeps a restore from filling a disk. Each replica *claims* the space that its unfinished restore
+//! still needs.
 //!
-//! A follower that lacks it reports a full disk, and its leader ends the restore before the state changes. The other replicas of
-//! its host have room meanwhile.
+//! A follower whose claim does not fit reports a full disk, and its leader ends the restore before
+//! the state changes. The other replicas of its host are not affected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,8 +1,9 @@
 //! Watches the free space on the disk of the node, so that the node stops taking commands before writes fail.
 //!
-//! A thread measures the space once in a second and tells the event loop when the disk becomes full, or has room
-//! again. It has this task alone, because the disk may not answer. Without a reserve it sleeps. The log thread asks for
-//! further measurements, because it can fill the rest of a disk in less than a second.
+//! A thread measures the space once in a second and tells the event loop when the disk becomes
+//! full, or has room again. It does nothing else, because the measurement may hang. Without a
+//! reserve it sleeps. The log thread asks for further measurements, because it can fill the rest of
+//! a disk in less than a second.
 //!
 //! The folders of a data directory may be on several disks. The fullest one counts, except for the decision whether a snapshot fits.
 //!
@@ -107,7 +108,8 @@ impl DiskSpace {
                         let completion = Completion::RestoreSpaceChanged { is_lacking, free };
                         let _ = events.send(Report::Completed(key, completion));
                     };
-                    // In this order, no replica seems to have room between two reasons for a lack.
+                    // In this order, a replica never seems to have room for a moment while its
+                    // reason for lacking it changes.
                     for key in lacking.difference(&were_lacking) {
                         tell(*key, true);
                     }

@@ -1,4 +1,5 @@
-//! The runtime of a host's event loop and transport.
+//! The Tokio runtime on which a host's event loop and transport run: the application's, or one of
+//! the host's own.
 
 use std::time::Duration;
 

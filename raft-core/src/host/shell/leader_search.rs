@@ -1,9 +1,12 @@
-//! Finds out whether the group of a node with empty stores has a leader, before the node stores an initial state.
+//! Keeps a node that has lost its disk from bootstrapping from a backup again. If a node with empty
+//! stores is given an initial state, it first listens for a leader of its group.
 //!
-//! The stored state counts as committed at the backup's index, and no store can take that back. But a running group's
-//! log may have begun at index 1, and then has a different entry at that index, or none yet.
+//! Once stored, the initial state counts as committed at the backup's index, and no store can take
+//! that back. But a running group's log may have begun at index 1, and then has a different entry
+//! at that index, or none yet.
 //!
-//! Only a leader counts. The survivor of a group without a quorum must not keep its successor from being bootstrapped.
+//! Only a leader counts. A surviving member of a group that has lost its quorum must not block the
+//! bootstrap of the group that replaces it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

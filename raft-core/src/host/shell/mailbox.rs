@@ -1,4 +1,6 @@
-//! The jobs of one replica for one kind of worker. A pool does them in order, and on one thread at a time.
+//! Keeps a replica's blocking jobs in order although they run on a shared thread pool. A replica
+//! has one [`Mailbox`] for each kind of worker, and the pool runs a mailbox on one thread at a
+//! time.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The event loop and the threads of a host, with its channels and its timer. It makes no decision, and the simulator does not
+//! The I/O side of a host: its event loop, threads, channels and timer. It is the real
+//! [`Driver`](super::groups::Driver) of `groups/`. It makes no decision, and the simulator does not
 //! run it.
 //!
 //! Begin with `start.rs`, then `event_loop.rs`. `workers.rs` performs the outputs of the replicas.

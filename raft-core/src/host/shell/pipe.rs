@@ -1,4 +1,5 @@
-//! Connects a view, which writes a state, with a transport, which reads it.
+//! Streams a state to a follower without storing a snapshot. A view writes its bytes and a
+//! transport reads them, so this pipe connects the two.
 
 use std::io::{self, BufWriter, Cursor, Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,8 +1,9 @@
-//! Threads that share a queue of tasks, and of which only as many run as the tasks need.
+//! A thread pool that runs only as many threads as its tasks need.
 //!
-//! Most tasks take microseconds, so one thread does them faster than several could be woken. Further threads are for tasks that
-//! block. While tasks wait, one thread stands by. If a task has waited for [`DELAY`], that thread takes it, the running ones no
-//! longer count, and the next thread stands by. So a task that hangs delays the others once.
+//! Most tasks take microseconds, so one thread does them faster than several could be woken.
+//! Further threads are for tasks that block. While tasks wait, one thread stands by. If a task has
+//! waited for [`DELAY`], that thread takes it, the threads that are already running count as
+//! blocked, and the next thread stands by. So a task that hangs delays the others once.
 //!
 //! More than the [usual](PoolSize::usual) number of threads would only compete for the disk. So beyond it, a thread is added only
 //! when no task has begun for [`STUCK`], and it ends when it is idle.
@@ -55,7 +56,7 @@ struct State {
     /// The threads that wait for a task, or have not begun yet.
     idle: usize,
     has_standby: bool,
-    /// Rises when the running threads no longer count.
+    /// Rises whenever the running threads are written off as blocked.
     epoch: u64,
     /// The threads that run a task which they took in this epoch.
     active: usize,

@@ -1,4 +1,5 @@
-//! Passes the requests of the handles to their replicas.
+//! Passes the requests from [`Node`](crate::node::Node) handles to their replicas, on the event
+//! loop. The shell itself handles the parts that need its threads or its transport.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! A replica's work on snapshots, all of which may block.
+//! The snapshot worker of a replica. It does the snapshot work that may block: writing, sending and
+//! removing snapshots, computing digests, and checking backups.
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -204,8 +205,8 @@ impl SnapshotWorker {
     }
 }
 
-/// Reads for a transport, and tells the node if reading fails, because a transport cannot distinguish a
-/// damaged file from a broken connection.
+/// Reads for a transport, and tells the node if reading fails, because a transport cannot
+/// distinguish a corrupt file from a broken connection.
 struct Watched<F> {
     data: Box<dyn SnapshotRead>,
     unreadable: F,

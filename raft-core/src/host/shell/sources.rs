@@ -1,4 +1,5 @@
-//! The sources of input that can wake the event loop.
+//! Waits for all sources of the event loop's input at once (the transport, the workers, the callers
+//! and the timer), and takes a bounded batch from each, so that none starves the others.
 
 use std::future::poll_fn;
 use std::task::{Poll, Waker};

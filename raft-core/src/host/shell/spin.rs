@@ -11,9 +11,9 @@ use crate::node::clock::stopwatch;
 /// Spins as long as that pays.
 pub(super) struct Spin {
     timeout: Duration,
-    /// The number of waits that are left out after the next one that is in vain.
+    /// The number of spins to skip after the next one that is in vain.
     backoff: u32,
-    /// The number of waits that are still to be left out.
+    /// The number of spins still to skip.
     skips: u32,
 }
 

@@ -1,4 +1,5 @@
-//! Tells a task which of its sources have woken it, so that it polls no others.
+//! Tells a task which of its sources have woken it, so that it need not poll all of them on each
+//! wake-up.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

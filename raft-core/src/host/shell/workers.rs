@@ -1,4 +1,5 @@
-//! Gives the outputs of the replicas to the transport and the threads, and does the work that needs no thread.
+//! [`Shell`], the driver of a real host. It passes the replicas' outputs to the transport and to
+//! the worker threads, and does the work that cannot block itself.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -91,7 +92,7 @@ pub(in crate::host) struct Workers {
     snapshots: Arc<Mailbox<SnapshotWorker>>,
 }
 
-/// The place where a state machine works.
+/// Where a replica's state machine runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
     Pool,

@@ -1,4 +1,5 @@
-//! The callers of a host that wait for a replica to be created, started or deleted.
+//! Answers the callers that wait for a replica to be created, started or deleted. That work takes
+//! many turns, so each caller is kept here until the matching host event, or until its deadline.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,11 +1,13 @@
-//! Lists the replicas that were set aside, brings them back, and drops them when they expire, unless their group may need them.
+//! Manages the copies that a host keeps of deleted replicas: lists them, brings one back as a
+//! replica, and drops them when they expire, unless their group may still need them.
 //!
 //! ```text
 //! bring back   delete what the host has of the group -> fill the stores -> store the record -> remove the copy -> start
 //! ```
 //!
-//! Until the record is stored, the catalog has an incomplete deletion. So a crash erases half-filled stores, and leaves the
-//! tombstone and the copy.
+//! While a copy is being brought back, the catalog shows an unfinished deletion, until the
+//! replica's record is stored. So after a crash the host erases the half-filled stores, and keeps
+//! the tombstone and the copy.
 
 use std::cmp::Reverse;
 use std::ops::Bound;
@@ -95,7 +97,8 @@ impl<D: Driver> Groups<D> {
         Ok(())
     }
 
-    /// Begins the deletion that empties the stores and the machine for `copy`.
+    /// Begins a deletion that empties the group's stores and its machine, so that `copy` can be
+    /// written to them.
     fn make_way(&mut self, copy: &ReplicaCopy) -> Result<(), GroupError> {
         if let Some(problem) = copy.problem.as_ref().filter(|_| copy.cause.is_empty()) {
             return Err(copy_failed(copy.name(), problem));
@@ -241,7 +244,7 @@ impl<D: Driver> Groups<D> {
         }
 
         if let Some((key, tombstone)) = self.slots.key_of(group).zip(returning.deletion) {
-            // The decision did not know the data that has come back.
+            // The deletion was decided without knowing the data that has come back, so keep a copy.
             self.delete(key, tombstone, Disposal::SetAside);
         }
     }
@@ -335,7 +338,8 @@ impl<D: Driver> Groups<D> {
         self.copies.end_use(name);
     }
 
-    /// Drops one copy that has expired, and repeats one that has failed. The next turn comes at once if more are due.
+    /// Drops one expired copy, and retries one failed deletion. The next turn comes at once if more
+    /// are due.
     pub(in crate::host::groups) fn wake_copies(&mut self) {
         if let Some(&(_, number)) = self
             .copies

@@ -1,8 +1,10 @@
-//! Creates replicas: for a caller, and as the memberships of their groups change.
+//! Creates replicas: when a caller creates a group, and when a group's leader *invites* this host
+//! because it has become a member.
 //!
-//! There is one way to a new replica. A host answers a message for a group that it lacks with `Unknown`. Only a leader, or
-//! a voter before the first election of a new or recovered group, then sends `Create`. Votes and snapshots create nothing
-//! (rule 197). So a host that has lost its disk gets all its groups back from their leaders.
+//! An invitation always works the same way. A host answers a message for a group that it lacks with
+//! the notice `Unknown`. A leader then sends `Create`, and so does a voter before the first
+//! election of a new or recovered group. Votes and snapshots create nothing (rule 197). So a host
+//! that has lost its disk gets all its groups back from their leaders.
 
 use bytes::Bytes;
 
@@ -91,7 +93,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Checks that the group which a caller has found in place of its own has the same label. Returns whether it has a leader.
+    /// For `if_absent`: checks that the existing group has the label that the caller wants. Returns
+    /// whether it has a leader.
     pub(in crate::host) fn confirm(&mut self, info: &GroupInfo) -> Result<bool, GroupError> {
         let group = info.id;
         if self.destruction(group).is_some() {

@@ -1,4 +1,5 @@
-//! Destroys a group: through its log if it has a quorum, and otherwise on the word of one member (rule 202).
+//! Destroys a group on all its hosts. If the group has a quorum, it commits the destruction in its
+//! log. Otherwise one member decides alone, and the others check its claim (rule 202).
 //!
 //! Either way each host keeps a tombstone, with which it answers the members that have not heard of the destruction.
 
@@ -18,7 +19,8 @@ use crate::host::link::notice::Notice;
 use crate::host::status::HostEvent;
 use crate::id::{GroupId, NodeId};
 
-/// The number of times that the leader is asked. The pauses double from an eighth of an election timeout, and add up to 16.
+/// The number of times that the leader is asked. The pauses double from an eighth of an election
+/// timeout, and add up to 16 election timeouts.
 const ATTEMPTS_MAX: u32 = 7;
 /// The number of those while no quorum is reachable. The host may just have started, and have no links yet.
 const UNREACHABLE_ATTEMPTS_MAX: u32 = 3;

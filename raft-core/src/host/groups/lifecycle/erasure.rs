@@ -1,4 +1,4 @@
-//! Carries out the deletion of a replica.
+//! Carries out the deletion of a replica, in steps that survive a crash.
 //!
 //! ```text
 //! stopped -> make a copy -> store the tombstone, erase the stores -> keep the copy
@@ -63,7 +63,8 @@ impl<D: Driver> Groups<D> {
         self.touch(hosted);
     }
 
-    /// The first tombstone stays, unless the group is destroyed.
+    /// Marks a replica for deletion. An earlier tombstone stays, unless the new one is stronger
+    /// evidence that the group is destroyed.
     fn condemn(&mut self, key: ReplicaKey, tombstone: Tombstone, disposal: Disposal) {
         if let Some(slot) = self.slots.get_mut(key)
             && slot
@@ -159,7 +160,7 @@ impl<D: Driver> Groups<D> {
         self.erase_stores(key);
     }
 
-    /// Leaves a replica as it is, because its copy has failed.
+    /// Stops the deletion of a replica, because it could not be set aside.
     fn spare(&mut self, key: ReplicaKey, reason: String) {
         let Some(slot) = self.slots.get_mut(key) else {
             return;

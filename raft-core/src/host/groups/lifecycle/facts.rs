@@ -1,4 +1,5 @@
-//! Gathers the facts about a replica for [`decide`], and acts on its decision. Every deletion begins here.
+//! The entry point of every deletion. It gathers the facts about a replica, lets [`decide`] judge
+//! the evidence, and starts the deletion if that allows it.
 
 use crate::host::catalog::{Cause, Origin};
 use crate::host::error::GroupError;

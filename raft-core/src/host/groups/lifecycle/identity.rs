@@ -1,8 +1,11 @@
-//! Makes sure that the replicas which work together belong to one group, with one label (rule 203).
+//! Keeps two different groups with the same ID from mixing. That could happen if the ID is created
+//! twice at once, or again after a loss. So replicas work together only if they have the same
+//! bootstrap ID and label (rule 203).
 //!
-//! Every message carries its sender's bootstrap id. A replica that does not know that id yet holds a member's messages back until
-//! the two have compared their labels and initial members. The first election needs every initial voter, so one bootstrap id
-//! never gets two labels. A follower also tells each leader its label, which finds the differences that are already stored.
+//! Every message carries its sender's bootstrap id. A replica that does not know that id yet holds
+//! a member's messages back until the two have compared their labels and initial members. The first
+//! election needs every initial voter, so one bootstrap id never gets two labels. A follower also
+//! sends each leader a checksum of its label, which finds differences that are already stored.
 //!
 //! A lone node has no label, so only its bootstrap id is compared.
 
@@ -26,7 +29,8 @@ use crate::node::requests::request::ReplicaKey;
 const HELD_MAX: usize = 4;
 
 impl<D: Driver> Groups<D> {
-    /// Returns the message if the replica may have it now.
+    /// Returns the message if the replica may handle it now. Otherwise it is held back for the
+    /// comparison, or dropped.
     #[inline]
     pub(in crate::host::groups) fn screen(
         &mut self,
@@ -209,7 +213,8 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Of two creations of one id, every host lets the same one win. Returns whether this replica has lost.
+    /// Resolves two creations of the same group ID. Every host picks the same winner. Returns
+    /// whether this replica has lost.
     fn give_way(
         &mut self,
         hosted: &mut Hosted<D::Workers>,
@@ -235,8 +240,8 @@ impl<D: Driver> Groups<D> {
         gives_way
     }
 
-    /// At the end of a turn: stores the bootstrap id in the catalog once it is final. That ends the right to bootstrap, even if
-    /// the replica's data is lost later (rule 204).
+    /// At the end of a turn: stores the bootstrap id in the catalog once it is final. From then on
+    /// the replica never bootstraps again, even if its data is lost (rule 204).
     pub(in crate::host::groups) fn review_identity(&mut self, hosted: &mut Hosted<D::Workers>) {
         let raft = hosted.replica.raft();
         let Some(founding) = raft.founding() else {
@@ -359,7 +364,7 @@ pub(super) fn forget_foreign<W>(hosted: &mut Hosted<W>, peer: NodeId) {
         .retain(|it| it.peer != peer || it.outcome != Match::Foreign);
 }
 
-/// The meeting with `peer`, which is begun if there is none. `None` if there are too many.
+/// The identity check with `peer`, which begins if there is none. `None` if there are too many.
 fn meeting<W>(hosted: &mut Hosted<W>, peer: NodeId) -> Option<&mut Meeting> {
     let meetings = &mut hosted.meetings;
     if meetings.len() < MEMBERS_MAX && meetings.iter().all(|it| it.peer != peer) {

@@ -1,4 +1,6 @@
-//! A replica from its creation to its deletion.
+//! A replica's life on a host, from its creation to its deletion. No operator places a replica:
+//! hosts create and delete them as the groups' memberships change. So each step must be safe after
+//! a crash, and against members with outdated knowledge.
 //!
 //! | file | job |
 //! |---|---|

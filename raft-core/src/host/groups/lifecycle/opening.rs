@@ -1,7 +1,8 @@
-//! Starts the stored replicas when the host starts, and starts those again that fail.
+//! Starts the stored replicas when the host starts, and restarts replicas that fail, with backoff.
 //!
-//! The host makes its links only afterwards, or the other hosts would keep sending to replicas that cannot answer. But it waits
-//! only while the starts make quick progress, so that a slow state machine delays no other group.
+//! The host opens its links only afterwards, or the other hosts would keep sending to replicas that
+//! cannot answer. But it waits only while the starts make quick progress, so that a slow state
+//! machine delays no other group.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use crate::node::{StartError, StopReason};
 use crate::store::StoreError;
 use crate::time::Timestamp;
 
-/// The host makes its links if no start has progressed for this many election timeouts.
+/// The host opens its links if no start has progressed for this many election timeouts.
 const STALL_TIMEOUTS: u32 = 10;
 /// Each step of a start lets the host wait this much longer.
 const STEP_ALLOWANCE: Duration = Duration::from_millis(10);
@@ -105,7 +106,8 @@ impl<D: Driver> Groups<D> {
         self.announce();
     }
 
-    /// Plans the next start of a stored replica, with exponential backoff, if the error may pass.
+    /// Plans the next start of a stored replica, with exponential backoff, if the error may be
+    /// transient.
     pub(super) fn plan_retry(&mut self, key: ReplicaKey, error: &StartError) {
         if may_pass(error) {
             self.plan_start(key);

@@ -1,7 +1,9 @@
-//! Finds out that this host is no longer a member of a group: from the replica's own log, or by asking the members.
+//! Finds out that this host has been removed from a group, so that it can delete its replica. It
+//! learns that from the replica's own log, or by asking the members.
 //!
-//! A member's word is not enough, because its host may have returned on an old disk and made a history of its own. So the
-//! question names entries of the replica's log, and the member compares them with its own (rule 198).
+//! A member's claim is not enough, because its host may have restarted from an old disk and forked
+//! the history. So the question names entries of the replica's log, and the member compares them
+//! with its own (rule 198).
 
 use std::sync::Arc;
 
@@ -16,7 +18,7 @@ use crate::membership::{Membership, Peer};
 
 /// The number of groups whose members a host remembers after its own removal. A cluster's directory knows them all.
 const LEFT_MAX: usize = 1_024;
-/// The number of hosts outside its membership that a replica asks at a time.
+/// The number of hosts outside its own membership (*strangers*) that a replica asks at a time.
 const STRANGERS_MAX: usize = 9;
 /// The link with such a host stays for this many election timeouts.
 const STRANGER_TIMEOUTS: u32 = 20;
@@ -75,7 +77,8 @@ impl<D: Driver> Groups<D> {
         left.extend(last.map(|membership| (group, membership)));
     }
 
-    /// The hosts that can answer `asker`, which has left the group before this host did. Only a log proves a removal.
+    /// Refers `asker` to the hosts that can answer it. This host has left the group too, and only a
+    /// log proves a removal.
     fn referral(&self, asker: NodeId, group: GroupId) -> Option<Notice> {
         self.tombstones
             .get(&group)

@@ -1,10 +1,12 @@
 //! Replaces a replica whose data is corrupt: the host deletes it, and the group's leader creates it again. If only the state
 //! is corrupt, the host first tries to replace that alone (`node/startup/state_repair.rs`).
 //!
-//! The stopped replica answers `Unknown`, and the leader sends `Create`. That invitation proves nothing, because a leader
-//! outlasts its quorum for a while. So the host answers `Corrupt`, and the leader makes a linearizable read. The stopped replica
-//! cannot confirm that read, so its success shows that the other voters form a quorum. Only then, and once its membership is
-//! committed, does the leader send `Replaceable` (rule 201).
+//! The replica may be deleted only if the group has a quorum without it. It answers messages with
+//! `Unknown`, and the leader sends `Create`. That invitation proves nothing, because a leader keeps
+//! leading for a while after it has lost its quorum. So the host answers `Corrupt`, and the leader
+//! makes a linearizable read. The stopped replica cannot confirm that read, so its success shows
+//! that the other voters form a quorum. Only then, and once its membership is committed, does the
+//! leader send `Replaceable` (rule 201).
 
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
@@ -22,8 +24,8 @@ use crate::node::requests::request::ReplicaKey;
 use crate::node::startup::state_repair::{REPAIRS_MAX, StateRepair};
 
 impl<D: Driver> Groups<D> {
-    /// Lets a replica that its state has stopped start again, with the next step of the repair. Its new key ends every
-    /// other plan for it.
+    /// Restarts a replica that has stopped because its state is corrupt, with the next step of the
+    /// repair. Its new key cancels every other plan for it.
     pub(super) fn repair_state(&mut self, key: ReplicaKey, repair: Option<StateRepair>) {
         let slot = self
             .slots

@@ -1,4 +1,5 @@
-//! Starts and stops replicas.
+//! Starts and stops replicas. The steps may block, so they run as jobs, and each report moves the
+//! replica's slot to its next [`Stage`].
 //!
 //! ```text
 //! start    store the record -> open the machine -> open the stores -> recover -> running
@@ -90,7 +91,8 @@ impl<D: Driver> Groups<D> {
         });
     }
 
-    /// Takes back the record of a declined replica. A store never removes a record, so it gets one that prevents nothing.
+    /// Withdraws the record of a replica that the host has declined. A store never removes a
+    /// record, so this writes a tombstone that blocks no later creation.
     fn withdraw_record(&mut self, group: GroupId) {
         let former = self.tombstones.get(&group).copied();
         let tombstone = former.unwrap_or(Tombstone {
@@ -332,7 +334,7 @@ impl<D: Driver> Groups<D> {
         if slot.is_stored || slot.tombstone.is_some() {
             tracing::error!(%group, %error, "a replica did not start");
             self.repair_state(key, StateRepair::after_start(&error));
-            // A machine that is ahead of the log has outlasted the loss of that log.
+            // A machine that is ahead of its log shows that the log has lost entries.
             if error.is_damage() || matches!(error, StartError::MachineAhead { .. }) {
                 self.note_corruption(group, key);
             }
@@ -354,7 +356,7 @@ impl<D: Driver> Groups<D> {
         self.proceed(key);
     }
 
-    /// Answers the callers of a replica that has resigned, and gives up its parts.
+    /// Answers the callers of a replica that has stopped, and releases its parts.
     pub(in crate::host::groups) fn close(&mut self, key: ReplicaKey) {
         let Some(mut hosted) = self.slots.take(key) else {
             return;
