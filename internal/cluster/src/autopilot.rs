@@ -1,28 +1,38 @@
 //! Replaces or removes voters that have been dead for a long time, without an operator.
 //!
-//! The leader of the group decides, from what it knows of its followers:
+//! A dead voter still counts towards the size of the quorum, so the group tolerates one failure
+//! less until it is replaced. The group's leader decides what to do:
 //!
-//! 1. If a voter was silent for [`dead_after`](Autopilot::dead_after), and a learner has caught up, the learner
-//!    takes its place. So learners are spares.
-//! 2. Without a spare, the dead voter is removed if the others are still enough to lose
-//!    [`tolerance`](Autopilot::tolerance) of them. Otherwise the autopilot only says what it needs.
+//! 1. If a voter has been silent for [`dead_after`](Autopilot::dead_after) and a learner has caught
+//!    up, the learner takes its place. Learners therefore act as spares.
+//! 2. Without a spare, the dead voter is removed if the remaining group could still lose
+//!    [`tolerance`](Autopilot::tolerance) voters. Otherwise the autopilot only reports that it
+//!    needs a spare.
+//! 3. If [`learner_dead_after`](Autopilot::learner_dead_after) is set, a learner that has been
+//!    silent for that long is removed.
 //!
-//! 3. If learners are to be removed, too ([`learner_dead_after`](Autopilot::learner_dead_after)), it removes a learner
-//!    that was silent for that long.
+//! # Safeguards
 //!
-//! It makes one change at a time, and only while a majority would remain without the dead voter. It never removes a
-//! node that it is to [keep](Autopilot::keep). Silence counts only while the leader's autopilot is running and
-//! watching, so a paused leader removes nobody when it resumes. A change that is not complete after 30 s is aborted.
-//! So is any change that waits for a dead node, if the autopilot has a change of its own to make. A move of a working voter
-//! makes way for the removal of a dead one.
+//! - It makes one change at a time, and only if the other voters form a quorum.
+//! - It never removes a node that is listed in [`keep`](Autopilot::keep).
+//! - Silence counts only while the leader's autopilot is running, so a leader that was paused
+//!   removes nobody when it resumes.
+//! - It aborts its own change if that is not complete after 30 s.
+//! - To make a change of its own, it aborts any change that waits for a dead node. Removing a dead
+//!   voter also takes precedence over moving a working one.
 //!
-//! A [host](raft_core::host) has one autopilot for all groups that it leads. It makes the same decisions, but only about
-//! members whose whole host is dead, and only if a different host confirms that. The silence is counted again if any
-//! host hears the silent one, if the deciding host's disk is full or stalled, or if it reaches no majority of the hosts. A host
-//! counts as a spare, or for the tolerance, only if its admin API answers. A lone node in a group of hosts is never removed.
+//! # On hosts
 //!
-//! For placed groups, the autopilot removes the dead host from the cluster instead, and placement replaces its replicas. It leaves
-//! that to an operator while the host's whole zone, or a third of the hosts, is silent.
+//! A [host](raft_core::host) has one autopilot for all groups that it leads. It makes the same
+//! decisions, but only about members whose whole host is dead, and only if a second host confirms
+//! that. The count of silence restarts if any host hears the silent one, if the deciding host's
+//! disk is full or stalled, or if it cannot reach a majority of the hosts. A host counts as a
+//! spare, or towards the tolerance, only if its admin API answers. A lone node in a group of hosts
+//! is never removed.
+//!
+//! For placed groups, the autopilot instead removes the dead host from the cluster, and placement
+//! replaces its replicas. It leaves that to an operator while the host's whole zone, or a third of
+//! all hosts, is silent.
 
 pub(crate) mod dead_hosts;
 pub(crate) mod hosted;
@@ -45,16 +55,17 @@ pub(crate) use pilot::LOOK_EVERY;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Autopilot {
-    /// Whether it acts. Default: it advises.
+    /// Whether the autopilot acts or only advises. Default: [`Mode::Advise`].
     pub mode: Mode,
-    /// The time for which a voter must be silent. Default 10 minutes, because most machines come back.
-    /// Less than 3 s counts as 3 s. A configuration file may not say zero; in code, zero means never.
+    /// How long a voter must be silent to count as dead. Default 10 minutes, because most machines
+    /// come back. Less than 3 s counts as 3 s. Zero means never, and is rejected in a configuration
+    /// file.
     #[serde(deserialize_with = "positive")]
     pub dead_after: HumanDuration,
-    /// The number of voters that the group must be able to lose after a removal. Default 1.
+    /// The number of voter failures that the group must still tolerate after a removal. Default 1.
     pub tolerance: usize,
-    /// The time after which a silent learner is removed. By default it stays, because the group does not depend on it.
-    /// The limits of `dead_after` apply.
+    /// How long a learner must be silent before it is removed. By default it is never removed,
+    /// because the group does not depend on it. The limits of `dead_after` apply.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "positive")]
     pub learner_dead_after: Option<HumanDuration>,
     /// The nodes that are never removed, however long they are silent.
@@ -75,7 +86,7 @@ pub enum Mode {
     On,
 }
 
-/// A decision about one dead voter.
+/// What the autopilot has decided to do about one dead member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
     /// The learner `spare` takes the place of the voter `dead`.
@@ -84,21 +95,21 @@ pub enum Decision {
         dead: u64,
         /// The learner.
         spare: u64,
-        /// The time for which the voter was silent.
+        /// How long the voter has been silent.
         silent: Duration,
     },
     /// The member is removed.
     Remove {
         /// The voter or learner.
         dead: u64,
-        /// The time for which it was silent.
+        /// How long the member has been silent.
         silent: Duration,
     },
-    /// The voter can neither be replaced nor removed, because the group would tolerate too few failures.
+    /// There is no spare, and removing the voter would leave the group tolerating too few failures.
     NeedsSpare {
         /// The voter.
         dead: u64,
-        /// The time for which it was silent.
+        /// How long the voter has been silent.
         silent: Duration,
     },
 }
@@ -106,7 +117,7 @@ pub enum Decision {
 /// A learner has caught up if it lacks at most this many entries.
 const LAG_MAX: u64 = 1_000;
 
-/// Rejects a time of zero, which people write for "never".
+/// Rejects a duration of zero, because an operator who writes that may mean "never".
 fn positive<'de, D, T>(from: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -134,8 +145,9 @@ impl Default for Autopilot {
 }
 
 impl Autopilot {
-    /// Decides on the longest dead voter, or else on the longest dead learner. `None` if there is none, if a change is
-    /// in progress, or if this is not the report of a leader.
+    /// Decides what to do about the voter that has been dead the longest or, failing that, about
+    /// such a learner. `None` if no member is dead, if a change is in progress, or if the report is
+    /// not a leader's.
     pub fn decide(&self, leader: &NodeReport) -> Option<Decision> {
         self.decide_by(&Verdict::new(leader, &[]))
     }
@@ -167,7 +179,7 @@ impl Autopilot {
         })
     }
 
-    /// The member that was silent for longest, among the voters or the learners that count as dead.
+    /// The dead voter, or the dead learner if `voter` is false, that has been silent the longest.
     fn longest_dead(&self, verdict: &Verdict<'_>, voter: bool) -> Option<(Duration, u64)> {
         let after = match voter {
             true => Some(self.dead_after),
@@ -184,7 +196,7 @@ impl Autopilot {
     }
 }
 
-/// The reliable learner that has caught up best.
+/// The reliable learner with the least lag, if it has caught up.
 fn spare(verdict: &Verdict<'_>) -> Option<u64> {
     let members = verdict.leader.members.iter();
     let learners = members.filter(|member| !member.voter && verdict.has_the_log(member.id));
@@ -199,7 +211,7 @@ fn spare(verdict: &Verdict<'_>) -> Option<u64> {
 }
 
 impl Decision {
-    /// The change of the membership. `None` if there is nothing to do without an operator.
+    /// The membership change that carries out the decision. `None` if an operator is needed.
     pub fn change(&self) -> Option<ChangeRequest> {
         match self {
             Self::Replace { dead, spare, .. } => Some(ChangeRequest {
@@ -224,7 +236,7 @@ impl Decision {
         }
     }
 
-    /// The commands by which an operator would do the same.
+    /// The `raftctl` commands that would carry out the decision.
     pub fn commands(&self) -> String {
         match self {
             Self::Replace { dead, spare, .. } => {

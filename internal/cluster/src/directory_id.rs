@@ -1,4 +1,5 @@
-//! The group id of a cluster directory, which also tells its cluster.
+//! Encodes a cluster directory's group id, so that two ids alone show which directory supersedes
+//! the other, and whether they belong to the same cluster.
 //!
 //! ```text
 //! | 0xd (4 bits) | generation (12) | age (32) | host (16) |
@@ -18,8 +19,8 @@ const GENERATION: u64 = 1 << 48;
 const HOST_BITS: u32 = 16;
 const AGE_MASK: u64 = 0xffff_ffff << HOST_BITS;
 
-/// The ids that mark a tombstone, which has no label, as that of a directory. A program may use any id for its own groups, so the
-/// range is narrow, and leaves out the round number at its start.
+/// The ids by which a tombstone, which has no label, is recognized as a directory's. A program may
+/// use any id for its own groups, so the range is narrow, and omits the round number at its start.
 pub(crate) const OF_TOMBSTONES: Range<GroupId> =
     GroupId::new(FIRST_ID + (1 << 32))..GroupId::new(FIRST_ID + 32 * GENERATION);
 
@@ -32,11 +33,11 @@ pub(crate) fn first(date: u64, host: u64) -> GroupId {
 /// The id of the directory that replaces `former`.
 pub(crate) fn successor(former: GroupId, date: u64, host: u64) -> GroupId {
     let next = former.get().saturating_add(GENERATION) >> HOST_BITS << HOST_BITS;
-    // A host that has lost its disk may rebuild the same directory twice.
+    // Mix in the date, because a host that has lost its disk may rebuild the same directory twice.
     GroupId::new(next | short_hash(mix(host) ^ date))
 }
 
-/// Whether both directories go back to the same bootstrap.
+/// Whether both directories descend from the same bootstrap.
 pub(crate) fn are_related(one: GroupId, other: GroupId) -> bool {
     one == other || (is_rebuilt(one.max(other)) && one.get() & AGE_MASK == other.get() & AGE_MASK)
 }

@@ -1,7 +1,9 @@
 //! Derives the id of a group from its name.
 //!
-//! The name is the group's label, and the id shows that it is one. So the hosts' catalogs and the backups have every name,
-//! without the directory. These functions are part of the stored format.
+//! Names must survive the loss of the directory. So a name is stored as the group's label, and the
+//! group's id is taken from a range that a hash of the name selects. An id and a label, as in any
+//! catalog or backup, then show by themselves that the group is named. These functions are part of
+//! the stored format.
 
 use std::ops::RangeInclusive;
 

@@ -1,11 +1,12 @@
 //! The decisions of a node that joins a group by itself.
 //!
-//! The node joins as a learner, and asks for its vote when it has caught up. So a node that never catches up blocks no
-//! other change. The membership remembers that the learner wants a vote, by the priority [`JOINING`]. That tells it from
-//! a spare, also after a restart or the loss of its disk.
+//! The node joins as a learner, and asks to be promoted when it has caught up. So a node that never
+//! catches up blocks no other change. The priority [`JOINING`] marks such a learner in the
+//! membership. That distinguishes it from a spare, even after a restart or the loss of its disk.
 //!
-//! A node that knows a membership never asks to be added: if the group does not contain it, an operator has removed it.
-//! A member that has lost its data does not know that it is a member. The group does, and sends it everything again.
+//! A node that knows a membership never asks to be added: if the group does not contain it, an
+//! operator has removed it. A member that has lost its data does not know that it is a member. The
+//! group does, and sends it everything again.
 //!
 //! There is no clock and no I/O here, so the simulator runs the same code as the background task.
 
@@ -23,7 +24,7 @@ const JOINING: Priority = Priority::new(97);
 #[derive(Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Step {
-    /// Look again later.
+    /// Check again later.
     Wait,
     /// Do a linearizable read, which succeeds when the node has caught up. Then decide again.
     Read,
@@ -33,8 +34,8 @@ pub enum Step {
     Done,
 }
 
-/// Decides by the node's own report. `has_read` tells whether a linearizable read has just succeeded. Without that, the
-/// node's membership may be any old one.
+/// Decides the next step from the node's own report. `has_read` says whether a linearizable read
+/// has just succeeded. Without one, the node's membership may be arbitrarily stale.
 pub fn next_step(own: &NodeReport, has_read: bool) -> Step {
     match () {
         () if own.members.is_empty() => Step::Ask,
@@ -46,11 +47,12 @@ pub fn next_step(own: &NodeReport, has_read: bool) -> Step {
     }
 }
 
-/// The change that a node asks for. `address` is where the other nodes reach it. `None` if it only has to wait.
+/// The membership change that the node should ask for, or `None` if it only has to wait. `address`
+/// is where the other nodes reach it.
 ///
 /// # Errors
 ///
-/// Returns the reason why the node cannot ask, for people.
+/// Returns a human-readable reason why the node cannot ask.
 pub fn request(
     own: &NodeReport,
     address: &str,
@@ -103,11 +105,11 @@ pub fn request(
     Ok(Some(request))
 }
 
-/// Gives each joining learner that `request` promotes the default priority. So it stays a spare if the promotion is
-/// aborted, or if it is demoted later.
+/// Resets the priority of each joining learner that `request` promotes. The learner then stays a
+/// spare if the promotion is aborted, or if it is demoted later.
 pub fn unmark_promoted(request: &mut ChangeRequest, report: &NodeReport) {
     for id in request.promote.iter().filter(|id| is_marked(report, **id)) {
-        // At the front, because a priority that the caller has named counts.
+        // Insert at the front, so that a priority that the caller has set overrides this one.
         request.set_priority.insert(0, (*id, Priority::default()));
     }
 }

@@ -1,15 +1,18 @@
-//! The lasting conditions of a node, which its view has for as long as they hold.
+//! Ongoing problems of a node.
+//!
+//! An event scrolls out of a node's history while its cause remains. A condition stays in the
+//! node's view for as long as it holds.
 
 use serde::{Deserialize, Serialize};
 
-/// A lasting problem of a node.
+/// An ongoing problem of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeCondition {
-    /// The problem, for programs.
+    /// The kind of problem, in machine-readable form.
     pub kind: ConditionKind,
-    /// Its cause, for people.
+    /// A human-readable description of the cause.
     pub text: String,
-    /// The time at which the node has noticed it, in milliseconds since 1970. `None` if that is not known.
+    /// When the node noticed the problem, in milliseconds since 1970. `None` if unknown.
     pub since: Option<u64>,
 }
 
@@ -18,17 +21,17 @@ pub struct NodeCondition {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ConditionKind {
-    /// The node rejects its changed TLS files.
+    /// The node's TLS files have changed, and it has rejected the new ones.
     TlsRejected,
-    /// The node's state does not load from its own snapshot.
+    /// The node cannot restore its state machine from its own snapshot.
     SnapshotUnloadable,
-    /// The node's last snapshot has failed for a different reason.
+    /// The node's last snapshot failed for any other reason.
     SnapshotFailed,
     /// The node waits for an upgrade, because it does not understand a committed entry.
     UnknownEntry,
-    /// A lone node has not found out since its start whether its migrations succeed.
+    /// A lone node has not yet learned, since it started, whether its database migrations succeed.
     MigrationPending,
-    /// A migration of a lone node's program has failed.
+    /// A database migration has failed on a lone node.
     MigrationFailed,
     /// A kind that this program does not know.
     #[serde(other)]
@@ -50,7 +53,7 @@ pub enum Backups {
 }
 
 impl NodeCondition {
-    /// A condition whose beginning is not known.
+    /// Creates a condition with an unknown start time.
     pub fn new(kind: ConditionKind, text: String) -> Self {
         Self {
             kind,

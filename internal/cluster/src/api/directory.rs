@@ -21,7 +21,7 @@ pub struct HostRecord {
     pub address: String,
     /// The URL of its admin API, if that is known.
     pub url: Option<String>,
-    /// Its failure domain. The hosts without one share the empty name.
+    /// Its failure domain. All hosts without a zone count as one zone, whose name is empty.
     pub zone: String,
     /// Its share of the replicas, relative to the other hosts.
     pub weight: u32,
@@ -33,23 +33,24 @@ pub struct HostRecord {
     pub is_silent: bool,
 }
 
-/// The stage of a host in its cluster.
+/// The stage of a host's life cycle in the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum HostState {
-    /// It is expected, and has not told the directory its groups yet.
+    /// The cluster expects the host, which has not reported its groups to the directory yet.
     #[default]
     Joining,
     /// It takes its share of the replicas.
     Active,
-    /// It was removed, and is still a member of groups.
+    /// An operator or the autopilot has removed the host, but it is still a member of some groups.
     Leaving,
-    /// It was removed, and may be switched off.
+    /// The host was removed and is not a member of any group, so it may be switched off.
     Retired,
 }
 
-/// A group in the directory. The group's own log decides its members, and this record follows.
+/// A group's record in the directory. The group's own log decides its membership, so the record may
+/// lag.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -62,21 +63,24 @@ pub struct GroupRecord {
     pub label: String,
     /// Whether it exists.
     pub state: RecordState,
-    /// Whether no group can have its id again. That of a forgotten group stays free.
+    /// Whether the id can never be used again. The id of a [forgotten](crate::Directory::forget)
+    /// group can be reused.
     pub is_id_spent: bool,
-    /// Its bootstrap id. `None` until a leader has reported it.
+    /// Its bootstrap id, which distinguishes it from any other group with the same id. `None` until
+    /// a leader has reported it.
     pub bootstrap_id: Option<String>,
-    /// The number of voters that placement gives it. `None` if it is pinned to its members.
+    /// The number of voters that placement maintains. `None` if the group is pinned, which means
+    /// that placement leaves its members alone.
     pub replicas: Option<u8>,
     /// Its voters.
     pub voters: Vec<u64>,
     /// Its learners.
     pub learners: Vec<u64>,
-    /// The members that have reported that they lack their replica.
+    /// The members that have reported that they have no replica of this group.
     pub missing: Vec<u64>,
     /// Whether a restore has reserved it. It must not serve clients then, because its state is empty or about to be replaced.
     pub is_restoring: bool,
-    /// `None` if it was never restored, or if the directory has no record of that.
+    /// Its most recent restore. `None` if the directory has no record of one.
     pub last_restore: Option<LastRestore>,
 }
 
@@ -85,12 +89,12 @@ pub struct GroupRecord {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum RecordState {
-    /// Its id is reserved, and it has had no leader yet.
+    /// Its id is reserved, but it has not elected its first leader yet.
     #[default]
     Creating,
     /// It exists, although it may be unreachable.
     Live,
-    /// It was destroyed or forgotten, or its creation was given up.
+    /// It was destroyed or forgotten, or its creation was abandoned.
     Destroyed,
 }
 
@@ -103,7 +107,8 @@ pub struct RecordList {
     pub groups: Vec<GroupRecord>,
     /// The value of `after` for the next page. `None` on the last one.
     pub next: Option<u64>,
-    /// `false` if the directory is incomplete or has no quorum. The page may lack groups then.
+    /// `false` if the directory is incomplete or has no quorum, in which case groups may be missing
+    /// from the page.
     pub is_current: bool,
 }
 
@@ -116,18 +121,19 @@ pub struct NewPlacedGroup {
     pub id: Option<u64>,
     /// At most 256 bytes, without control characters.
     pub label: String,
-    /// The number of its voters, from 1 to 9. `None` for the host's setting.
+    /// The number of voters, from 1 to 9. `None` uses the host's default.
     pub replicas: Option<u8>,
 }
 
-/// A host that the cluster is to expect, or new values for one that it has. `None` changes nothing.
+/// A request to add a host to the cluster, or to update an existing one. A field that is `None`
+/// keeps its value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct NewHost {
     /// Its node id.
     pub id: u64,
-    /// The address of its transport, until the host tells that itself.
+    /// The address of its transport. Used until the host registers its own.
     pub address: Option<String>,
     /// The URL of its admin API. Needed only if the host's configuration names no host of the cluster.
     pub url: Option<String>,
@@ -137,7 +143,7 @@ pub struct NewHost {
     pub weight: Option<u32>,
 }
 
-/// The options of a host's removal.
+/// Options for removing a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -148,7 +154,7 @@ pub struct HostRemoval {
     pub is_lost: bool,
 }
 
-/// Places or pins groups.
+/// A request to change the replica count of groups, or to pin them to their current members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -159,7 +165,7 @@ pub struct NewPlacement {
     pub replicas: Option<u8>,
 }
 
-/// A page of the groups that are not where they belong, in the order of their ids.
+/// A page of the groups that have replicas left to move, in the order of their ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -170,7 +176,7 @@ pub struct MoveList {
     pub next: Option<u64>,
 }
 
-/// The moves that one group has left.
+/// The pending replica moves of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -179,11 +185,11 @@ pub struct MoveReport {
     pub group: u64,
     /// Its label.
     pub label: String,
-    /// The hosts that give their replica up.
+    /// The hosts that will lose their replica.
     pub from: Vec<u64>,
-    /// The hosts that become voters.
+    /// The hosts that will become voters.
     pub to: Vec<u64>,
-    /// The reason why it waits, for people. `None` if it is under way, or only waits for its turn.
+    /// Why the move is blocked, in human-readable form. `None` if it is running or merely queued.
     pub waits: Option<String>,
 }
 
@@ -194,7 +200,7 @@ pub struct MoveReport {
 pub struct DirectoryReport {
     /// Whether the directory works.
     pub state: DirectoryState,
-    /// The reason why it is not ready, and the remedy, for people.
+    /// Why the directory is not ready, and how to fix that, in human-readable form.
     pub problem: Option<String>,
     /// The id of the directory's own group. `None` if this host has no replica of it.
     pub group: Option<u64>,
@@ -204,29 +210,31 @@ pub struct DirectoryReport {
     pub voters: Vec<u64>,
     /// All hosts, including retired ones.
     pub hosts: Vec<HostRecord>,
-    /// The replicas of each host that is not retired.
+    /// The current and target replica counts of each host that is not retired.
     pub shares: Vec<HostShare>,
     /// The number of live groups.
     pub groups: usize,
-    /// The number of those that are pinned.
+    /// The number of live groups that are pinned.
     pub pinned: usize,
     /// The groups that are being created.
     pub creating: GroupSample,
-    /// The groups in which too many voters are silent, or lack their replica, to form a quorum.
+    /// The groups without a quorum, because too many voters are silent or have no replica.
     pub unreachable: GroupSample,
-    /// The other groups with such a voter, or with fewer voters than the hosts allow.
+    /// The groups that have a quorum, but have a voter that is silent or has no replica, or have
+    /// fewer voters than placement could give them.
     pub under_replicated: GroupSample,
-    /// The groups whose id or name a different group has too.
+    /// The groups that share their id or name with a different group.
     pub conflicts: GroupSample,
-    /// The hosts that have a replica with the id of one of those groups, and a different bootstrap id than the recorded one.
+    /// The hosts with a rival replica: one that has the id of a group in `conflicts`, but not the
+    /// recorded bootstrap id.
     pub rival_hosts: BTreeSet<u64>,
     /// The consequences of losing each zone. Empty if no host has a zone.
     pub zones: Vec<ZoneReport>,
-    /// The number of groups that are not where they belong.
+    /// The number of groups that have replicas left to move.
     pub moves: usize,
-    /// The most frequent reasons why those wait, at most 20.
+    /// The most frequent reasons why moves are blocked, at most 20.
     pub waits: Vec<WaitReport>,
-    /// The restores that have not ended, at most 100.
+    /// The unfinished restores, at most 100.
     pub restores: Vec<RestoreReport>,
 }
 
@@ -238,9 +246,9 @@ pub enum DirectoryState {
     /// This host has no replica of a directory.
     #[default]
     Absent,
-    /// Some hosts have not told it their groups yet.
+    /// Some hosts have not reported their groups yet, so records may be missing.
     Incomplete,
-    /// This host knows no leader of it.
+    /// This host does not know a leader of the directory.
     NoQuorum,
     /// Groups can be created and moved.
     Ready,
@@ -253,24 +261,24 @@ pub enum DirectoryState {
 pub struct HostShare {
     /// The host.
     pub id: u64,
-    /// The number now.
+    /// The current number.
     pub replicas: usize,
     /// The number after all moves.
     pub target: usize,
 }
 
-/// Some groups.
+/// A count of groups, with a few examples.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct GroupSample {
-    /// Their number.
+    /// The number of groups.
     pub count: usize,
     /// The ids of the first ten.
     pub examples: Vec<u64>,
 }
 
-/// The consequences of losing a zone, in addition to the hosts that are silent now.
+/// What would fail if a zone were lost, on top of the hosts that are already silent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -285,12 +293,12 @@ pub struct ZoneReport {
     pub holds_directory: bool,
 }
 
-/// The groups whose move waits for one reason.
+/// The groups whose moves are blocked for the same reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct WaitReport {
-    /// The reason and the remedy, for people.
+    /// The reason and how to fix it, in human-readable form.
     pub reason: String,
     /// The number of groups.
     pub groups: usize,
@@ -299,7 +307,7 @@ pub struct WaitReport {
 }
 
 impl HostRecord {
-    /// An active host, as an input of [`place`](crate::cluster::place).
+    /// Creates the record of an active host, for use with [`place`](crate::cluster::place).
     pub fn active(id: u64, zone: &str, weight: u32) -> Self {
         Self {
             id,
@@ -328,7 +336,8 @@ impl NewPlacedGroup {
         }
     }
 
-    /// A group with this id and label. If they are those of a named group, as in a backup, it has that name again.
+    /// A group with this id and label. If both come from a named group, for example from its
+    /// backup, the group gets that name again.
     pub fn with_id(id: GroupId, label: impl Into<String>) -> Self {
         Self {
             id: Some(id.get()),
@@ -345,7 +354,7 @@ impl NewPlacedGroup {
 }
 
 impl NewHost {
-    /// The host with this node id, and no further values.
+    /// Creates a request for the host with this node id. All other fields are `None`.
     pub fn new(id: u64) -> Self {
         Self {
             id,

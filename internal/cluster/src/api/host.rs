@@ -1,4 +1,4 @@
-//! The reports of a host about itself and its groups, and the requests to it.
+//! A host's reports about itself and its groups, and the request that creates a group on it.
 
 use raft_base::printable;
 use raft_core::host::{
@@ -21,20 +21,23 @@ pub struct HostReport {
     pub id: u64,
     /// The id of its cluster, as hexadecimal digits.
     pub cluster: String,
-    /// The name of the cluster, if the service has given it.
+    /// The name of the cluster, if the service has set one.
     pub cluster_name: Option<String>,
     /// The version of the host's program.
     pub version: String,
-    /// The library that applies its commands, with its version, if the service names one.
+    /// The name and version of the library that applies commands, such as SQLite, if the service
+    /// reports one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub engine: Option<String>,
-    /// The databases whose migration has failed, for at most 8 reasons.
+    /// The groups whose database migration has failed, by reason. At most 8 reasons.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub migration_failures: Vec<MigrationFailure>,
-    /// Whether the migrations have failed for several databases, and have succeeded for none since the host started.
+    /// Whether migrations have failed for several databases and succeeded for none since the host
+    /// started. That points to a bug in the program, not in the data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub migrates_no_database: bool,
-    /// The databases that have applied a different text of a migration than the host's program has, for at most 8 migrations.
+    /// The groups whose database has applied a migration that has since been edited in the host's
+    /// program, by migration. At most 8 migrations.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub edited_migrations: Vec<MigrationFailure>,
     /// The address at which its transport listens, if it has one.
@@ -43,9 +46,9 @@ pub struct HostReport {
     pub groups: GroupCounts,
     /// Its health.
     pub verdict: HostVerdict,
-    /// The group id of its cluster directory. `None` unless that is ready.
+    /// The group id of the cluster directory. `None` unless the directory is ready.
     pub directory: Option<u64>,
-    /// The group id of its cluster directory, if that is not ready.
+    /// The group id of the cluster directory while the directory is not ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unready_directory: Option<u64>,
     /// Describes a second cluster with the same name, if the host is in contact with one.
@@ -66,17 +69,17 @@ pub struct HostReport {
     pub unapplied_bytes: usize,
     /// The number of elections, creations and transfers in progress.
     pub campaigns: usize,
-    /// The number of those that wait for their turn, at most.
+    /// An upper bound on the number of elections, creations and transfers that are queued.
     pub campaigns_waiting: usize,
     /// As [`NodeReport::certificate`](super::NodeReport::certificate).
     pub certificate: Option<(u64, u64)>,
-    /// The sums over all groups since the host started.
+    /// Counters summed over all groups since the host started.
     pub counters: HostCounters,
-    /// The last changes of links and failures of replicas, the latest last.
+    /// Recent link changes and replica failures, oldest first.
     pub events: Vec<EventReport>,
 }
 
-/// A different host, as the reporting one sees it.
+/// A peer host, as the reporting host sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -89,15 +92,15 @@ pub struct PeerReport {
     pub link: String,
     /// The time since the link last worked in both directions, in milliseconds. `None` if it never has.
     pub last_contact: Option<u64>,
-    /// The number of groups that both hosts are members of.
+    /// The number of groups that the peer shares with the reporting host.
     pub groups: usize,
-    /// The number of those groups that it leads.
+    /// The number of shared groups that the peer leads.
     pub leaders: usize,
-    /// Whether it has said that it is drained.
+    /// Whether the peer has announced that it is drained.
     pub is_draining: bool,
 }
 
-/// One host of a cluster.
+/// The result of asking one host for its report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -110,12 +113,13 @@ pub struct HostView {
     pub report: Option<HostReport>,
     /// The reason why there is no report.
     pub error: Option<String>,
-    /// The strangers that this host has found when it asked the others. They have no view of their own.
+    /// The hosts of other clusters that answered when this host polled its known URLs. They get no
+    /// view of their own.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub strangers: Vec<super::Stranger>,
 }
 
-/// One replica in a list.
+/// A summary of one replica, as an item of a [`GroupList`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -126,7 +130,8 @@ pub struct GroupReport {
     pub label: String,
     /// The state of the replica: `starting`, `leader`, `follower`, `leaderless`, `stopped` or `deleting`.
     pub state: String,
-    /// The reason why it is stopped, why it ignores a member while it has no leader, or why its last snapshot has failed.
+    /// Why the replica is stopped, why it ignores a member while it has no leader, or why its last
+    /// snapshot failed.
     pub problem: Option<String>,
     /// The leader, if the replica knows one.
     pub leader: Option<u64>,
@@ -138,13 +143,15 @@ pub struct GroupReport {
     pub applied: u64,
     /// The members, without their progress. Empty unless the replica runs.
     pub members: Vec<MemberReport>,
-    /// The goal of the membership change in progress. `None` if there is none.
+    /// The target of the membership change in progress. `None` if there is none.
     pub changing_to: Option<String>,
-    /// On a leader: the members that do not answer, or that are catching up from the disk or by a snapshot.
+    /// On a leader: the members that do not answer, or that are catching up from the on-disk log or
+    /// from a snapshot.
     pub behind: Vec<u64>,
     /// Its health. `None` for a group that only the cluster directory lists.
     pub verdict: Option<GroupVerdict>,
-    /// Whether the cluster directory has recorded a different bootstrap id for the group. Such a replica does not serve.
+    /// Whether the replica belongs to a different group with the same id: its bootstrap id is not
+    /// the one in the cluster directory. Such a replica does not serve.
     pub is_rival: bool,
 }
 
@@ -154,7 +161,7 @@ pub struct GroupReport {
 pub struct GroupList {
     /// The replicas.
     pub groups: Vec<GroupReport>,
-    /// The parameter `after` for the next page, which may be empty. `None` if this page is the last one.
+    /// The value of `after` for the next page, which may be empty. `None` on the last page.
     pub next: Option<u64>,
 }
 
@@ -176,7 +183,7 @@ pub struct NewGroup {
 }
 
 impl HostReport {
-    /// The part of the report that the host itself knows.
+    /// Fills in the fields that follow from the host's status. The caller adds the rest.
     #[doc(hidden)]
     pub fn of(status: &HostStatus) -> Self {
         Self {
@@ -213,8 +220,8 @@ impl PeerReport {
 }
 
 impl GroupReport {
-    /// Orders the replicas of a group by how much they know. A leader that was cut off has an older term than the followers
-    /// of its successor.
+    /// A sort key that is greatest for the replica with the most current view of the group. The
+    /// term comes before the role, because a deposed leader may not have noticed yet.
     #[doc(hidden)]
     pub fn authority(&self) -> impl Ord + use<> {
         (
@@ -265,7 +272,8 @@ impl GroupList {
     }
 }
 
-/// Reports have names, so that a program can read a state that it does not know.
+/// The name of a replica's state in reports. Reports use strings, so that an older program can read
+/// a state that it does not know.
 pub fn state_name(state: GroupState) -> String {
     name(state)
 }

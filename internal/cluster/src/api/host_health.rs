@@ -1,5 +1,7 @@
-//! The health verdicts in the reports of a host. They have names in place of enums, so that a program can read a
-//! finding that it does not know.
+//! The health verdicts in a host's reports.
+//!
+//! Findings and faults are strings, not enums, so that an older program can read one that it does
+//! not know.
 
 use std::collections::BTreeMap;
 
@@ -13,89 +15,99 @@ use serde::{Deserialize, Serialize};
 
 use super::node::millis;
 
-/// The sums of the verdicts of a host's replicas, and the problems of the host itself.
+/// A host's health: totals over the verdicts of its replicas, and the problems of the host itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct HostVerdict {
     /// The reason why the readiness probe fails. `None` if the host is ready.
     pub unready: Option<String>,
-    /// How many more voters each group that the host leads can lose. `None` if it leads none.
+    /// The number of further voter failures that every group led by this host can survive. `None`
+    /// if the host leads no group.
     pub tolerance: Option<u64>,
     /// The number of replicas with each [`Finding`], by its name in snake case. Counts of zero are left out.
     pub findings: BTreeMap<String, usize>,
-    /// The number of running replicas that answer no clients. A full disk is no reason for that.
+    /// The number of running replicas that cannot serve clients. A full disk alone does not count.
     pub not_serving: usize,
     /// The faults of members in the groups that the host leads.
     pub faults: Vec<FaultCount>,
-    /// The number of replicas that other hosts expect here and that do not exist, at least.
+    /// A lower bound on the number of replicas that other hosts expect here, but that do not exist.
     pub missing: usize,
-    /// The number of running replicas whose group a recovery has continued without them.
+    /// The number of running replicas that were left out when their group was recovered from quorum
+    /// loss.
     pub given_up: usize,
     /// The groups of the first ten of those replicas.
     pub given_up_groups: Vec<u64>,
-    /// The number of those replicas that lead others which were given up.
+    /// The number of those replicas that still act as leader for other replicas that were left out.
     pub given_up_leaders: usize,
-    /// The last group whose replica the host has declined to create. `None` if there is none, or it has created that since.
+    /// The last group for which the host declined to create a replica. `None` if there is none, or
+    /// if the host has created that replica since.
     pub declined_group: Option<u64>,
-    /// The reason why it has declined that replica.
+    /// Why the host declined to create that replica.
     pub decline_reason: Option<String>,
-    /// The file of [`Host::unnamed_loss`](raft_core::host::Host::unnamed_loss), while it exists.
+    /// The path from [`Host::unnamed_loss`](raft_core::host::Host::unnamed_loss), while that file
+    /// exists. The host may have lost whole groups to corruption.
     pub unnamed_loss: Option<String>,
-    /// The time for which the disk has completed no write although one waits, in milliseconds.
+    /// How long a write has been pending without the disk completing any, in milliseconds.
     pub disk_waits: u64,
-    /// The number of groups that the host leads and whose scheduled backup has failed or is overdue, at least. `None` if the
-    /// host has no schedule.
+    /// A lower bound on the number of groups that the host leads and whose scheduled backup has
+    /// failed or is overdue. `None` if the host has no backup schedule.
     pub without_backup: Option<usize>,
-    /// The greatest possible age of the newest backup of a group that the host leads, in seconds. The backup of an unchanged
-    /// group counts as new. `None` without a schedule, and until a round has succeeded.
+    /// An upper bound on the age of the latest backup of any group that the host leads, in seconds.
+    /// The backup of an unchanged group counts as new. `None` without a schedule, and until a
+    /// backup round has succeeded.
     pub backup_age: Option<u64>,
-    /// The marks of hosts that this one has last seen in its backup destination. Hosts that share a destination have one in common.
-    /// Empty if it has written none.
+    /// The hosts' marker files that this host last saw in its backup destination. Hosts that share
+    /// a destination see at least one marker in common. Empty if this host has written none.
     pub destination_marks: Vec<String>,
     /// Whether the host's program takes part in a cluster directory.
     pub keeps_directory: bool,
-    /// The reason why the host cannot use that directory, or lacks its vote there.
+    /// Why the host cannot use the directory, or has no vote in it.
     pub directory_problem: Option<String>,
-    /// The number of replicas without a leader whose group that directory has forgotten.
+    /// The number of leaderless replicas whose group the directory has marked as forgotten.
     pub forgotten: usize,
-    /// Whether that directory can place no further replica on the host, because of `groups_max`.
+    /// Whether the host has reached `groups_max`, so that the directory can place no more replicas
+    /// on it.
     pub has_groups_max: bool,
-    /// The reason why the host rejects its changed TLS files. `None` if it uses them.
+    /// Why the host rejected its changed TLS files. `None` if it uses them.
     pub tls_rejection: Option<String>,
     /// The latest panic of a background task, if there was one in the last minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task_panic: Option<String>,
-    /// The number of replicas that the host has set aside.
+    /// The number of replicas that the host has set aside: taken out of service, with a copy kept
+    /// on disk.
     pub copies: usize,
     /// The size of those copies in bytes.
     pub copy_bytes: u64,
-    /// The number of those that have expired, and stay because their group is not known to work.
+    /// The number of those copies that have expired, but are kept because their group is not known
+    /// to work.
     pub overdue_copies: usize,
     /// Up to ten groups that have a copy, and that the host does not know to work.
     pub copy_groups: Vec<u64>,
-    /// The healings in the first three groups that the host leads, and that have the finding `healed`.
+    /// The healed members of the first three groups that the host leads and that have the finding
+    /// `healed`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub healed: Vec<HealedMember>,
-    /// The first group with the finding `failed_snapshot`, and its error, for people.
+    /// The first group with the finding `failed_snapshot`, and its error, in human-readable form.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub snapshot_failure: Option<String>,
-    /// The hosts that the cluster directory has retired. Only the host that makes this verdict knows them.
+    /// The hosts that the cluster directory has retired. Only set on the host that produces this
+    /// verdict.
     #[serde(skip)]
     pub(crate) retired_hosts: Vec<u64>,
 }
 
-/// A healing in one group of a host.
+/// A member of one group whose diverged state was replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HealedMember {
     /// The group.
     pub group: u64,
-    /// The member and its copy.
+    /// The member, and the copy of its former state.
     pub healing: Healed,
 }
 
-/// The number of groups in which one member has one fault.
+/// The number of groups in which a given member has a given fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -108,24 +120,25 @@ pub struct FaultCount {
     pub groups: usize,
 }
 
-/// The verdict of one replica. It is empty unless the replica runs.
+/// The health of one replica. Empty unless the replica is running.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct GroupVerdict {
     /// The name of each [`Finding`], in snake case.
     pub findings: Vec<String>,
-    /// On a leader: how many more voters may fail, whichever they are.
+    /// On a leader: the number of further voter failures that the group is sure to survive.
     pub tolerance: Option<u64>,
     /// On a leader: the members that the group cannot rely on.
     pub unreliable: Vec<u64>,
-    /// Those of them that only answer no clients, because they have diverged or wait for an upgrade.
+    /// The unreliable members that still vote and store entries, but serve no clients because they
+    /// have diverged or need an upgrade.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub only_voting: Vec<u64>,
 }
 
 impl HostVerdict {
-    /// The part of the verdict that the host itself knows.
+    /// Fills in the fields that follow from the host's status. The caller adds the rest.
     #[doc(hidden)]
     pub fn of(status: &HostStatus) -> Self {
         let sums = &status.health;
@@ -168,7 +181,8 @@ impl HostVerdict {
         }
     }
 
-    /// Sets `missing`. A retired host may keep a replica of a group that is gone, so its expectation does not count.
+    /// Sets `missing`. Ignores what retired hosts expect, because they may still have replicas of
+    /// groups that are gone.
     pub(crate) fn count_missing(
         &mut self,
         status: &HostStatus,
@@ -203,12 +217,13 @@ impl GroupVerdict {
     }
 }
 
-/// The least number of replicas that a host lacks, if each peer has it as a member of the `expected` number of groups.
+/// A lower bound on the number of replicas that this host lacks. `expected` has, for each peer, the
+/// number of that peer's groups that list this host as a member.
 fn missing_replicas(status: &HostStatus, expected: &BTreeMap<NodeId, usize>) -> usize {
     let shared = status.peers.iter().map(|it| (it.id, it.groups)).into_map();
     let each = expected.iter();
     let each = each.map(|(peer, groups)| groups.saturating_sub(*shared.get(peer).unwrap_or(&0)));
-    // These exist, but their members are not known.
+    // These replicas exist, but `shared` omits them, because their members are unknown.
     let not_running = status.groups.starting + status.groups.stopped;
     each.max().unwrap_or(0).saturating_sub(not_running)
 }

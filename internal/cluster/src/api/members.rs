@@ -5,7 +5,7 @@ use raft_core::id::LogId;
 use raft_core::membership::Priority;
 use serde::{Deserialize, Serialize};
 
-/// A change of the membership. All parts take effect together, so one request can replace a member.
+/// A membership change. All parts take effect atomically, so one request can replace a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ChangeRequest {
@@ -21,12 +21,13 @@ pub struct ChangeRequest {
     pub remove: Vec<u64>,
     /// Members with new addresses.
     pub set_address: Vec<NewMember>,
-    /// New priorities of members for the leadership.
+    /// New leadership priorities, by member id.
     pub set_priority: Vec<(u64, Priority)>,
     /// Aborts the change that is in progress.
     pub abort: bool,
-    /// Makes the change only if the membership is still that of this entry, as
-    /// [`NodeReport::membership_at`](super::NodeReport::membership_at) names it. So nobody decides by an old view.
+    /// Rejects the change unless the current membership is still the one in this log entry, taken
+    /// from [`NodeReport::membership_at`](super::NodeReport::membership_at). This guards against
+    /// acting on a stale view.
     pub unchanged_since: Option<LogId>,
 }
 
@@ -40,7 +41,7 @@ pub struct NewMember {
     pub address: String,
 }
 
-/// The change is complete.
+/// The response to a completed membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changed {
     /// The index of the entry that contains the membership.
@@ -49,7 +50,7 @@ pub struct Changed {
     pub term: u64,
 }
 
-/// A transfer of the leadership.
+/// A request to transfer the leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TransferRequest {
@@ -57,7 +58,7 @@ pub struct TransferRequest {
     pub to: Option<u64>,
 }
 
-/// The transfer is complete.
+/// The response to a completed leadership transfer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transferred {
     /// The new leader.

@@ -1,4 +1,4 @@
-//! The databases that lack a migration because it has failed, or have one that was edited since.
+//! Tracks the databases whose migration has failed, or was edited after they had applied it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use raft_core::id::GroupId;
 use serde::{Deserialize, Serialize};
 
-/// The number of reasons in a report, and of the groups that are named for each.
+/// The maximum number of reasons in a report, and of group ids listed for each reason.
 pub(crate) const LISTED_MAX: usize = 8;
 
 /// The groups of one host whose migration fails for the same reason, or was edited.
@@ -16,7 +16,7 @@ pub(crate) const LISTED_MAX: usize = 8;
 #[serde(default)]
 #[non_exhaustive]
 pub struct MigrationFailure {
-    /// The migration and its error, as the rejected commands have them.
+    /// The migration and its error, as in the error of a rejected command.
     pub reason: String,
     /// The number of those groups.
     pub groups: usize,
@@ -24,7 +24,8 @@ pub struct MigrationFailure {
     pub first_groups: Vec<u64>,
 }
 
-/// The current failures of a process. The databases write them, so that a report visits no database. Clones share them.
+/// The current migration failures of a process. Each database records its own here, so that a
+/// report does not have to visit every database. Clones share the same records.
 #[derive(Clone, Debug, Default)]
 pub struct MigrationFailures {
     reasons: Reasons,
@@ -36,7 +37,7 @@ pub struct MigrationFailures {
 struct Reasons(Arc<Mutex<BTreeMap<GroupId, String>>>);
 
 impl MigrationFailures {
-    /// Replaces the reason why a group cannot be migrated. `None` ends its failure.
+    /// Sets the reason why a group cannot be migrated. `None` clears it.
     pub fn set(&self, group: GroupId, reason: Option<String>) {
         self.reasons.set(group, reason);
     }
@@ -51,17 +52,19 @@ impl MigrationFailures {
         self.reasons.report()
     }
 
-    /// Notes that some database has all migrations of this program.
+    /// Records that a database has applied all of this program's migrations.
     pub fn note_success(&self) {
         self.has_succeeded.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the migrations have failed for every database that has tried them. One database says nothing about the program.
+    /// Whether migrations have failed for several databases and succeeded for none. A single
+    /// failure may be caused by that database's data.
     pub fn fails_for_all(&self) -> bool {
         !self.has_succeeded.load(Ordering::Relaxed) && self.reasons.lock().len() > 1
     }
 
-    /// Names the migration that a group has applied with a different text than this program's. `None` if it has none.
+    /// Records a migration that was edited after this group had applied it. `None` clears the
+    /// record.
     pub fn set_edit(&self, group: GroupId, migration: Option<String>) {
         self.edits.set(group, migration);
     }

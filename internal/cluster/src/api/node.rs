@@ -1,4 +1,4 @@
-//! The report of a node about itself and its group.
+//! A node's report about itself and its group.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -37,8 +37,8 @@ pub struct NodeReport {
     pub leader: Option<u64>,
     /// The reason for the last change of the leader.
     pub leadership_reason: String,
-    /// The group's time in microseconds. On a leader this is the current time, on others that of the last
-    /// entry.
+    /// The group's time in microseconds. On a leader this is the current time, and elsewhere the
+    /// time of the last entry.
     pub time: u64,
     /// The index of the last entry in the log.
     pub last: u64,
@@ -46,7 +46,7 @@ pub struct NodeReport {
     pub durable: u64,
     /// The index of the last entry that the node knows to be committed.
     pub committed: u64,
-    /// The index of the last entry that is committed, as far as the node has heard. It may lack some of them.
+    /// The highest commit index that the node has heard of. Its own log may be shorter.
     pub heard_commit: u64,
     /// The index of the last entry that the state machine has applied.
     pub applied: u64,
@@ -60,47 +60,52 @@ pub struct NodeReport {
     pub disk_is_full: bool,
     /// The free space on the disk, in bytes. `None` if it is not known.
     pub disk_free: Option<u64>,
-    /// The beginning and the end of the time for which the certificate of the node's API is valid, in seconds
-    /// since 1970. If a CA above it expires first, the period ends then, and keeps its length. `None` if it has no
+    /// The validity period of the API's certificate, as start and end in seconds since 1970. If an
+    /// issuing CA expires first, the period is shifted back to end then. `None` without a
     /// certificate.
     pub certificate: Option<(u64, u64)>,
     /// How long the oldest committed entry has been waiting for the state machine.
     pub apply_lag: u64,
-    /// The corruption that was found, while the node is being repaired from its peers. `None` otherwise.
+    /// Describes the corruption while the node is being repaired from its peers. `None` otherwise.
     pub rebuilding: Option<String>,
-    /// The incarnation that votes in place of this one, because an old disk was put back. `None` if this
-    /// one votes.
+    /// The incarnation that holds this node's vote, if the node was started on an older disk.
+    /// `None` if this incarnation votes.
     pub superseded_by: Option<u64>,
-    /// Why the group has no leader, and the remedy, as far as this node can tell. In a leader's report: why the group cannot begin or commit.
+    /// Why the group has no leader and how to fix that, as far as this node can tell. In a leader's
+    /// report: why the group cannot start or commit.
     pub obstacle: Option<String>,
-    /// Whether the node leads and commits nothing, because too many voters are behind. `obstacle` has the details.
+    /// Whether the node is the leader but cannot commit, because too many voters are behind.
+    /// `obstacle` has the details.
     pub is_stalled: bool,
-    /// The goal of the membership change in progress, for people. `None` if there is none.
+    /// The target of the membership change in progress, in human-readable form. `None` if there is
+    /// none.
     pub changing_to: Option<String>,
     /// The voters at the end of that change. `None` if there is none.
     pub goal_voters: Option<Vec<u64>>,
-    /// How long the parts of the node's work have taken since it started.
+    /// The latencies of the node's operations since it started.
     pub latencies: Latencies,
-    /// The sets of voters, each of which needs a majority. There are two while a change of the membership is
-    /// in its joint phase.
+    /// The voter sets that must each reach a majority. There are two during joint consensus, and
+    /// otherwise one.
     pub voter_sets: Vec<Vec<u64>>,
-    /// The entry of the log that contains the membership in force.
+    /// The log entry that contains the current membership.
     pub membership_at: LogId,
     /// All members of the group, including this node.
     pub members: Vec<MemberReport>,
-    /// Tells the node's group from others with the same names. `None` until the group has had a leader.
+    /// Distinguishes the node's group from a separately bootstrapped one with the same cluster name
+    /// and group id. `None` until the group has had a leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bootstrap_id: Option<String>,
     /// The restore in which the node takes part. `None` if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreProgress>,
-    /// The first and the latest healing of each member, until a build changes or an operator dismisses them.
+    /// The first and the latest time that each member's diverged state was replaced. Listed until a
+    /// build changes or an operator dismisses them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub healed: Vec<Healed>,
-    /// Whether the node's state is being replaced, because it differs.
+    /// Whether the node's state has diverged and is being replaced.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_healing: bool,
-    /// The reason why the node, whose state differs, cannot keep the copy that healing needs.
+    /// Why healing is blocked: the node has diverged, but cannot first save a copy of its state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub healing_obstacle: Option<String>,
     /// As [`Status::has_faulty_digest`].
@@ -109,33 +114,34 @@ pub struct NodeReport {
     /// Whether requests should avoid this replica. Only `GET /status` sets it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unfit: bool,
-    /// The name of the cluster, if the service has given it.
+    /// The name of the cluster, if the service has set one.
     pub cluster_name: Option<String>,
     /// The version of the node's program.
     pub version: Option<String>,
-    /// The library that applies its commands, with its version, if the service names one.
+    /// The name and version of the library that applies commands, such as SQLite, if the service
+    /// reports one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub engine: Option<String>,
     /// The reason why the replica's database cannot be migrated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub migration_failure: Option<String>,
-    /// A migration that the database has applied with a different text than the node's program has.
+    /// A migration that was edited in the node's program after the database had applied it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub edited_migration: Option<String>,
 }
 
-/// A node's part in a restore.
+/// A node's progress in a restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct RestoreProgress {
     /// `preparing`, `staging`, `trying` or `switching`.
     pub phase: String,
-    /// The number of bytes of the backup that the node has.
+    /// The number of backup bytes that the node has received.
     pub staged_bytes: u64,
     /// The size of the backup in bytes.
     pub total_bytes: u64,
-    /// On the leader: the members whose trial it waits for.
+    /// On the leader: the members that have not finished their trial load of the backup.
     pub awaited: Vec<u64>,
 }
 
@@ -150,26 +156,29 @@ pub struct MemberReport {
     pub voter: bool,
     /// How strongly it is preferred as leader, from 0 to 255. The default is 100.
     pub priority: u8,
-    /// The leader's information about the member. `None` in the report of another node.
+    /// The member's replication progress. `None` unless this is the leader's report.
     pub progress: Option<ProgressReport>,
 }
 
-/// The leader's information about a member.
+/// A member's replication progress, as the leader sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgressReport {
-    /// The last entry through which the member's durable log equals the leader's.
+    /// The highest index through which the member's durable log matches the leader's
+    /// (`matchIndex`).
     pub matched: u64,
     /// How the leader sends entries to it, or its fault.
     pub state: ProgressState,
-    /// The time since the leader last heard it.
+    /// The time since the leader last heard from the member, in milliseconds.
     pub last_contact: u64,
-    /// The incarnation that the leader last heard. `None` if it has heard none.
+    /// The incarnation that the leader last heard from. `None` if it has not heard from the member.
     pub incarnation: Option<u64>,
-    /// Whether its vote counts. It does if this incarnation is the one that the group has recorded.
+    /// Whether the member's vote counts, which requires that the membership records this
+    /// incarnation.
     pub vote_counts: bool,
 }
 
-/// One node of the group. For a node that does not answer, the fields from `cluster_name` on have their last known values.
+/// The result of asking one node for its report. If the node does not answer, the fields from
+/// `cluster_name` on have their last known values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")] // `previous_release` implements the traits.
 pub struct NodeView {
@@ -183,19 +192,22 @@ pub struct NodeView {
     pub report: Option<NodeReport>,
     /// The reason why there is no report.
     pub error: Option<String>,
-    /// The node's last events, the latest last.
+    /// The node's recent events, oldest first.
     pub events: Vec<EventReport>,
-    /// The group of a replica on a host. `None` for a lone node, and if nothing is known about the node.
+    /// The group id, if this is a replica on a host. `None` for a lone node, and if nothing is
+    /// known about the node.
     pub group: Option<u64>,
-    /// Whether the cluster chooses the group's members now, and so rejects a manual change.
+    /// Whether placement currently manages the group's members, so that manual changes are
+    /// rejected.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_placed: bool,
-    /// The node's lasting problems.
+    /// The node's ongoing problems.
     pub conditions: Vec<NodeCondition>,
     /// As [`NodeReport::restore`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreProgress>,
-    /// Whether a command on the node is about to discard its replica, or to remove a member.
+    /// Whether an operator's command has reserved the node, because it is about to discard the
+    /// replica or to remove a member.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reserved: bool,
     /// The node's clock, in milliseconds since 1970. Only `GET /node` sets it.
@@ -226,16 +238,18 @@ pub struct NodeView {
     /// The latest panic of a background task, if there was one in the last minute. `None` on a host, whose verdict has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task_panic: Option<String>,
-    /// How far the node's clock is ahead of that of the node that has asked it, in milliseconds. `None` if no difference
-    /// was found.
+    /// How far the node's clock is ahead of the asking node's, in milliseconds. `None` if no
+    /// difference was detected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_ahead: Option<i64>,
-    /// The strangers that this node has found when it asked the others. They have no view of their own.
+    /// The nodes of other clusters that answered when this node polled its known URLs. They get no
+    /// view of their own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub strangers: Vec<super::Stranger>,
 }
 
-/// The kind of the event which says that the last backup before a destruction or a restore has failed.
+/// The event kind for a failure of the final backup before a group is destroyed or overwritten by a
+/// restore.
 pub const LAST_BACKUP_FAILED: &str = "last_backup_failed";
 
 /// An event in a node.
@@ -246,9 +260,9 @@ pub struct EventReport {
     pub at: u64,
     /// The node.
     pub node: u64,
-    /// The kind of the event for programs, for example `leadership_changed`.
+    /// The machine-readable kind of the event, for example `leadership_changed`.
     pub kind: String,
-    /// The event in words.
+    /// A human-readable description.
     pub text: String,
     /// Among the events of a host: the groups that this one is about.
     pub groups: Vec<u64>,
@@ -261,7 +275,7 @@ pub struct EventReport {
     clippy::disallowed_methods,
     reason = "people compare it with their logs; the protocol does not use it"
 )]
-/// The milliseconds since 1970.
+/// The current time in milliseconds since 1970.
 pub fn now() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| {
@@ -270,14 +284,15 @@ pub fn now() -> u64 {
 }
 
 impl NodeReport {
-    /// Orders reports by how much their nodes know about the group: first the newest leader.
+    /// A sort key that is greatest for the report with the most current view of the group, normally
+    /// the newest leader's.
     #[doc(hidden)]
     pub fn authority(&self) -> impl Ord + use<> {
         let leads = self.role == "leader";
         (self.recovery_epoch, leads, self.term, self.committed)
     }
 
-    /// Makes the report of a node with this status.
+    /// Builds the report from a node's status.
     pub fn of(status: &Status) -> Self {
         let restore = status.restore.as_ref().map(|restore| RestoreProgress {
             phase: restore.phase.as_str().to_owned(),
@@ -307,7 +322,7 @@ impl NodeReport {
         report.note_backlogs(&status.catching_up);
         report.note_lags(&status.lagging);
 
-        // The remedies for a stall would not help a group that cannot begin.
+        // A start obstacle takes precedence, because the advice for a stall would not help.
         if let Some(obstacle) = &status.start_obstacle {
             report.obstacle = Some(obstacle.clone());
             report.is_stalled = false;
@@ -315,7 +330,7 @@ impl NodeReport {
         report
     }
 
-    /// Marks the members that are behind, and gives a leader an obstacle if every quorum has one.
+    /// Marks the members that are behind, and records a stall if every quorum includes one of them.
     pub(crate) fn note_lags(&mut self, lagging: &[MemberLag]) {
         let lag_of = |id: u64| lagging.iter().find(|lag| lag.node.get() == id);
         for member in &mut self.members {
@@ -339,7 +354,8 @@ impl NodeReport {
         self.note_stall(&Vec::from_iter(each).join(", "));
     }
 
-    /// `lags` names the voters that are behind, for people.
+    /// Records that the leader cannot commit. `lags` is a human-readable list of the voters that
+    /// are behind.
     pub(crate) fn note_stall(&mut self, lags: &str) {
         self.is_stalled = true;
         self.obstacle = Some(format!(
@@ -349,7 +365,7 @@ impl NodeReport {
         ));
     }
 
-    /// On a leader: the reason why it commits nothing, if too many voters are behind.
+    /// On a leader: why it cannot commit, if the cause is that too many voters are behind.
     pub(crate) fn stall(&self) -> Option<&str> {
         self.obstacle.as_deref().filter(|_| self.is_stalled)
     }
@@ -369,7 +385,7 @@ impl NodeReport {
         }
     }
 
-    /// The part of the report that the consensus core knows.
+    /// Fills in the fields that follow from the consensus core's status.
     pub(crate) fn of_core(identity: Identity, raft: &RaftStatus) -> Self {
         let members = raft.membership.members().iter();
         let members = members.map(|(id, member)| MemberReport {
@@ -425,7 +441,9 @@ impl NodeView {
     }
 }
 
-/// The problem with a member's state. One that spares the quorum must not hide a problem with the log.
+/// The fault in a member's state machine, if any. A fault that leaves the member able to vote is
+/// omitted while the member is being probed or sent a snapshot, so that it does not hide the
+/// replication problem.
 fn state_in_doubt(status: &Status, id: NodeId, progress: &ProgressReport) -> Option<MemberFault> {
     Some(match () {
         () if id == status.raft.id && status.lacks_state => MemberFault::Stateless,

@@ -5,11 +5,12 @@ use std::fmt;
 use serde::de::value::{Error, StrDeserializer};
 use serde::{Deserialize, Serialize};
 
-/// How the leader sends entries to a member, or the fault that matters more. Its JSON is the name of either.
+/// A member's replication mode, or its fault if that is more important. In JSON, either is a plain
+/// name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum ProgressState {
-    /// The member has no fault, or only one that spares the quorum while its log needs attention.
+    /// The member has no fault that is more important than its replication mode.
     Mode(ReplicationMode),
     /// The member has this fault.
     Fault(MemberFault),
@@ -24,7 +25,7 @@ pub enum ProgressState {
 pub enum ReplicationMode {
     /// The member is the leader itself.
     Leader,
-    /// The leader searches for the last entry that both logs have.
+    /// The leader is searching for the last entry on which both logs agree.
     Probe,
     /// The member gets entries.
     Replicate,
@@ -41,13 +42,13 @@ pub enum MemberFault {
     Stateless,
     /// Its state fails a check, or is being replaced.
     Corrupt,
-    /// It gets entries, and has lacked one for 3 s.
+    /// It is receiving entries, but has been missing one for 3 s.
     Behind,
     /// It waits for an upgrade.
     Outdated,
-    /// A verification has found that its state differs, and has taken it out of service.
+    /// A verification found that its state differs from the others', and took it out of service.
     Diverged,
-    /// A verification has found that its state differs, and it serves as before.
+    /// A verification found that its state differs from the others', but it keeps serving.
     Disputed,
     /// Its state machine has not caught up.
     Applying,
@@ -69,7 +70,7 @@ impl Default for ProgressState {
     }
 }
 
-/// Takes the name that the JSON has.
+/// Parses the name that is used in JSON.
 impl From<&str> for ProgressState {
     fn from(name: &str) -> Self {
         Self::deserialize(StrDeserializer::<Error>::new(name))
@@ -77,7 +78,7 @@ impl From<&str> for ProgressState {
     }
 }
 
-/// The name that the JSON has.
+/// Writes the name that is used in JSON.
 impl fmt::Display for ProgressState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)

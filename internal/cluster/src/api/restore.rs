@@ -10,24 +10,26 @@ use crate::group_name::{ids_of, is_name_of};
 /// The largest number of groups in one [`RestoreStep`], and in one page of reservations.
 pub const RESERVATIONS_PER_REQUEST_MAX: usize = 2_000;
 
-/// A restore that has begun and has not ended.
+/// An unfinished restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct RestoreReport {
     /// Its number in the cluster directory.
     pub id: u64,
-    /// Identifies its backup and its selection. A command with the same key continues it.
+    /// Identifies the backup and the selected groups. A command with the same key resumes this
+    /// restore.
     pub key: String,
-    /// The command that continues it, for people.
+    /// The command line that resumes the restore.
     pub command: String,
-    /// Whether it has reserved all its groups. It restores none before.
+    /// Whether the restore has reserved all of its groups. No group is restored before that.
     pub is_sealed: bool,
     /// The number of groups that it has restored.
     pub done: usize,
     /// The number of groups that it has yet to restore.
     pub left: usize,
-    /// The number of those that answer 503. The others serve their former state, because their backups were rejected.
+    /// The number of remaining groups that answer 503. The other remaining groups serve their
+    /// former state, because their backups were rejected.
     pub reserved: usize,
     /// The time of its last progress, in seconds since 1970.
     pub active_at: u64,
@@ -37,17 +39,19 @@ pub struct RestoreReport {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LastRestore {
-    /// The number of the restore. A later one has a higher number. Zero for the restore of a single file.
+    /// The number of the restore. Later restores have higher numbers. Zero if a single file was
+    /// restored.
     pub restore: u64,
     /// The log index at which the backup became the group's state.
     pub index: u64,
     /// The time of that backup, in seconds since 1970. Zero if it is not known.
     pub backup_time: u64,
-    /// Whether the restore was of the whole cluster, and not of a selection.
+    /// Whether the restore covered the whole cluster, as opposed to selected groups.
     pub is_whole: bool,
 }
 
-/// The key of a reservation. The order of the variants is part of the cluster directory's stored format.
+/// What a restore reserves: a name, or the id of an unnamed group. The order of the variants is
+/// part of the cluster directory's stored format.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -77,33 +81,34 @@ pub struct NewRestore {
 pub struct PendingGroup {
     /// The group.
     pub subject: Subject,
-    /// The time of the chosen backup, in seconds since 1970. A continued restore chooses the same one.
+    /// The time of the chosen backup, in seconds since 1970. A resumed restore uses the same
+    /// backup.
     pub backup_time: u64,
 }
 
-/// A step of a restore. Each may be repeated.
+/// A step of a restore. Each step is idempotent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum RestoreStep {
     /// Makes these groups answer 503, whether they exist or not.
     Reserve(Vec<PendingGroup>),
-    /// Completes the list of reservations. Waits until each host that answers has them on its disk.
+    /// Closes the list of reservations. Waits until every reachable host has them on disk.
     Seal,
-    /// Lets a group whose backup was rejected serve again, if it has existed before the restore.
+    /// Lets a group whose backup was rejected serve again, if it existed before the restore.
     Release(Subject),
-    /// Gives these groups up, and sets aside the named ones that the restore has created.
+    /// Cancels the restore of these groups, and sets aside the named groups that it has created.
     Cancel(Vec<Subject>),
     /// Forgets the restore, which must have no groups left.
     End,
 }
 
-/// The group that is to get a backup, as that backup describes it.
+/// The group to restore, as its backup describes it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct RestoreTarget {
-    /// A name gets a new id if the cluster has used this one.
+    /// The id in the backup. A named group gets a new id if the cluster has already used this one.
     pub id: u64,
     /// Its label, or its name.
     pub label: String,
@@ -147,7 +152,7 @@ impl RestoreTarget {
 }
 
 impl Subject {
-    /// An id and a label that this subject covers.
+    /// An example of an id and a label that this subject covers.
     pub fn sample(&self) -> (u64, &str) {
         match self {
             Self::Name(name) => (*ids_of(name).start(), name),

@@ -2,13 +2,14 @@
 
 use super::node::{MemberReport, NodeReport, NodeView, ProgressReport};
 
-/// Node 1 of three, which leads and has heard the others so many milliseconds ago.
+/// The report of node 1, which leads a group of three. `heard` is the time since it heard from each
+/// follower, in milliseconds.
 pub fn leader(heard: [u64; 2]) -> NodeReport {
     leader_with(&[(2, true, heard[0], 0), (3, true, heard[1], 0)])
 }
 
-/// Node 1, which leads. Each other member has an id, whether it votes, how long it was silent in milliseconds, and how
-/// many entries it lacks.
+/// The report of node 1, which leads. Each of `others` is `(id, is voter, milliseconds of silence,
+/// entries behind)`.
 pub(crate) fn leader_with(others: &[(u64, bool, u64, u64)]) -> NodeReport {
     let member = |&(id, voter, last_contact, lag): &(u64, bool, u64, u64)| MemberReport {
         id,
@@ -54,7 +55,7 @@ pub fn views(reports: &[NodeReport]) -> Vec<NodeView> {
     views.collect()
 }
 
-/// Node 3 does not answer at its URL, and these nodes do.
+/// The views of nodes that have answered with these reports, and of a node 3 that has not answered.
 pub fn views_without_third(reports: &[NodeReport]) -> Vec<NodeView> {
     let third = NodeView {
         id: 3,

@@ -1,4 +1,4 @@
-//! The settings of a running node.
+//! Reading and changing the settings of a running node.
 
 use raft_core::config::Config;
 use serde::{Deserialize, Serialize};
@@ -24,30 +24,30 @@ pub struct SettingReport {
     pub name: String,
     /// The value, as in the configuration file. `null` if an optional setting is off.
     pub value: Value,
-    /// Whether the value is fixed while the node runs.
+    /// Whether changing the value requires a restart.
     pub needs_restart: bool,
 }
 
-/// The settings of a node were changed. They last until the node stops.
+/// The response to a change of a node's settings. The new values last until the node stops.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingsChanged {
     /// The node.
     pub node: u64,
-    /// Each changed setting with both values: `election_timeout 300ms -> 500ms`.
+    /// Each changed setting with its old and new value: `election_timeout 300ms -> 500ms`.
     pub changed: Vec<String>,
 }
 
-/// The settings `config` with other values for some of them.
+/// Returns `config` with the settings in `values` replaced.
 ///
 /// # Errors
-/// The text names the setting that does not exist, or whose value has another form.
+/// If a setting does not exist, or its value is invalid. The text names the setting.
 pub fn with_values(config: &Config, values: SettingValues) -> Result<Config, String> {
     let all = serde_json::to_value(config).map_err(|error| error.to_string())?;
     let Value::Object(mut all) = all else {
         return Err("settings have names".into()); // They always do.
     };
     for (name, value) in values {
-        // A quantity without its unit. The error then gives an example.
+        // A number that lacks its unit. Passing it as a string gives an error with an example.
         let value = match value {
             Value::Number(number) if all.get(&name).is_some_and(Value::is_string) => {
                 number.to_string().into()

@@ -1,4 +1,4 @@
-//! A node or host that answers at a known URL, and has nothing to do with the cluster.
+//! A node or host that answers at a known URL, but belongs to a different cluster.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,8 @@
 //! Decides which other hosts are dead. It uses no clock and no I/O.
 //!
-//! A wrong answer would change thousands of groups, so this host's own view never suffices. A host's silence counts only
-//! while this host is healthy, a different host confirms the silence, and no host contradicts it.
+//! A wrong answer would change thousands of groups, so this host's own view is never enough. A
+//! host's silence counts only while this host is healthy, a second host (the *witness*) confirms
+//! the silence, and no host contradicts it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,14 +21,15 @@ use crate::health::SILENT_MILLIS;
 pub struct HostObservation {
     /// The host's node id.
     pub id: u64,
-    /// The hosts with which it shares a group.
+    /// The state of its link to each host with which it shares a group.
     pub links: BTreeMap<u64, LinkState>,
     /// Whether its free space is below `disk_reserve`.
     pub disk_is_full: bool,
     pub(crate) disk_is_stalled: bool,
 }
 
-/// The silence of other hosts, counted in looks. So a pause of this process adds nothing.
+/// Tracks how long other hosts have been silent. Time is counted in calls of [`Self::look`], so a
+/// pause of this process adds nothing.
 #[derive(Debug)]
 pub struct DeadHosts {
     /// The shortest silence after which a member may be removed.
@@ -37,19 +39,19 @@ pub struct DeadHosts {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Silence {
-    /// The looks at which the link was down.
+    /// The number of consecutive looks at which the link was down.
     down: u32,
-    /// The looks at which a witness confirmed it.
+    /// The number of looks at which a witness confirmed the silence.
     confirmed: u32,
 }
 
-/// The result of a look.
+/// The result of [`DeadHosts::look`].
 #[derive(Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Findings {
     /// The dead hosts, with their confirmed silence.
     pub dead: BTreeMap<u64, Duration>,
-    /// For each host that only seems dead, the reason for the doubt and the remedy.
+    /// For each host that is silent but not confirmed dead, a message with the reason and the fix.
     pub doubts: Vec<String>,
 }
 
@@ -59,7 +61,7 @@ impl HostObservation {
         let links = report.peers.iter().map(|peer| match peer.link.as_str() {
             "up" => (peer.id, LinkState::Up),
             "down" => (peer.id, LinkState::Down),
-            // This state, and any of a later release, is no evidence either way.
+            // Neither `lone` nor an unknown state is evidence either way.
             _ => (peer.id, LinkState::Lone),
         });
         Self {
@@ -106,7 +108,8 @@ impl DeadHosts {
         }
     }
 
-    /// Takes one look, every [`LOOK_EVERY`]. `others` are the hosts that have answered.
+    /// Updates the counts. Call it every [`LOOK_EVERY`]. `others` are the observations of the hosts
+    /// that have answered.
     pub fn look(&mut self, own: &HostObservation, others: &[HostObservation]) -> Findings {
         let (before, mut findings) = (std::mem::take(&mut self.silent), Findings::default());
         // The first look begins the measurement.

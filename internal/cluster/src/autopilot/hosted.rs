@@ -1,4 +1,5 @@
-//! The decisions of a host's autopilot about its groups. They use no clock and no I/O, so the simulator runs them too.
+//! The autopilot's decisions about the groups that a host leads, once `dead_hosts` has found a dead
+//! host. They use no clock and no I/O, so the simulator runs them too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,15 +13,15 @@ use super::pilot::{Action, Pilot};
 use crate::api::NodeReport;
 use crate::health::{SILENT_MILLIS, Verdict};
 
-/// Those of the groups that this host leads, and that have a member on a `dead` host.
+/// The `groups` that this host leads and that have a member on a `dead` host.
 pub fn affected(groups: &[GroupSummary], dead: &BTreeMap<u64, Duration>) -> Vec<GroupId> {
     let groups = groups.iter();
     let groups = groups.filter(|it| it.behind.iter().any(|id| dead.contains_key(&id.get())));
     groups.map(|group| group.info.id).collect()
 }
 
-/// Decides by the report of a group's leader. `joining` are the nodes for which its membership change waits. `None` if
-/// there is nothing to do.
+/// Decides what to do for one group, given its leader's report. `joining` are the nodes that its
+/// membership change is waiting for. `None` if there is nothing to do.
 pub fn decide(
     mut report: NodeReport,
     mut joining: Vec<NodeId>,
@@ -33,7 +34,7 @@ pub fn decide(
     for member in &mut report.members {
         let progress = member.progress.as_mut()?;
         match dead.get(&member.id) {
-            // The group may have a new leader, so its own figure may be much less.
+            // Use the host's silence: a recently elected leader has measured much less.
             Some(silence) if progress.last_contact >= SILENT_MILLIS => {
                 progress.last_contact = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
             }
@@ -45,8 +46,8 @@ pub fn decide(
     let mut pilot = Pilot::new(settings);
     let look = pilot.judge(report, &joining)?;
 
-    // A host that cannot store entries is neither a spare nor part of the tolerance. Nor is one that has not answered: it may
-    // have died too recently for the group to notice.
+    // A host that cannot store entries counts neither as a spare nor towards the tolerance. Nor
+    // does one that has not answered: it may have died too recently for the group to notice.
     let mut verdict = Verdict::new(&look.report, &[]);
     for id in own.peers(LinkState::Up).chain(own.peers(LinkState::Down)) {
         if let Some(evidence) = verdict.evidence_mut(id) {

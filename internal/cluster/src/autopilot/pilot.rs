@@ -1,6 +1,8 @@
-//! The autopilot of one process: what it remembers between its looks at the group, and what it does next.
+//! Runs the autopilot for one group: turns periodic reports into membership changes and events.
 //!
-//! It uses no clock and no I/O, so the simulator runs the same code as the background task.
+//! [`Autopilot::decide`] is stateless. This module adds the memory between two checks: how much
+//! silence was really observed, and what the operator has already been told. It uses no clock and
+//! no I/O, so the simulator runs the same code as the background task.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,30 +14,31 @@ use crate::api::{ChangeRequest, NodeReport, NodeView};
 use crate::health::{Fault, SILENT_MILLIS, Verdict};
 use crate::join::unmark_promoted;
 
-/// The pause between two looks at the group. It is small against the time after which a voter counts as dead.
+/// The interval between two checks of the group. It is short compared with `dead_after`.
 pub const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// The time for a change. A spare has caught up already, so one that takes longer has failed.
+/// The timeout of a membership change. A spare has already caught up, so a change that takes longer
+/// has failed.
 pub const CHANGE_WITHIN: Duration = Duration::from_secs(30);
 
-/// The autopilot of one process. Only that of the leader decides anything.
+/// The autopilot's state in one process. It decides only while its node is the leader.
 #[derive(Debug)]
 pub struct Pilot {
     settings: Autopilot,
     watch: Watch,
-    /// The reports that the operators have received about the current decision.
+    /// What operators have already been told about the current decision.
     pub told: Told,
 }
 
-/// A look at the group that has found a dead member.
+/// The result of a check that has found a dead member.
 #[derive(Debug)]
 pub struct Look {
-    /// The leader's report, with the silence that was observed.
+    /// The leader's report, with each member's silence limited to what the autopilot has observed.
     pub(super) report: NodeReport,
     /// Whether a change would supersede the one in progress.
     supersedes: bool,
 }
 
-/// The consequences of a look.
+/// What the caller should do after a check.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Action {
@@ -57,14 +60,16 @@ impl Pilot {
         }
     }
 
-    /// Looks at the report of this node, every [`LOOK_EVERY`]. `joining` are the nodes for which a membership change
-    /// waits. `None` if there is nothing to decide, so that the other nodes need not be asked.
+    /// Checks this node's report for dead members. Call it every [`LOOK_EVERY`]. `joining` are the
+    /// nodes that a membership change is waiting for. `None` if there is nothing to decide, so that
+    /// the other nodes need not be asked.
     pub fn look(&mut self, report: NodeReport, joining: &[NodeId]) -> Option<Look> {
         let report = self.watch.observe(report);
         self.judge(report, joining)
     }
 
-    /// As [`Self::look`], for a report whose silence the caller has observed.
+    /// As [`Self::look`], for a report in which the caller has already corrected each member's
+    /// silence.
     pub(crate) fn judge(&mut self, mut report: NodeReport, joining: &[NodeId]) -> Option<Look> {
         let verdict = Verdict::new(&report, &[]);
         let is_dead = |id: &u64| match verdict.fault(*id) {
@@ -78,7 +83,8 @@ impl Pilot {
         let is_in_the_way = waits_for_dead || (has_dead_voter && verdict.is_moving());
         let supersedes = is_in_the_way && self.settings.mode == Mode::On;
         if supersedes {
-            // The removal of a dead member aborts that change.
+            // Removing the dead member will abort the change in progress, so decide as if there
+            // were none.
             report.changing_to = None;
             report.goal_voters = None;
         }
@@ -90,12 +96,12 @@ impl Pilot {
         Some(Look { report, supersedes })
     }
 
-    /// Decides by a look, and by the views of all nodes.
+    /// Decides what to do about the dead member, given the views of all nodes.
     pub fn decide(&mut self, look: &Look, nodes: &[NodeView]) -> Action {
         self.act(look, &Verdict::new(&look.report, nodes))
     }
 
-    /// Decides by a look, and by a verdict on its report.
+    /// Decides what to do about the dead member, given a verdict on the leader's report.
     pub(super) fn act(&mut self, look: &Look, verdict: &Verdict<'_>) -> Action {
         let decision = self.settings.decide_by(verdict);
         let is_news = self.told.is_new_decision(decision.as_ref());
@@ -117,7 +123,8 @@ impl Pilot {
         let news = is_news.then(|| format!("{decision}{consequence}"));
 
         unmark_promoted(&mut change, &look.report);
-        // Otherwise an operator's change of this moment could be undone.
+        // Without this guard, the change could undo one that an operator is making at the same
+        // time.
         change.unchanged_since = Some(look.report.membership_at);
         let change = Some(change);
         let dead = Some(decision.dead());
@@ -125,8 +132,8 @@ impl Pilot {
     }
 }
 
-/// The silence that this autopilot has observed itself. The leader's own figure includes the time for which its process
-/// was paused.
+/// Measures each member's silence by counting checks. The leader's own figure is not enough,
+/// because it includes any time for which the leader's process was paused.
 #[derive(Debug, Default)]
 struct Watch {
     term: u64,
@@ -135,7 +142,8 @@ struct Watch {
 }
 
 impl Watch {
-    /// Takes one look, and returns the report with no more silence than was observed.
+    /// Counts one check, and returns the report with each member's silence limited to what was
+    /// observed.
     fn observe(&mut self, mut report: NodeReport) -> NodeReport {
         let mut before = std::mem::take(&mut self.silence);
         if std::mem::replace(&mut self.term, report.term) != report.term {
@@ -155,7 +163,7 @@ impl Watch {
     }
 }
 
-/// The texts about the present decision that were told already, so that none is repeated.
+/// What has already been reported about the current decision, so that no event is repeated.
 #[derive(Debug, Default)]
 pub struct Told {
     commands: Option<String>,
@@ -163,7 +171,7 @@ pub struct Told {
 }
 
 impl Told {
-    /// Whether this decision is another one than the last.
+    /// Records the decision, and returns whether it differs from the previous one.
     fn is_new_decision(&mut self, decision: Option<&Decision>) -> bool {
         let commands = decision.map(Decision::commands);
         if self.commands == commands {
@@ -176,8 +184,8 @@ impl Told {
         true
     }
 
-    /// The text for the outcome of a change that was to remove the node `dead`. `None` if the change has failed for
-    /// the same reason as the last time.
+    /// The event text for the outcome of a change that was to remove the node `dead`. `None` if the
+    /// change failed for the same reason as last time.
     pub fn outcome(&mut self, dead: u64, done: Result<LogId, String>) -> Option<String> {
         match done {
             Ok(at) => Some(format!("node {dead} is no longer a member, by entry {at}")),

@@ -1,4 +1,8 @@
-//! Answers the requests of other hosts.
+//! Handles the requests that other hosts send to this host's directory layer. `messages` defines
+//! them.
+//!
+//! This file dispatches each request to the module that owns its topic, and itself handles
+//! greetings, join requests and permits for moves.
 
 use raft_base::erased::boxed;
 use raft_core::internal::cluster::Holding;
@@ -62,7 +66,8 @@ async fn admit(local: &Local, host: u64, profile: Profile) -> Result<Answer, Pro
     if let Err(reason) = current.copy.read().revised_host(host, &change) {
         return Ok(Answer::Rejected(reason));
     }
-    // A member that is heard registers through its own replica, so this may be a second process with its id.
+    // A connected member updates its record itself. A join request with its id may come from a
+    // duplicate process, so leave the record unchanged.
     let is_member = current
         .copy
         .read()
@@ -75,14 +80,16 @@ async fn admit(local: &Local, host: u64, profile: Profile) -> Result<Answer, Pro
     Ok(Answer::Done)
 }
 
-/// A different cluster has the same node ids, so the id alone does not show that the directory means this host.
+/// Admits a host whose disk belongs to a different cluster, but only if this directory expects that
+/// very host. Its id alone is no proof, because the other cluster may use the same node ids.
 async fn admit_if_listed(local: &Local, host: u64, profile: Profile) -> Result<Answer, Problem> {
     let record = local.roster().into_iter().find(|it| it.id == host);
     let has_address = record
         .as_ref()
         .is_some_and(|it| it.address == profile.address);
 
-    // Only an operator makes a complete directory expect a host. A census expects every id that any host has heard of.
+    // In a complete directory, a joining host was added by an operator. During a census, any id
+    // that some host has heard of is listed as joining, so check the configured address.
     let is_expected = if local.current()?.check_complete().is_ok() {
         record.is_some_and(|it| it.state == HostState::Joining)
     } else {
@@ -97,7 +104,8 @@ async fn admit_if_listed(local: &Local, host: u64, profile: Profile) -> Result<A
     admit(local, host, profile).await
 }
 
-/// The transfers may take longer than the sender waits.
+/// Starts the leadership transfers in the background, because they may outlast the sender's
+/// timeout.
 fn rebalance(local: &Local) -> Answer {
     let host = local.host.clone();
     tokio::spawn(boxed(async move { drop(host.rebalance().await) }));

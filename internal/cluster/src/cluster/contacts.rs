@@ -1,4 +1,7 @@
-//! A host's knowledge of the other hosts from their greetings, and of its own past from its disk.
+//! What a host knows about its cluster apart from the directory's records.
+//!
+//! A host must find the directory before it can read it. Until then, it relies on the greetings of
+//! other hosts, and on the traces that earlier directories have left on its own disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,37 +9,42 @@ use raft_core::id::GroupId;
 
 use super::messages::Hello;
 
-/// No cluster has more hosts.
+/// Bounds the memory for greetings. No cluster has more hosts.
 const HELLOS_MAX: usize = 1_024;
 
 #[derive(Default)]
 pub(super) struct Contacts {
-    /// The hosts that are in this host's cluster, or may come to be.
+    /// The last greeting of each host that is in this host's cluster, or may join it.
     pub(super) hellos: BTreeMap<u64, Hello>,
-    /// The hosts of different clusters with the same name, by address, because they may have the ids of this cluster's hosts.
+    /// The last greeting of each host of a different cluster with the same name. Keyed by address,
+    /// because their ids may collide with this cluster's.
     pub(super) foreign: BTreeMap<String, Hello>,
-    /// The known hosts that have not answered, for people. `None` before the first greetings.
+    /// The known hosts that have not answered, for messages. `None` before the first round of
+    /// greetings.
     pub(super) unanswered: Option<Vec<String>>,
     /// This host, and those that have answered at the URLs in its configuration.
     pub(super) listed: BTreeSet<u64>,
-    /// Whether this host and those that it hears all wait to join each other, which only an operator can end.
+    /// Whether this host and all hosts that it hears are waiting to join each other. Only an
+    /// operator can end that deadlock.
     pub(super) awaits_operator: bool,
     pub(super) exclusion: Option<Exclusion>,
     /// `None` until the catalog was read.
     pub(super) disk: Option<DiskRecord>,
 }
 
-/// A directory ranks above this host's own, and has rejected the host or has not taken it in yet.
+/// Records that a higher-ranking directory exists, and has rejected this host or not admitted it
+/// yet.
 #[derive(Clone)]
 pub(super) struct Exclusion {
     pub(super) directory: GroupId,
-    /// The URL of a host that has it.
+    /// The URL of a host that has a replica of that directory.
     pub(super) url: Option<String>,
-    /// With the remedy, for people.
+    /// A message for operators, with the fix.
     pub(super) reason: String,
 }
 
-/// The part of a host's catalog that counts while it has no copy of a directory.
+/// What the host's catalog says about its cluster. It matters while the host has no replica of a
+/// directory.
 #[derive(Clone, Copy, Default)]
 pub(super) struct DiskRecord {
     /// The newest directory of which the host has deleted a replica.
@@ -50,7 +58,7 @@ pub(super) struct DiskRecord {
 }
 
 impl Contacts {
-    /// Remembers the greeting of a different host. Returns whether it is news.
+    /// Stores the greeting of another host. Returns whether anything has changed.
     pub(super) fn hear(&mut self, own: &Hello, hello: &Hello) -> bool {
         if self.hellos.len() + self.foreign.len() >= HELLOS_MAX {
             return false;
@@ -70,7 +78,8 @@ impl Contacts {
 }
 
 impl DiskRecord {
-    /// A removed host that is a member of a group is leaving again.
+    /// Whether the host was removed and is not needed any more. One that is still a member of a
+    /// working group counts as leaving.
     pub(super) fn is_retired(self) -> bool {
         self.was_removed && !self.is_in_use
     }

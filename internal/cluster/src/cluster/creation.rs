@@ -1,7 +1,8 @@
-//! Creates a group: reserves its id and its initial voters, lets one of them bootstrap it, and returns it once it is live.
+//! Creates a group, so that concurrent callers on any hosts all get the same one.
 //!
-//! The first election needs every initial voter. If one fails, a name begins again under a new id, so the two attempts share
-//! nothing.
+//! A creation reserves an id and initial voters in the directory, asks one voter to bootstrap the
+//! group, and returns once the record is live. The first election needs every initial voter. If one
+//! fails, a named group starts over under a new id, so the two attempts share nothing.
 
 use std::time::Duration;
 
@@ -25,12 +26,13 @@ use crate::api::Problem;
 use crate::api::directory::{GroupRecord, HostState, NewPlacedGroup};
 use crate::group_name::is_name_of;
 
-/// A caller gives up an attempt that has made no leader for this long, although all its hosts seem well.
+/// An attempt that has not elected a leader after this long is abandoned, even if all its hosts
+/// seem healthy.
 const ATTEMPT_LASTS: Duration = Duration::from_secs(20);
 /// New groups avoid a host for this long after it has had no room.
 const FULL_LASTS: Duration = Duration::from_secs(10);
 
-/// One caller's creation.
+/// The progress of one caller in creating a group.
 pub(super) struct Creation<'a> {
     local: &'a Local,
     new: NewPlacedGroup,
@@ -39,7 +41,8 @@ pub(super) struct Creation<'a> {
     attempt: Option<Attempt>,
     /// The number of times that a voter was asked to bootstrap the group.
     turns: usize,
-    /// The restore that the group is for. No other caller gets a reserved group.
+    /// The restore that is creating the group, if any. Only that restore may create a group that it
+    /// has reserved.
     restore: Option<u64>,
 }
 
@@ -134,7 +137,8 @@ impl<'a> Creation<'a> {
         Err(unfinished(&reason))
     }
 
-    /// The record that this creation has, whichever caller has made it. Fails if its id or name is taken differently.
+    /// The record of the group to create, whichever caller has reserved it. `None` if there is none
+    /// yet. Fails if the id or the name belongs to a different group.
     fn claim(&self, current: &Current) -> Result<Option<(u64, GroupEntry)>, Problem> {
         let state = current.copy.read();
         check_creation(&state, &self.new, self.restore)?;
@@ -185,7 +189,8 @@ impl<'a> Creation<'a> {
         Ok(Command::Group(id, GroupChange::Reserve(entry)))
     }
 
-    /// The first voter is the preferred leader. The others take turns if it fails.
+    /// Asks one voter to bootstrap the group. The first voter is the preferred leader, and each
+    /// retry asks the next.
     async fn ask_voter(&mut self, id: u64, voters: &[u64]) -> Answer {
         let local = self.local;
         let roster = local.roster();
@@ -240,8 +245,9 @@ impl<'a> Creation<'a> {
     }
 }
 
-/// Adds the best hosts that can take a replica now to `kept`. They must be a quorum of the voters that the group is to have,
-/// so that its first writes are as durable as later ones.
+/// Chooses a new group's voters: `kept`, and the best hosts that can take a replica now. Fails
+/// unless they make a quorum of the group's eventual size, so that its first writes are as durable
+/// as later ones.
 pub(super) fn initial_voters(
     local: &Local,
     group: u64,
@@ -249,7 +255,8 @@ pub(super) fn initial_voters(
     replicas: u8,
 ) -> Result<Vec<u64>, Problem> {
     let mut hosts = local.roster();
-    // The other groups keep their replicas on such hosts until there are successors.
+    // Leaving hosts count towards the eventual size, because other groups keep their replicas there
+    // until there are successors.
     let leaving = hosts
         .iter()
         .filter(|it| it.state == HostState::Leaving && !it.is_silent)

@@ -1,7 +1,7 @@
 //! Destroys a group through its own log.
 //!
-//! That one commit decides. Every member then deletes its replica and tells the directory, so nothing depends on the caller, and
-//! a destruction outlasts the loss of the directory.
+//! A destruction must not stop halfway if its caller or the directory fails. So the group commits
+//! it as one log entry. Every member then deletes its replica and reports that to the directory.
 
 use std::time::Duration;
 
@@ -23,9 +23,11 @@ use crate::api::directory::{GroupRecord, HostState};
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// One attempt, which succeeds only if the directory has the group as destroyed. Repeat it after an error with the status 503.
+/// Makes one attempt, which succeeds only once the directory records the group as destroyed. Repeat
+/// it after an error with the status 503.
 ///
-/// `bootstrap` is the one that the record had before the first attempt: a different group may take over the id afterwards.
+/// `bootstrap` is the record's bootstrap id before the first attempt. It keeps a retry from
+/// destroying a different group that has taken over the id.
 pub(super) async fn destroy(
     local: &Local,
     id: u64,
@@ -139,9 +141,11 @@ pub(super) async fn commit_destruction(local: &Local, group: GroupId) -> Result<
     }
 }
 
-/// Whether this host knows more than the record of a live group: that the group has committed its destruction, or may do so.
+/// Whether this host's replica shows that the group has committed its destruction, or may do so,
+/// although the record is still live.
 ///
-/// A replica with a leader is not asked. It is deleted at the commit, and a destruction that it has not heard of has not returned yet.
+/// A replica that knows a leader is not examined. It is deleted as soon as the destruction commits,
+/// so a destruction that it has not heard of has not returned to its caller yet.
 pub(super) async fn is_being_destroyed(
     local: &Local,
     group: &GroupRecord,
@@ -169,7 +173,8 @@ pub(super) async fn is_being_destroyed(
     })
 }
 
-/// Whether the record has accepted this report of a tombstone, or will. It does not if an operator has brought the group back.
+/// Whether this report of a tombstone ends the group's record, or already has. It does not if an
+/// operator has brought the group back.
 fn ends_record(local: &Local, id: u64, report: &GroupChange) -> bool {
     local.copy().is_none_or(|copy| {
         let revised = copy.read().revised_group(id, report);
@@ -177,8 +182,9 @@ fn ends_record(local: &Local, id: u64, report: &GroupChange) -> bool {
     })
 }
 
-/// Waits until no host that is heard gives `name` to the destroyed group any more. Hosts find names in their own copies, so a client
-/// could otherwise get that group at the next host. A host that does not answer in time delays the caller, and fails nothing.
+/// Waits until no reachable host resolves `name` to the destroyed group. Each host looks names up
+/// in its own copy of the directory, so a client could otherwise still get that group from the next
+/// host. A host that does not answer only delays the caller.
 pub(super) async fn await_other_copies(local: &Local, id: u64, name: &str) {
     let mut hosts = local.roster();
     hosts.retain(|it| it.id != local.id && !it.is_silent && it.state != HostState::Retired);

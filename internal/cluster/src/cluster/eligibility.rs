@@ -1,4 +1,7 @@
 //! Decides whether this host and its replicas belong to the cluster, and so may serve.
+//!
+//! A host may have been removed, or may have bootstrapped a second cluster of the same name.
+//! Serving from it would be a split brain.
 
 use raft_core::id::{FoundingId, GroupId};
 
@@ -36,7 +39,8 @@ pub(super) fn outsider_reason(local: &Local) -> Option<String> {
         .then(|| was_removed(local.id))
 }
 
-/// Whether anything tells this host that its cluster has a directory, or has had one.
+/// Whether the configuration or any greeting shows that this host's cluster has, or has had, a
+/// directory.
 pub(super) fn expects_directory(local: &Local) -> bool {
     let own = local.hello();
     let contacts = local.contacts.lock();
@@ -44,7 +48,8 @@ pub(super) fn expects_directory(local: &Local) -> bool {
     own.ties.only_joins || all.any(|it| it.recorded_directory().is_some())
 }
 
-/// Fails while this host is in contact with a second cluster of the same name, which may have any name that this one lacks.
+/// Fails while this host is in contact with a second cluster of the same name. A group that is
+/// unknown here may exist there, so it must be neither created nor reported as absent.
 pub(super) fn check_sole_cluster(local: &Local) -> Result<(), Problem> {
     let mut foreign = Vec::from_iter(local.contacts.lock().foreign.values().cloned());
     foreign.retain(|it| it.is_led && !is_retired_here(local, it));
@@ -59,7 +64,8 @@ pub(super) fn check_sole_cluster(local: &Local) -> Result<(), Problem> {
     }
 }
 
-/// Such a host stops serving as soon as it is told.
+/// Whether this cluster has retired the host that sent `hello`. Such a host stops serving as soon
+/// as it learns that, so it is not a second cluster.
 fn is_retired_here(local: &Local, hello: &Hello) -> bool {
     let is_outranked = hello.directory < local.view().directory_id();
     is_outranked
@@ -70,7 +76,7 @@ fn is_retired_here(local: &Local, hello: &Hello) -> bool {
         })
 }
 
-/// The bootstrap id that this host's copy has for a live group.
+/// The bootstrap id of a live group, according to this host's copy of the directory.
 pub(super) fn recorded_bootstrap(local: &Local, group: GroupId) -> Option<FoundingId> {
     let copy = local.copy()?;
     let state = copy.read();
@@ -85,7 +91,8 @@ pub(super) fn must_not_serve(local: &Local, group: GroupId, bootstrap: FoundingI
         return false;
     };
 
-    // A name has the same ids in every cluster. So a host that changes its cluster waits for the records of the new one.
+    // A name maps to the same ids in every cluster. So a host that changes clusters must wait for
+    // the new cluster's records.
     let is_of_other_cluster = |directory| may_be_named(group.get()) && !are_related(own, directory);
     if local
         .outranked()

@@ -1,4 +1,5 @@
-//! The handle by which a program and the admin API use the directory.
+//! The public handle to the directory, which programs and the admin API use. Most methods add
+//! retries and a deadline to one attempt in a sibling module.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -43,20 +44,23 @@ use crate::api::restore::RestoreStep;
 use crate::api::{HostVerdict, Problem};
 use crate::autopilot::Autopilot;
 
-/// The directory of a cluster's hosts and groups, from `raft_admin::server::HostAdmin::directory`. A clone is
-/// a handle to the same directory.
+/// The directory of a cluster's hosts and groups. Get it from
+/// `raft_admin::server::HostAdmin::directory`. Clones refer to the same directory.
 ///
-/// While the directory forms or takes its census, changes, lists and look-ups by id wait for it: for up to 10 s, or up to 1 s if
-/// a host that it needs does not answer.
+/// Every host keeps a local *copy* of the directory, which may lag. A new, rebuilt or recovered
+/// directory first takes a *census*, in which every host reports its groups. Until that is done,
+/// changes, lists and look-ups by id wait: for up to 10 s, or up to 1 s if a required host does not
+/// answer.
 ///
-/// Every call works at any host, and may be repeated. A change is durable on a quorum when its call returns. The errors are:
+/// Every call works on any host, and is idempotent. A change is durable on a quorum when its call
+/// returns. The errors are:
 ///
 /// | status | code | meaning |
 /// |---|---|---|
 /// | 400, 409 | `refused` | The request is invalid, or contradicts the directory. |
 /// | 404 | `no_group` | The group does not exist. |
 /// | 503 | `no_directory` | The cluster has no directory yet, or this host is not in it. |
-/// | 503 | `unavailable` | The directory cannot tell or decide now. A change may still take effect. |
+/// | 503 | `unavailable` | The directory cannot answer or commit now. A change may still take effect. |
 #[derive(Clone)]
 pub struct Directory {
     local: Arc<Local>,
@@ -65,7 +69,7 @@ pub struct Directory {
     _tasks: Arc<JoinSet<()>>,
 }
 
-/// The pauses between the attempts of one call.
+/// Exponential backoff between the attempts of one call.
 struct Retries {
     pause: Duration,
     deadline: Instant,
@@ -103,7 +107,7 @@ impl Directory {
     /// Waits, without a deadline, until groups can be created through this host.
     ///
     /// # Errors
-    /// If the host stops before.
+    /// If the host stops first.
     pub async fn ready(&self) -> Result<(), Problem> {
         const LOOK_EVERY: Duration = Duration::from_millis(50);
         while self
@@ -119,12 +123,14 @@ impl Directory {
         Ok(())
     }
 
-    /// The live group with this name, which is created and placed if there is none. All callers get the same group. A name has
-    /// 1 to 256 bytes and no control characters, and is the group's label.
+    /// Returns the live group with this name, and creates and places it if there is none. All
+    /// callers get the same group. A name has 1 to 256 bytes and no control characters, and becomes
+    /// the group's label.
     ///
-    /// A known name needs no I/O and no quorum, except that a host which has just started waits a few seconds for its copy to catch
-    /// up. If this host knows that the group is being destroyed, the call waits for the outcome. A host that is cut off while a
-    /// group is destroyed still returns that group until it has caught up.
+    /// Looking up an existing name needs no I/O and no quorum, except that a host which has just
+    /// started waits a few seconds for its copy to catch up. If this host knows that the group is
+    /// being destroyed, the call waits for the outcome. A host that was partitioned while a group
+    /// was destroyed returns that group until its copy has caught up.
     ///
     /// # Errors
     /// As [`Directory::create`].
@@ -138,11 +144,12 @@ impl Directory {
         }
     }
 
-    /// Creates and places a group unless it exists, and returns it when it is live. This host need not get a replica. Hosts that
-    /// are silent get theirs later.
+    /// Creates and places a group unless it exists, and returns it once it is live. This host does
+    /// not necessarily get a replica. Silent hosts get theirs later.
     ///
     /// # Errors
-    /// Status 409 if the id or the name belongs to a different group, and 503 after 30 s. The creation may go on then.
+    /// Status 409 if the id or the name belongs to a different group. Status 503 after 30 s, in
+    /// which case the creation may still complete.
     pub async fn create(&self, new: NewPlacedGroup) -> Result<GroupRecord, Problem> {
         let mut creation = Creation::new(&self.local, new)?;
         let mut retries = Retries::within(CREATE_WITHIN);
@@ -158,10 +165,12 @@ impl Directory {
         }
     }
 
-    /// The live group with this name. A known name needs no I/O, and `None` is linearizable.
+    /// Returns the live group with this name. A name in this host's copy needs no I/O. The result
+    /// `None` is linearizable.
     ///
     /// # Errors
-    /// Status 503 if no host that answers knows the name, and the directory is not ready. Also while the name is being restored.
+    /// Status 503 if the directory is not ready and no reachable host knows the name, or while the
+    /// name is being restored.
     pub async fn find(&self, name: &str) -> Result<Option<GroupRecord>, Problem> {
         let cached = || self.cached(self.cached_id(name)?);
         if let Some(group) = cached() {
@@ -183,7 +192,8 @@ impl Directory {
         }
     }
 
-    /// Without a leader, this host's copy cannot catch up. A different host's may be further.
+    /// Asks the other hosts for the name. Without a leader this host's copy cannot catch up, but
+    /// theirs may be more recent.
     fn find_elsewhere<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Option<GroupRecord>> {
         Box::pin(async move {
             let local = &self.local;
@@ -228,7 +238,7 @@ impl Directory {
         Some(GroupId::new(id))
     }
 
-    /// Waits until this host's copy has all that the directory has committed.
+    /// Waits until this host's copy has everything that the directory has committed.
     ///
     /// # Errors
     /// Status 503 without a quorum.
@@ -275,14 +285,16 @@ impl Directory {
         })
     }
 
-    /// **Deletes a group with all its data, permanently.** Returns when the group has committed that, and its name is free on
-    /// every host that answers.
+    /// **Permanently deletes a group and all its data.** Returns when the group has committed its
+    /// destruction, and its name is free on every reachable host.
     ///
-    /// If the hosts have a backup schedule, one of them first backs the group up, or else keeps its state on its own disk.
+    /// If the hosts have a backup schedule, one of them first backs the group up or, failing that,
+    /// keeps a copy of its state on disk.
     ///
     /// # Errors
-    /// Status 404 for an unknown id, and 409 if a different group with the same id would take over the name, or if no host could
-    /// save the state. Status 503 if the group has no quorum: it is then either intact, or its destruction completes by itself.
+    /// Status 404 for an unknown id. Status 409 if a different group with the same id would take
+    /// over the name, or if no host could save the state. Status 503 if the group has no quorum: it
+    /// then either stays intact, or its destruction completes by itself.
     pub async fn destroy(&self, id: GroupId) -> Result<(), Problem> {
         self.destroy_within(id, Duration::MAX).await
     }
@@ -316,7 +328,8 @@ impl Directory {
         Ok(())
     }
 
-    /// Limits the time of a call. The error then has the directory's own problem, if it has one.
+    /// Runs `call` with a timeout. The timeout error includes the directory's own problem, if it
+    /// has one.
     #[doc(hidden)]
     pub async fn in_time<T>(
         &self,
@@ -362,11 +375,12 @@ impl Directory {
         }
     }
 
-    /// Records a lost group as destroyed, so that it is no longer reported and its name is free. Deletes no data: a group that
-    /// elects a leader again gets its record back. `label` is for an id without a record.
+    /// Records a lost group as destroyed, so that it is no longer reported and its name is free.
+    /// This deletes no data: a group that elects a leader again gets its record back. `label` is
+    /// used only if the id has no record.
     ///
     /// # Errors
-    /// Status 409 if a quorum of the group's voters is heard.
+    /// Status 409 if a quorum of the group's voters is reachable.
     pub async fn forget(&self, id: GroupId, label: &str) -> Result<(), Problem> {
         check_label(label)?;
         await_formation(&self.local).await;
@@ -382,10 +396,11 @@ impl Directory {
             .await
     }
 
-    /// Places up to 10,000 groups on this many hosts each, from 1 to 9. With `None`, pins them to their members.
+    /// Sets the replica count, from 1 to 9, of up to 10,000 groups. `None` pins them to their
+    /// current members.
     ///
     /// # Errors
-    /// Status 404 if one of them does not exist. None has changed then.
+    /// Status 404 if one of the groups does not exist. No group is changed then.
     pub async fn set_replicas(
         &self,
         groups: &[GroupId],
@@ -413,8 +428,8 @@ impl Directory {
         self.commit(&commands).await
     }
 
-    /// Expects a host, changes its zone or weight, or takes it back after its removal. A new host that knows any host of the
-    /// cluster joins without this call.
+    /// Adds a host, changes its zone or weight, or undoes its removal. A new host that knows any
+    /// host of the cluster joins without this call.
     ///
     /// # Errors
     /// Status 409 for an invalid value, and at the limit of 1,000 hosts.
@@ -426,12 +441,13 @@ impl Directory {
         .await
     }
 
-    /// Begins to move the replicas of a running or dead host to the others. It is retired when no group has it as a member.
-    /// Pinned groups move only with `moves_pinned`. A new, rebuilt or recovered directory still waits for the host to tell its groups.
+    /// Starts moving the replicas of a running or dead host to the other hosts. The host is retired
+    /// once it is not a member of any group. Pinned groups move only with `moves_pinned`. A new,
+    /// rebuilt or recovered directory still waits for the host to report its groups.
     ///
     /// # Errors
-    /// Status 409 for an unknown host, for the last active one, and for a working one without which too few hosts
-    /// would be left for a quorum of some placed group.
+    /// Status 409 if the host is unknown, if it is the last active one, or if it is working and the
+    /// remaining hosts could not hold a quorum of some placed group.
     pub async fn remove_host(&self, id: NodeId, moves_pinned: bool) -> Result<HostRecord, Problem> {
         self.change_host(HostChanges {
             remove: vec![id.get()],
@@ -485,7 +501,8 @@ impl Directory {
                 self.commit(&separate).await?;
             } else {
                 match self.commit(&[Command::Hosts(steps)]).await {
-                    // A lost host never tells its version, and must still be removable. The check above must do then.
+                    // A lost host never reports its version, but must still be removable. So give
+                    // up atomicity, and rely on the check above.
                     Err(problem) if problem.code == UPGRADE_NEEDED => {
                         self.commit(&separate).await?;
                     }
@@ -499,13 +516,15 @@ impl Directory {
         })
     }
 
-    /// The cluster as this host sees it. While moves are left, it asks the other hosts for up to a second.
+    /// Summarizes the cluster as this host sees it. While moves are pending, it spends up to a
+    /// second asking the other hosts why they wait.
     pub async fn report(&self) -> DirectoryReport {
         let report: BoxFuture<'_, _> = Box::pin(report::report(&self.local, &self.sums));
         report.await
     }
 
-    /// Up to `limit` groups after the id `after` that are not where they belong, and at most 10,000.
+    /// Lists the groups after the id `after` that have replicas left to move: up to `limit`, and at
+    /// most 10,000.
     ///
     /// # Errors
     /// Status 503 if this host has no copy.
@@ -519,12 +538,17 @@ impl Directory {
         .await
     }
 
-    /// Begins a new directory on this host, in place of one that has permanently lost its quorum or cannot form. The other hosts
-    /// follow, and fill it from their catalogs and copies. It is ready when every host has done so, or was [removed as lost](Self::remove_lost_host).
+    /// Starts a new directory on this host, to replace one that has permanently lost its quorum or
+    /// cannot form. The other hosts join it, and fill it from their catalogs and their copies of
+    /// the old one. It is ready when every host has done so, or was [removed as
+    /// lost](Self::remove_lost_host).
+    ///
+    /// If several new hosts are waiting only to join each other, this bootstraps a new cluster of
+    /// them.
     ///
     /// # Errors
-    /// Status 409 if any host that answers knows a leader of the directory, or if each is retired or still waits to join. Several
-    /// new hosts that join only each other begin a new cluster.
+    /// Status 409 if any reachable host knows a leader of the directory. Also if every reachable
+    /// host is retired or still waiting to join, except in the case above.
     pub async fn rebuild(&self) -> Result<(), Problem> {
         tasks::rebuild(&self.local).await
     }
@@ -541,7 +565,7 @@ impl Directory {
         select(&self.local, after, limit, label, wanted).await
     }
 
-    /// Adds the facts to this host's verdict that only the directory knows.
+    /// Adds the facts that only the directory knows to this host's verdict.
     #[doc(hidden)]
     pub fn complete_verdict(&self, status: &HostStatus, verdict: &mut HostVerdict) {
         verdict::complete(&self.local, status, verdict);
@@ -561,11 +585,13 @@ impl Directory {
             .is_some_and(|it| it.replicas.is_some() && it.state == RecordState::Live)
     }
 
-    /// Fails if a creation with explicit members on this host would give the id a second group.
+    /// Fails if another host already has a group with this id. Call it before creating a group with
+    /// explicit members.
     #[doc(hidden)]
     pub async fn check_unused(&self, id: GroupId) -> Result<(), Problem> {
         if self.local.view().leader().is_some() {
-            // Such a creation needs no directory, so the local copy must do otherwise.
+            // Such a creation must work without the directory, so fall back to the local copy on an
+            // error.
             let _ = self.local.refreshed().await;
         }
         let group = self
@@ -612,13 +638,14 @@ impl Directory {
         self.held_id().filter(|_| state == DirectoryState::Ready)
     }
 
-    /// Whether the cluster is known to have a directory, or to have had one. Then only that can say that a group is absent.
+    /// Whether the cluster is known to have, or to have had, a directory. If so, only the directory
+    /// can say that a group does not exist.
     #[doc(hidden)]
     pub fn is_expected(&self) -> bool {
         expects_directory(&self.local)
     }
 
-    /// The reason why this host is no part of the cluster, with the remedy.
+    /// Why this host is not part of the cluster, and how to fix that. `None` if it is.
     #[doc(hidden)]
     pub fn outsider_reason(&self) -> Option<String> {
         outsider_reason(&self.local)
@@ -630,13 +657,14 @@ impl Directory {
         check_sole_cluster(&self.local).err().map(|it| it.message)
     }
 
-    /// Whether a replica that reports this bootstrap id is of a different group than the recorded one.
+    /// Whether a replica with this bootstrap id is a rival: it has the group's id, but belongs to a
+    /// different group than the recorded one.
     #[doc(hidden)]
     pub fn is_rival(&self, group: GroupId, bootstrap_id: &str) -> bool {
         recorded_bootstrap(&self.local, group).is_some_and(|it| it.to_string() != bootstrap_id)
     }
 
-    /// Those of these groups whose replica on this host, running or not, is of a different group than the recorded one.
+    /// The `groups` whose replica on this host, running or not, is a [rival](Self::is_rival).
     #[doc(hidden)]
     pub async fn own_rivals(&self, groups: &[u64]) -> Result<BTreeSet<u64>, Problem> {
         let mut rivals = BTreeSet::new();
@@ -653,13 +681,14 @@ impl Directory {
         Ok(rivals)
     }
 
-    /// Answers a different host.
+    /// Handles a request from another host.
     #[doc(hidden)]
     pub fn answer(&self, request: Request) -> BoxFuture<'_, Answer> {
         Box::pin(answer(&self.local, request))
     }
 
-    /// Allows for an election.
+    /// Returns this host's replica once it has caught up. Retries for long enough to cover an
+    /// election.
     async fn refreshed(&self) -> Result<Current, Problem> {
         let mut retries = Retries::within(self.local.quorum_within());
         loop {
@@ -692,7 +721,8 @@ impl Retries {
         }
     }
 
-    /// Returns the problem if a further attempt cannot help, or would be too late.
+    /// Sleeps before the next attempt. Returns the problem instead if a retry cannot help, or would
+    /// miss the deadline.
     async fn pause_after(&mut self, problem: &Problem) -> Result<(), Problem> {
         if problem.status() != StatusCode::SERVICE_UNAVAILABLE
             || Instant::now() + self.pause >= self.deadline

@@ -1,4 +1,5 @@
-//! Checks an operator's change of the hosts as a whole.
+//! Validates an operator's additions and removals of hosts as a whole, before any of them is
+//! committed.
 
 use raft_base::erased::join_all;
 use serde::{Deserialize, Serialize};
@@ -13,12 +14,12 @@ use crate::api::directory::{HostState, NewHost};
 /// No cluster has more hosts.
 const REMOVALS_MAX: usize = 1_000;
 
-/// Changes of the hosts, which take effect together or not at all.
+/// Additions and removals of hosts that take effect together or not at all.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct HostChanges {
-    /// A host to expect, to change or to take back.
+    /// A host to add, to update, or to take back after its removal.
     pub add: Option<NewHost>,
     /// The ids of the hosts to remove.
     pub remove: Vec<u64>,
@@ -65,7 +66,7 @@ impl HostChanges {
         let revised = current.copy.read().revised_hosts(&self.steps());
         let hosts = revised.map_err(|reason| nothing_done(&reason))?;
 
-        // Keeping a dead host would protect nothing.
+        // Skip the quorum check for dead hosts, because keeping them would protect nothing.
         let removes_working_host = local.roster().iter().any(|host| {
             self.remove.contains(&host.id) && host.state == HostState::Active && !host.is_silent
         });
@@ -76,7 +77,9 @@ impl HostChanges {
         Ok(())
     }
 
-    /// A link stays up for a moment after its host has died, and a new directory has no link with some hosts. So this asks.
+    /// Fails if a host that is declared lost still answers. The link state cannot tell: a link
+    /// stays up for a moment after its host has died, and a new directory has no link to some
+    /// hosts.
     async fn check_silence(&self, local: &Local) -> Result<(), Problem> {
         let ask = |id| local.ask(id, Question::Observation, ANSWER_WITHIN);
         let answers = join_all(self.remove.iter().copied().map(ask)).await;
@@ -92,7 +95,8 @@ impl HostChanges {
     }
 }
 
-/// Fails if this many hosts cannot hold a quorum of some placed group. No further group of its kind could be created then.
+/// Fails if this many hosts cannot hold a quorum of some placed group. No further group of that
+/// size could be created then.
 async fn check_quorums(current: &Current, hosts: usize) -> Result<(), Problem> {
     let mut too_large = None;
     scan(&current.copy, None, |id, entry| {

@@ -1,6 +1,8 @@
-//! Finds a host that backs a group up before its destruction. The host's `LossHook` does the work, and reports its outcome.
+//! Takes a final backup of a group before it is destroyed.
 //!
-//! This is a step of its own, because a backup may take far longer than an attempt to destroy the group.
+//! This file only finds a voter to do it. That host's `LossHook` writes the backup and reports the
+//! outcome. The backup is a separate step, because it may take far longer than an attempt to
+//! destroy the group.
 
 use std::pin::pin;
 
@@ -17,9 +19,10 @@ use super::placement::without;
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, RecordState};
 
-/// One attempt, which does nothing unless this host has a backup schedule. All hosts have the same one.
+/// Makes one attempt. Does nothing unless this host has a backup schedule, which all hosts are
+/// assumed to share.
 ///
-/// Fails with the status 409 if a voter has tried in vain, and with 503 if none could try.
+/// Fails with the status 409 if a voter has tried and failed, and with 503 if none could try.
 pub(super) async fn back_up(local: &Local, group: &GroupRecord) -> Result<(), Problem> {
     if local.layer.loss_hook().is_none() || group.state != RecordState::Live {
         return Ok(());
@@ -47,7 +50,8 @@ pub(super) async fn back_up_alone(local: &Local, id: u64) -> Result<(), Problem>
     check_saved(id, back_up_here(local, id).await)
 }
 
-/// A group that no voter can back up now may have a quorum a moment later, and would then commit its destruction.
+/// Fails unless the backup was taken. Being unable to try is an error too: the group may regain its
+/// quorum a moment later, and would then be destroyed without a backup.
 fn check_saved(id: u64, answer: Answer) -> Result<(), Problem> {
     match answer {
         Answer::Done => Ok(()),

@@ -1,4 +1,7 @@
-//! The state that the directory's tasks and callers share on one host.
+//! The state that the directory's background tasks and API calls share on one host.
+//!
+//! It gives access to the host, to the host's replica of the directory, and to the other hosts. It
+//! also explains why the directory is unavailable when it is.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -34,7 +37,7 @@ pub(super) struct Local {
     pub(super) view: Mutex<Arc<View>>,
     pub(super) contacts: Mutex<Contacts>,
     pub(super) permits: Mutex<Permits>,
-    /// The reason for each waiting move of a group that this host leads.
+    /// Why each blocked move is blocked, by the id of a group that this host leads.
     pub(super) waits: Mutex<BTreeMap<u64, String>>,
     /// The hosts that have lately had no room for a new group, with the time and the reason.
     pub(super) full_hosts: Mutex<BTreeMap<u64, (Instant, String)>>,
@@ -42,17 +45,18 @@ pub(super) struct Local {
     pub(super) loading: Mutex<BTreeSet<u64>>,
     /// The forgotten groups of which this host keeps a replica without a leader.
     pub(super) forgotten: Mutex<BTreeSet<u64>>,
-    /// Whether this process has told a directory all its groups, because it has joined or because of a census.
+    /// Whether this process has reported all its groups to a directory, on joining or in a census.
     pub(super) has_told_groups: AtomicBool,
-    /// The file whose existence shows that the host has done so since its store lost unknown groups. `None` without such a loss.
+    /// The path of a marker file that records such a report after the store has lost unknown
+    /// groups. `None` if the store has lost none. See `verdict::note_report`.
     pub(super) loss_marker: Option<PathBuf>,
     pub(super) started: Instant,
-    /// Whether calls no longer wait for the copy to catch up after the start.
+    /// Whether calls have stopped waiting for the copy's first catch-up after the start.
     pub(super) is_past_start: AtomicBool,
     pub(super) inboxes: Inboxes,
 }
 
-/// The host at its last survey.
+/// The host's links and directory replicas, as of the last survey by the `watch` task.
 #[derive(Default)]
 pub(super) struct View {
     pub(super) links: BTreeMap<u64, LinkState>,
@@ -61,7 +65,7 @@ pub(super) struct View {
     pub(super) superseded: Vec<GroupId>,
 }
 
-/// One for each task.
+/// The wake-up signal and the pending groups of each background task.
 #[derive(Default)]
 pub(super) struct Inboxes {
     pub(super) formation: Inbox,
@@ -86,9 +90,10 @@ pub(super) struct Current {
     within: Duration,
 }
 
-/// The deadline of a question that a host answers from its memory.
+/// The timeout of a request that a host answers from memory.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// The number of groups that one turn of the event loop, or one hold of the copy's lock, handles.
+/// The batch size for work on many groups. It bounds one turn of the event loop, and how long the
+/// copy's lock is held.
 pub(super) const SLICE: usize = 256;
 
 impl Local {
@@ -124,7 +129,7 @@ impl Local {
         Arc::clone(&self.view.lock())
     }
 
-    /// The deadline of a step that needs a quorum. It allows for an election.
+    /// The timeout of a step that needs a quorum. It is long enough for an election.
     pub(super) fn quorum_within(&self) -> Duration {
         ANSWER_WITHIN.max(4 * self.host.config().election_timeout)
     }
@@ -155,14 +160,15 @@ impl Local {
         }
     }
 
-    /// The replica, once it has all that the directory has committed.
+    /// Returns the replica once it has everything that the directory has committed.
     pub(super) async fn refreshed(&self) -> Result<Current, Problem> {
         let current = self.current()?;
         current.refresh().await?;
         Ok(current)
     }
 
-    /// Set if this host's directory must decide nothing, because a different one is the cluster's.
+    /// `Some` if a higher-ranking directory is the cluster's, so that this host's own must not
+    /// decide anything.
     pub(super) fn outranked(&self) -> Option<Exclusion> {
         let exclusion = self.contacts.lock().exclusion.clone()?;
         let view = self.view();
@@ -170,18 +176,20 @@ impl Local {
             .directory_id()
             .filter(|own| *own < exclusion.directory)?;
 
-        // A former directory without a leader decides nothing anyway, and its advice stays true if its successor is lost.
+        // A superseded directory without a leader cannot decide anything anyway, and its own error
+        // message stays correct if its successor is lost.
         let is_harmless = are_related(own, exclusion.directory) && view.leader().is_none();
         (!is_harmless).then_some(exclusion)
     }
 
-    /// The reason why this host has no directory, with the remedy.
+    /// Why this host has no directory, and how to fix that.
     pub(super) fn absence(&self) -> String {
         let contacts = self.contacts.lock();
         let mut hellos = contacts.hellos.values();
         let disk = contacts.disk.unwrap_or_default();
 
-        // A rejection ends with its directory. This host may then be the one that a new directory waits for.
+        // This comes before any rejection, which is void once its directory is lost. A new
+        // directory may be waiting for this very host.
         let is_lost = hellos
             .clone()
             .any(|it| it.ties.former.is_some() && !it.ties.is_retired)
@@ -263,9 +271,10 @@ impl Local {
         known
     }
 
-    /// The group of a name in the newest copy that has one.
+    /// Looks a name up in the newest copy that has it, including the copies of former directories.
     pub(super) fn find_in_copies(&self, name: &str) -> Option<GroupRecord> {
-        // The copy of a retired host is never updated, and that of a host which has begun alone has different groups.
+        // Skip the copy of a retired host, which is never updated, and that of a host which has
+        // bootstrapped alone, whose groups are not the cluster's.
         let disk = self.contacts.lock().disk.unwrap_or_default();
         let lost = disk.former.filter(|_| !disk.is_retired());
         let newest = self
@@ -337,7 +346,7 @@ impl Local {
 
         if let Some(copy) = self.copy().filter(|it| it.read().census_epoch.is_some()) {
             let state = copy.read();
-            // The upgrade follows the first census, and outlasts a rebuild or a recovery.
+            // `is_upgraded` is set after the first census, and survives a rebuild or a recovery.
             let was_complete = state.is_complete || state.is_upgraded;
             ties.is_complete = state.is_complete;
             ties.is_established = was_complete && state.hosts.len() > 1 && !state.groups.is_empty();
@@ -345,7 +354,7 @@ impl Local {
         ties
     }
 
-    /// Asks a different host.
+    /// Sends a request to another host, at its last known URL.
     pub(super) async fn ask(&self, host: u64, question: Question, within: Duration) -> Answer {
         let greeted = self
             .contacts
@@ -411,7 +420,7 @@ impl Inbox {
         }
     }
 
-    /// Moves the news to the task's own backlog.
+    /// Moves the pending groups into the task's own backlog.
     pub(super) fn drain_into(&self, own: &mut Backlog) {
         let news = std::mem::take(&mut *self.backlog.lock());
         own.has_all |= news.has_all;
@@ -434,7 +443,7 @@ impl Current {
         self.node.identity().epoch.get()
     }
 
-    /// Waits until the copy has all that the directory has committed.
+    /// Waits until the copy has everything that the directory has committed.
     pub(super) async fn refresh(&self) -> Result<(), Problem> {
         match timeout(self.within, self.node.read_barrier(ReadMode::Linearizable)).await {
             Ok(Ok(_)) => Ok(()),
@@ -442,7 +451,8 @@ impl Current {
         }
     }
 
-    /// Fails unless the directory knows every group. A recovery may have cost it its latest records.
+    /// Fails unless the directory knows every group, which takes a finished census in its current
+    /// recovery epoch. A recovery may have lost the latest records.
     pub(super) fn check_complete(&self) -> Result<(), Problem> {
         let state = self.copy.read();
         if state.is_complete && state.census_epoch == Some(self.epoch()) {
@@ -479,7 +489,8 @@ impl Current {
         Ok(rejection)
     }
 
-    /// Commits those of the commands that would change the local copy, and waits until it has them.
+    /// Commits only the commands that would change the local copy, and waits until it has applied
+    /// them.
     pub(super) async fn update(&self, mut commands: Vec<Command>) -> Result<(), Problem> {
         commands.retain(|it| self.copy.read().is_changed_by(it));
         if !commands.is_empty() {

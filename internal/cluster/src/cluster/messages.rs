@@ -1,4 +1,7 @@
-//! The requests between hosts, which travel as JSON through their admin APIs. Each may be repeated.
+//! The protocol between the directory layers of different hosts.
+//!
+//! A host must talk to others before it shares any Raft group with them. So these requests travel
+//! as JSON through the admin API. Each is idempotent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,9 +15,10 @@ use crate::api::directory::{GroupRecord, WaitReport};
 use crate::autopilot::dead_hosts::HostObservation;
 use crate::directory_id::are_related;
 
-/// All that the directory needs besides its host and the runtime's clock: the admin API, or the simulation.
+/// The directory's access to the outside world, apart from its host and the runtime's clock. The
+/// admin API and the simulation implement it.
 pub trait Environment: Send + Sync + 'static {
-    /// Sends a request to the admin API at `url`. The error is for people.
+    /// Sends a request to the admin API at `url`. The error is a human-readable message.
     fn ask<'a>(
         &'a self,
         url: &'a str,
@@ -36,14 +40,14 @@ pub trait Environment: Send + Sync + 'static {
         Box::pin(async { BTreeMap::new() })
     }
 
-    /// The seconds since 1970.
+    /// The current time in seconds since 1970.
     fn date(&self) -> u64;
 
     /// Records an event for operators.
     fn tell(&self, kind: &'static str, text: String);
 }
 
-/// A request from one host to a different one.
+/// A request from one host to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Request {
     pub(super) cluster: String,
@@ -59,7 +63,8 @@ pub(super) enum Question {
     Hello(Hello),
     /// Register the sender in the directory.
     Join(Profile),
-    /// The same for a sender whose disk is of a different cluster: only if the directory lists it already.
+    /// As `Join`, from a sender whose disk belongs to a different cluster. It is admitted only if
+    /// the directory already lists it.
     Rejoin(Profile),
     /// Create the replica of this reserved group, and wait for its first leader.
     Bootstrap(u64),
@@ -71,15 +76,16 @@ pub(super) enum Question {
     Find(String),
     /// Does the host take new replicas?
     Room,
-    /// Replaces all of the sender's permits to move replicas to the receiver.
+    /// Asks for permits to move replicas to the receiver. They replace all permits that the sender
+    /// holds there.
     Permits {
         running: Vec<Claim>,
         wanted: Vec<Claim>,
     },
-    /// Why do the host's moves wait? With the groups whose own reasons are needed.
+    /// Why are the host's moves blocked? Lists the groups whose individual reasons are wanted.
     Waits(Vec<u64>),
     Observation,
-    /// Give the sender its votes in these groups, which the receiver leads.
+    /// Restore the sender's votes in these groups, which the receiver leads.
     Readmit(Vec<LostVote>),
     /// Begin to transfer each leadership to its preferred voter.
     Rebalance,
@@ -104,9 +110,9 @@ pub(super) enum RestoreQuestion {
 pub enum Answer {
     /// The request was carried out.
     Done,
-    /// With the reason, for people.
+    /// The request failed, for this human-readable reason. A retry may succeed.
     Failed(String),
-    /// As `Failed`, and a repetition would fail too.
+    /// The request failed, and a retry would fail too.
     Rejected(String),
     /// The receiver's description of itself.
     Hello(Hello),
@@ -120,7 +126,7 @@ pub enum Answer {
     Observation(HostObservation),
 }
 
-/// A host's account of itself.
+/// A host's greeting: who it is, and which directory it belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     pub(super) id: u64,
@@ -137,7 +143,8 @@ pub struct Hello {
     pub(super) ties: Ties,
 }
 
-/// The facts that bind a host to one cluster.
+/// The part of a greeting that shows which cluster a host belongs to, and whether it may switch to
+/// another.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Ties {
@@ -155,23 +162,28 @@ pub(super) struct Ties {
     pub(super) bootstrap: Option<FoundingId>,
     /// Whether the census of its directory is over.
     pub(super) is_complete: bool,
-    /// Whether its cluster has ever ended a census, and has groups and further hosts. Without a directory: whether the host runs groups.
+    /// Whether its cluster has finished a census, has groups, and has other hosts. Without a
+    /// directory: whether the host runs groups. An established host does not switch clusters by
+    /// itself.
     pub(super) is_established: bool,
-    /// The URL of a host whose directory outranks its own. The other hosts of its directory may know no such host.
+    /// The URL of a host whose directory outranks this host's. It is passed on, because the other
+    /// hosts of the outranked directory may know no such URL.
     pub(super) outranked_at: Option<String>,
 }
 
-/// A replica whose vote a different disk of its host holds.
+/// A replica that has no vote, because the membership records a different incarnation (disk) of its
+/// host.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct LostVote {
     pub(super) group: u64,
     pub(super) bootstrap: Option<FoundingId>,
     pub(super) epoch: u64,
-    /// The entry of the membership that says so. A late request therefore has no effect.
+    /// The membership entry that records the other incarnation. A delayed request has no effect
+    /// once the membership has changed.
     pub(super) membership_at: LogId,
 }
 
-/// A replica that is to move to the receiver.
+/// A request for a permit to move one replica to the receiver.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Claim {
     pub(super) group: u64,
@@ -185,9 +197,9 @@ pub(super) struct Claim {
 pub struct Grant {
     /// The wanted moves that may begin.
     pub(super) granted: BTreeSet<u64>,
-    /// The reason why the host takes no replica at all.
+    /// Why the host accepts no replicas at all.
     pub(super) closed: Option<String>,
-    /// The reasons that concern single groups.
+    /// Why individual moves are blocked, by group.
     pub(super) obstacles: BTreeMap<u64, String>,
 }
 
@@ -198,7 +210,8 @@ pub struct Waits {
 }
 
 impl Hello {
-    /// A host follows one that has a greater rank, if that knows a leader.
+    /// Orders directories. A host joins the directory of a higher-ranking host, if that host knows
+    /// its leader.
     pub(super) fn rank(&self) -> (Option<GroupId>, u64, bool) {
         (self.directory, self.epoch, self.is_led)
     }
@@ -213,7 +226,8 @@ impl Hello {
         self.ties.is_retired || (self.ties.only_joins && self.recorded_directory().is_none())
     }
 
-    /// Whether the two hosts are in different clusters, and neither gives its own up for that of the other.
+    /// Whether the two hosts are in different clusters, and neither will leave its own to join the
+    /// other's.
     pub(super) fn is_foreign_to(&self, other: &Self) -> bool {
         let Some((own, theirs)) = self.recorded_directory().zip(other.recorded_directory()) else {
             return false;
@@ -232,7 +246,7 @@ impl Hello {
 }
 
 impl Answer {
-    /// The reason why this is not the expected answer.
+    /// The error message for an answer that the caller did not expect.
     pub(super) fn into_reason(self) -> String {
         match self {
             Self::Failed(reason) | Self::Rejected(reason) => reason,

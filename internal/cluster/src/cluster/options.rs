@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::state::{Copies, WEIGHT_DEFAULT, check_zone_and_weight};
 use crate::api::directory::REPLICAS_MAX;
 
-/// Gives a host its part in the cluster's directory. Make one for each start of a host, [install](Self::install) it, and pass it
-/// to `raft_admin::server::AdminOptions::directory`.
+/// Configures how a host takes part in the cluster directory. Create one for each start of a host,
+/// [install](Self::install) it, and pass it to `raft_admin::server::AdminOptions::directory`.
 #[derive(Clone)]
 pub struct DirectoryOptions {
     pub(super) address: String,
@@ -34,18 +34,19 @@ pub struct PlacementConfig {
     pub zone: String,
     /// The host's share of the replicas, relative to the other hosts, from 1 to 10,000. Default 100.
     pub weight: u32,
-    /// The number of voters of the groups that are created through this host, from 1 to 9. `None` leaves that to the program.
+    /// The number of voters, from 1 to 9, of groups that are created through this host. `None` uses
+    /// the program's default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u8>,
-    /// The time for which the hosts must stay the same before replicas move, so that several changes cost one move. Repairs do
-    /// not wait. Default 5 s.
+    /// How long the set of hosts must be stable before replicas move, so that several changes in a
+    /// row cause only one move. Repairs do not wait. Default 5 s.
     pub move_delay: HumanDuration,
 }
 
 const REPLICAS_DEFAULT: u8 = 3;
 
 impl DirectoryOptions {
-    /// For a host whose transport the others reach at `address`.
+    /// Creates the options for a host whose transport the other hosts reach at `address`.
     pub fn new(address: impl Into<String>) -> Self {
         Self {
             address: address.into(),
@@ -57,8 +58,8 @@ impl DirectoryOptions {
         }
     }
 
-    /// Hosts of the cluster, with the addresses of their transports. A new directory waits for them all. Later the addresses are
-    /// tried whenever a host is not reached.
+    /// Sets the ids and transport addresses of the cluster's hosts. A new directory waits for all
+    /// of them. Later, these addresses are tried whenever a host is unreachable.
     #[must_use]
     pub fn peers<N: Into<NodeId>, A: Into<String>>(
         mut self,
@@ -71,18 +72,21 @@ impl DirectoryOptions {
         self
     }
 
-    /// With `true`, the host waits until it finds its cluster. Set it on every host but the first ones, so that a wrong address
-    /// cannot cause a split brain. Default `false`.
+    /// With `true`, the host waits to join an existing cluster instead of bootstrapping one. Set it
+    /// on every host but the first ones, so that a wrong address cannot cause a split brain.
+    /// Default `false`.
     ///
-    /// If all hosts have it and none has had a directory, they form one only if three or more list exactly each other, or once
-    /// the host with the lowest id shares a group with others. Otherwise they wait for [`Directory::rebuild`](super::Directory::rebuild).
+    /// If all hosts set it and none has had a directory, they still bootstrap in two cases: three
+    /// or more list exactly each other, or the host with the lowest id shares a group with others.
+    /// Otherwise they wait for [`Directory::rebuild`](super::Directory::rebuild).
     #[must_use]
     pub fn only_joins(mut self, only_joins: bool) -> Self {
         self.only_joins = only_joins;
         self
     }
 
-    /// The operator's settings. Call [`PlacementConfig::check`] first: with invalid ones the host cannot join.
+    /// Sets the host's placement settings. Call [`PlacementConfig::check`] first, because a host
+    /// with invalid ones cannot join.
     #[must_use]
     pub fn placement(mut self, placement: PlacementConfig) -> Self {
         self.placement = placement;
@@ -96,8 +100,8 @@ impl DirectoryOptions {
         self
     }
 
-    /// Lets the host run its replica of the directory. That replica does not reach the host's own state machines, lists, sums
-    /// and events.
+    /// Prepares `builder` to run a replica of the directory. That replica is hidden from the host's
+    /// own state machines, lists, totals and events.
     pub fn install(&self, builder: HostBuilder) -> HostBuilder {
         with_internal_machines(builder, Box::new(self.copies.clone()))
     }
@@ -108,10 +112,10 @@ impl DirectoryOptions {
 }
 
 impl PlacementConfig {
-    /// Checks every field.
+    /// Validates every field.
     ///
     /// # Errors
-    /// A text for people, which names the key and its limits.
+    /// A message that names the invalid key and its limits.
     pub fn check(&self) -> Result<(), String> {
         let checked = check_zone_and_weight(&self.zone, self.weight)
             .and(self.replicas.map_or(Ok(()), check_replicas));

@@ -1,4 +1,7 @@
-//! Decides which replicas may move to this host now. A lack of room delays a move, and never redirects it.
+//! Limits the replicas that move to this host at the same time.
+//!
+//! Many leaders may pick the same host, and only that host sees all their moves. So each leader
+//! asks it for a permit first. A lack of room delays a move, and never redirects it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,15 +11,17 @@ use tokio::time::Instant;
 
 use super::messages::{Claim, Grant};
 
-/// A leader renews its permits while its moves run. Those of a leader that has died end after this time.
+/// A permit expires after this time unless its leader renews it, so a dead leader's permits are
+/// freed.
 const PERMITS_LAST: Duration = Duration::from_secs(10);
 
 /// The moves to this host that are under way.
 #[derive(Default)]
 pub(super) struct Permits {
-    /// Their number, by the host that leads them.
+    /// The number of moves, by the host that leads them.
     moves: BTreeMap<u64, Held<usize>>,
-    /// Their size, by group. It outlasts the move, because the free space shows a replica only after its state is restored.
+    /// The bytes reserved for each group. A reservation outlasts its move, because the free disk
+    /// space reflects a new replica only after its state is restored.
     bytes: BTreeMap<u64, Held<u64>>,
 }
 
@@ -41,7 +46,7 @@ impl<T> Held<T> {
 /// The capacity of a host for further replicas.
 pub(super) struct Room {
     pub(super) host: u64,
-    /// The reason why it takes none.
+    /// Why the host accepts no replicas at all.
     pub(super) closed: Option<String>,
     pub(super) replicas: usize,
     /// The free space above the reserve.
@@ -109,7 +114,8 @@ impl Permits {
             ..Grant::default()
         };
         for claim in wanted.iter().filter(|_| room.closed.is_none()) {
-            // The other half stays free for the repairs of every leader.
+            // Moves for balance get only half of the slots, so that every leader's repairs find
+            // one.
             let moves_max = if claim.is_repair {
                 room.moves_max
             } else {

@@ -1,7 +1,8 @@
-//! Says where a group belongs: weighted rendezvous hashing, spread over the zones.
+//! Chooses the hosts for a group, by weighted rendezvous hashing spread over the zones.
 //!
-//! Load and free space are no inputs, so nothing moves while the hosts stay the same. Hosts of different releases and
-//! platforms must agree, so the arithmetic uses only integers, and a test pins the results.
+//! Load and free space are not inputs, so nothing moves while the hosts stay the same. Hosts of
+//! different releases and platforms must get the same result, so the arithmetic uses only integers,
+//! and a test pins the results.
 
 use std::cmp::Reverse;
 
@@ -10,11 +11,11 @@ use raft_core::id::GroupId;
 use crate::api::directory::{GroupRecord, HostRecord, HostState};
 use crate::group_name::mix;
 
-/// The number of binary places of a logarithm.
+/// The number of fractional bits in a fixed-point logarithm.
 const FRACTION_BITS: u32 = 32;
 
-/// The active hosts on which a group with this many replicas belongs, the preferred leader first. There are fewer if the
-/// active hosts are too few.
+/// Returns the active hosts on which a group with this many replicas belongs, the preferred leader
+/// first. The list is shorter if there are too few active hosts.
 ///
 /// No zone gets a further replica while a different one has fewer and a host to spare. Within that rule a host's chance follows
 /// its weight. The order of `hosts` does not matter.
@@ -115,12 +116,13 @@ struct Candidate<'a> {
     zone: &'a str,
 }
 
-/// `-log2(hash / 2^64) / weight`, scaled. This is exponentially distributed, so a host has the least one with a probability that
-/// is proportional to its weight.
+/// `-log2(hash / 2^64) / weight`, in fixed point. The value is exponentially distributed, so a
+/// host's chance of having the smallest is proportional to its weight.
 fn distance(hash: u64, weight: u32) -> u64 {
     const SCALE_BITS: u32 = 16;
     let zeros = (hash | 1).leading_zeros();
-    // A number from 1 to 2, with 31 binary places. Each squaring gives one place of its logarithm.
+    // The mantissa is between 1 and 2, with 31 fractional bits. Each squaring yields one bit of its
+    // logarithm.
     let mut mantissa = (hash | 1) << zeros >> 32;
     let mut fraction = 0;
     for _ in 0..FRACTION_BITS {
@@ -156,7 +158,8 @@ pub(super) fn in_zone(hosts: &[HostRecord], members: &[u64], zone: &str) -> usiz
     members.filter(|it| it.zone == zone).count()
 }
 
-/// Whether the `usable` voters outside a zone are too few for a quorum of a group with this many `voters`.
+/// Whether a group with this many `voters` would lose its quorum with `zone`, because too few
+/// `usable` voters are outside it.
 pub fn needs_zone(hosts: &[HostRecord], usable: &[u64], voters: usize, zone: &str) -> bool {
     usable.len() - in_zone(hosts, usable, zone) <= voters / 2
 }

@@ -1,7 +1,10 @@
-//! Gives a vote back to a replica whose host has run on a different disk meanwhile, as when its volume was mounted late.
+//! Restores the vote of a replica whose host has meanwhile run on a different disk, for example
+//! because its volume was mounted late.
 //!
-//! The leader removes the member and adds it again in one change. That deletes nothing: the replica keeps its log, and gets the
-//! vote when it has caught up. A quorum without the other disk must commit the change, so no write depends on that disk afterwards.
+//! The membership then records the other disk's incarnation. So the leader removes the member and
+//! adds it again in one change. That deletes nothing: the replica keeps its log, and gets the vote
+//! when it has caught up. A quorum without the other disk must commit the change, so no write
+//! depends on that disk afterwards.
 
 use raft_base::erased::join_all;
 use raft_core::MembershipChange;
@@ -25,7 +28,8 @@ pub(super) fn is_superseded(local: &Local, view: &ReplicaView) -> bool {
         .is_some_and(|recorded| recorded != node.identity().incarnation)
 }
 
-/// Answers the request of `host` for its votes. It asks again for those that it does not get.
+/// Handles the request of `host` for its lost votes. The host asks again for any that it does not
+/// get.
 pub(super) async fn readmit(
     local: &Local,
     host: u64,
@@ -43,12 +47,13 @@ pub(super) async fn readmit(
         }
     }
 
-    // A change goes on without its caller.
+    // The changes continue after the timeout.
     drop(timeout(local.quorum_within(), join_all(changes)).await);
     Ok(Answer::Done)
 }
 
-/// `None` unless the replica leads the group that `host` means, and cannot count on that voter.
+/// The change that restores the vote. `None` unless this replica leads the same group that `host`
+/// means, and `host` is an unreliable voter of it.
 fn readmission(view: &ReplicaView, host: NodeId, vote: &LostVote) -> Option<MembershipChange> {
     let membership = view.membership.as_ref()?;
     let member = membership.members().get(&host)?;

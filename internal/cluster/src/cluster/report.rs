@@ -1,4 +1,7 @@
-//! Describes the cluster from the local copy of its directory. Only the reasons why moves wait come from other hosts.
+//! Builds the directory's report and its list of pending moves, for `raftctl status` and the web
+//! UI.
+//!
+//! Both come from the local copy. Only the reasons why moves are blocked come from other hosts.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -25,7 +28,8 @@ use crate::api::directory::{
 const REASONS_MAX: usize = 20;
 const WAITS_WITHIN: Duration = Duration::from_secs(1);
 
-/// The sums over all records. They are made again only when a record or a link has changed.
+/// Caches the totals over all records. They are recomputed only when a record or a link has
+/// changed.
 #[derive(Default)]
 pub(super) struct Sums(Mutex<Summed>);
 
@@ -108,7 +112,8 @@ impl Sums {
     }
 }
 
-/// Visits the records after `after` while `visit` returns true. Commands and other tasks have their turn in between.
+/// Visits the records after `after` while `visit` returns true. Releases the lock and yields
+/// between batches, so that commands and other tasks can run.
 pub(super) async fn scan(
     copy: &LocalCopy,
     mut after: Option<u64>,
@@ -210,17 +215,18 @@ fn usable_voters(hosts: &[HostRecord], group: &GroupRecord) -> Vec<u64> {
     usable
 }
 
-/// Whether fewer voters work than the group has, or is to have.
+/// Whether the group has fewer working voters than its current or its target size.
 pub(super) fn lacks_voters(hosts: &[HostRecord], group: &GroupRecord, gap: &Gap) -> bool {
     usable_voters(hosts, group).len() < group.voters.len().max(gap.target.len())
 }
 
-/// Whether a quorum of the voters is heard, and has its replica.
+/// Whether a quorum of the group's voters is reachable and has a replica.
 pub fn is_reachable(hosts: &[HostRecord], group: &GroupRecord) -> bool {
     usable_voters(hosts, group).len() > group.voters.len() / 2
 }
 
-/// With the reason to wait, if no leader can tell one.
+/// The group's pending moves, or `None` if it has none. Includes why they are blocked only where no
+/// leader could report that.
 fn planned_move(hosts: &[HostRecord], group: &GroupRecord, gap: &Gap) -> Option<MoveReport> {
     if !gap.has_steps() && gap.stranded.is_empty() {
         return None;

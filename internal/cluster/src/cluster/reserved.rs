@@ -1,4 +1,8 @@
-//! Tells from this host's copy of the directory which groups a restore has reserved.
+//! Keeps clients away from the groups that a restore has reserved, because those are empty or about
+//! to be overwritten.
+//!
+//! Every check reads only this host's copy of the directory, so it is cheap enough for each
+//! request.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -25,7 +29,8 @@ pub(super) fn check_group(local: &Local, id: u64) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Whether a restore has created the group, and has not finished it. No client has had such a group.
+/// Whether a restore has created the group and not finished loading it. No client has ever used
+/// such a group.
 pub(super) fn awaits_first_state(local: &Local, id: u64) -> Option<bool> {
     let copy = local.copy()?;
     let state = copy.read();
@@ -36,7 +41,8 @@ pub(super) fn awaits_first_state(local: &Local, id: u64) -> Option<bool> {
     Some(group.id == id && reservation.former != Some(group))
 }
 
-/// A reserved group is created only by its restore, and a restore creates only groups that it has reserved.
+/// Checks that a reserved group is created only by its restore, and that a restore creates only
+/// groups that it has reserved.
 pub(super) fn check_creation(
     state: &State,
     new: &NewPlacedGroup,
@@ -87,7 +93,7 @@ pub(super) fn reports(local: &Local) -> Vec<RestoreReport> {
         .collect()
 }
 
-/// The next few reserved groups. A name that has no group yet comes with its next free id.
+/// The next page of reserved groups. A name that has no group yet is listed with its next free id.
 pub(super) fn page(local: &Local, after: Option<&Subject>) -> Vec<(Subject, GroupRecord)> {
     let Some(copy) = local.copy() else {
         return Vec::new();
@@ -126,7 +132,8 @@ fn record_of(state: &State, subject: &Subject) -> GroupRecord {
     }
 }
 
-/// The copies of former directories count until the current one has inherited their reservations.
+/// Whether `is_reserved` holds for the current copy. During a census the copies of former
+/// directories count too, because their reservations may not be inherited yet.
 fn any_copy(local: &Local, is_reserved: impl Fn(&State) -> bool) -> bool {
     if let Some(copy) = local.copy() {
         let state = copy.read();

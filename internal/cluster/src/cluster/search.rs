@@ -6,7 +6,7 @@ use super::state::Phase;
 use super::step::Gap;
 use crate::api::directory::GroupRecord;
 
-/// The groups that the field of the same name in the directory's report counts.
+/// Selects the groups that `DirectoryReport` counts in the field of the same name.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Shortfall {

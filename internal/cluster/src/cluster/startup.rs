@@ -1,5 +1,7 @@
-//! Lets a call wait for a directory that is forming or taking its census, so that hosts which have just started neither fail it
-//! nor answer it from an outdated copy.
+//! Makes calls wait while the directory is forming or taking its census.
+//!
+//! Otherwise the first requests to a host that has just started would fail, or be answered from a
+//! stale copy.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,7 +15,8 @@ use super::messages::Hello;
 use crate::directory_id::is_rebuilt;
 
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// A host that has just started counts as missing until the next greetings.
+/// How long to wait for a missing host. One that has just started counts as missing until the next
+/// round of greetings.
 const MISSING_HOST_WAIT_MAX: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
@@ -34,8 +37,8 @@ pub(super) async fn await_formation(local: &Local) {
     }
 }
 
-/// Returns when this host's copy has caught up once, or when the host has run for long enough to expect that. Until then the copy
-/// may have groups that were destroyed while the host was down.
+/// Returns when this host's copy has caught up once, or when the host has run long enough that it
+/// should have. Until then, the copy may list groups that were destroyed while the host was down.
 pub(super) async fn await_first_refresh(local: &Local) {
     if local.is_past_start.load(Ordering::Relaxed) {
         return;
@@ -52,7 +55,7 @@ pub(super) async fn await_first_refresh(local: &Local) {
     local.is_past_start.store(true, Ordering::Relaxed);
 }
 
-/// Whether the directory is yet to begin, to reach this host, or to end its census.
+/// Whether the directory has yet to be created, to admit this host, or to finish its census.
 fn is_forming(local: &Local) -> bool {
     if let Some(replica) = &local.view().directory {
         let is_complete = local.current().is_ok_and(|it| it.check_complete().is_ok());
@@ -68,7 +71,8 @@ fn is_forming(local: &Local) -> bool {
     contacts.exclusion.is_none() && (can_join || is_new_cluster)
 }
 
-/// Whether the last greetings have not found a host that the formation needs.
+/// Whether a host that the directory needs in order to form did not answer the last round of
+/// greetings.
 fn lacks_host(local: &Local) -> bool {
     let own = local.hello();
     let contacts = local.contacts.lock();

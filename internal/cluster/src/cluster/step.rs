@@ -1,6 +1,8 @@
-//! Decides the next membership change on a group's way to its target. It uses no clock and no I/O.
+//! Chooses the next membership change that brings a group closer to its target hosts. It uses no
+//! clock and no I/O.
 //!
-//! A change replaces at most one voter, and the new one catches up before the old one leaves.
+//! A move must not weaken the group. So a change replaces at most one voter, the new voter catches
+//! up before the old one leaves, and faulty voters are replaced first.
 
 use raft_base::erased::sort_by_key;
 
@@ -17,7 +19,7 @@ pub(super) struct Gap {
     pub(super) outgoing: Vec<u64>,
     /// The learners that leave.
     pub(super) surplus: Vec<u64>,
-    /// The members that keep their hosts from retiring, and have nowhere to go.
+    /// The members on leaving hosts that have nowhere to go, and so keep those hosts from retiring.
     pub(super) stranded: Vec<u64>,
     is_pinned: bool,
 }
@@ -54,7 +56,7 @@ impl Gap {
         !self.incoming.is_empty() || !self.outgoing.is_empty() || !self.surplus.is_empty()
     }
 
-    /// The reason why a member is stranded, with the remedy.
+    /// Why a member is stranded, and how to fix that. `None` if none is.
     pub(super) fn obstacle(&self, hosts: &[HostRecord]) -> Option<String> {
         let id = *self.stranded.first()?;
         Some(self.obstacle_for(hosts, id))
@@ -71,8 +73,8 @@ impl Gap {
         }
     }
 
-    /// The next change, if [there is one](Self::has_steps). `unreliable` are the members that the leader cannot count on. The
-    /// error is the reason to wait.
+    /// The next change. Call it only if [there is one](Self::has_steps). `unreliable` are the
+    /// members that the leader cannot count on. The error says why the group must wait.
     pub(super) fn next_step(
         &self,
         hosts: &[HostRecord],
@@ -140,7 +142,8 @@ impl Gap {
         Ok(step)
     }
 
-    /// The replacement of a dead voter, if the change towards the voters `goal` is a move that must make way for it.
+    /// The step that replaces a dead voter, if it should supersede the running change towards the
+    /// voters `goal`.
     pub(super) fn urgent_step(
         &self,
         hosts: &[HostRecord],
@@ -148,7 +151,8 @@ impl Gap {
         goal: &[u64],
         unreliable: &[u64],
     ) -> Option<Step> {
-        // A host that only restarts does not become silent, and must not lose its replica to one that still loads.
+        // A host that merely restarts is unreliable but not silent. It must not lose its replica to
+        // one that is still loading.
         let is_dead = |id: &u64| is_silent(hosts, *id) && unreliable.contains(id);
         if without(voters, goal).iter().all(is_dead) {
             return None;
@@ -157,7 +161,8 @@ impl Gap {
         let mut urgent = self.clone();
         urgent.surplus.clear();
         urgent.outgoing.retain(is_dead);
-        // The receiver of the move is the quickest successor if it has the log, and otherwise it may never get that.
+        // Prefer the running move's receiver if it has the log, because it is the quickest
+        // successor. If it does not, it may never catch up.
         let rank = |id: &u64| (unreliable.contains(id), !goal.contains(id));
         sort_by_key(&mut urgent.incoming, rank);
 

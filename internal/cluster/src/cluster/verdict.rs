@@ -1,4 +1,7 @@
-//! Judges this host against the directory's records.
+//! The parts of this host's health verdict that need the directory's records.
+//!
+//! One is whether the host has recovered from corruption that lost an unknown set of groups. The
+//! records can show that only if they date from before the loss.
 
 use std::fs::File;
 use std::path::Path;
@@ -69,8 +72,9 @@ pub(super) async fn is_loss_repaired(local: &Local, lost_at: u64) -> Result<bool
     Ok(true)
 }
 
-/// Call this before the host tells a directory all its groups. That list lacks any groups that its store has lost, so from then on
-/// the records cannot show that the loss is repaired, not even after a restart.
+/// Records that the host is about to report all its groups to a directory. That report omits any
+/// groups that its store has lost. So from then on, even after a restart, the records cannot prove
+/// that the loss is repaired.
 pub(super) async fn note_report(local: &Local) {
     local.has_told_groups.store(true, Ordering::Relaxed);
 
@@ -78,7 +82,7 @@ pub(super) async fn note_report(local: &Local) {
         return;
     };
     if let Ok(Err(error)) = spawn_blocking(move || create_marker(&marker)).await {
-        // The whole cluster waits for the report, so it goes ahead.
+        // The whole cluster is waiting for the report, so send it anyway.
         tracing::warn!(node = local.id, %error, "failed to mark a loss as unverifiable: check that no group is missing");
     }
 }
@@ -90,7 +94,7 @@ fn create_marker(marker: &Path) -> Result<(), StoreError> {
     publish(&unfinished, marker)
 }
 
-/// Also true if the marker cannot be read.
+/// Whether [`note_report`] was called since the loss. Also true if the marker file cannot be read.
 async fn has_reported_since_loss(local: &Local) -> bool {
     if local.has_told_groups.load(Ordering::Relaxed) {
         return true;

@@ -1,4 +1,5 @@
-//! The verdict for operators: one line, and each problem with its remedy.
+//! Turns the verdict on a group into advice for operators: a one-line summary, and each problem
+//! with its fix.
 
 use std::fmt;
 
@@ -16,14 +17,15 @@ use crate::api::{ConditionKind, MemberReport, NodeReport, NodeView, now};
 pub struct Health {
     /// Whether the group works.
     pub state: HealthState,
-    /// How many more voters may fail, whichever they are.
+    /// The number of further voter failures that the group is sure to survive.
     pub tolerance: u64,
-    /// Whether the leader reports a [healing](NodeReport::healed). That does not affect the state.
+    /// Whether the leader reports that a member's diverged state was
+    /// [replaced](NodeReport::healed). That does not affect `state`.
     #[serde(default)]
     pub was_healed: bool,
     /// The health in a few words: `healthy, can lose 1 more node`.
     pub summary: String,
-    /// The problems, each with its remedy. A line that begins with `warning:` does not affect the state.
+    /// The problems, each with its fix. A line that begins with `warning:` does not affect `state`.
     pub troubles: Vec<String>,
 }
 
@@ -43,19 +45,21 @@ pub enum HealthState {
 /// A disk is reported if it has completed no write for this many milliseconds.
 pub(super) const SLOW_DISK_MILLIS: u64 = 500;
 
-/// A certificate is reported in its last 30 days, or in the last third of its time if that is shorter.
+/// A certificate is reported in its last 30 days, or in the last third of its lifetime if that is
+/// shorter.
 const CERTIFICATE_DAYS_MIN: u64 = 30;
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 
-/// How many more voters may fail, whichever they are, before the group of this leader can commit nothing.
+/// The number of further voter failures that this leader's group is sure to survive.
 ///
-/// A leader does not know whose disk is full. [`Health::of`] has the reports of all nodes, and counts those as failed,
-/// too.
+/// A leader does not know whose disk is full. [`Health::of`] has the reports of all nodes, and
+/// counts those nodes as failed too.
 pub fn tolerance(leader: &NodeReport) -> u64 {
     Verdict::new(leader, &[]).tolerance(&[]).unwrap_or(0)
 }
 
-/// The remedy for a replica whose data is of no use. The one for a lone node would cost a host its other groups.
+/// The advice for a replica whose data is useless. `if_lone` is the advice for a lone node, which
+/// would cost a host all its other groups.
 fn start_afresh(node: &NodeView, if_lone: &str) -> String {
     let id = node.id;
     match node.group {
@@ -69,7 +73,7 @@ fn start_afresh(node: &NodeView, if_lone: &str) -> String {
     }
 }
 
-/// The problem and its remedy, if the nodes that answer are of several clusters.
+/// Describes the split brain and its fix, if the nodes that answer belong to several clusters.
 pub fn two_clusters(nodes: &[NodeView]) -> Option<String> {
     // Both clusters may have the same node ids.
     let name = |node: &&NodeView| match &node.url {
@@ -101,7 +105,8 @@ pub fn two_clusters(nodes: &[NodeView]) -> Option<String> {
     ))
 }
 
-/// The fault of a member with its remedy. `None` if it has none, or if the node's own report shows it.
+/// Describes a member's fault and its fix. `None` if it has no fault, or if the node's own report
+/// already shows it.
 fn trouble_of(
     member: &MemberReport,
     view: Option<&NodeView>,
@@ -175,7 +180,8 @@ fn trouble_of(
     Some(format!("{kind} {id} ({address}) {fault}: {remedy}"))
 }
 
-/// A membership change in progress. It blocks every other one, except the removal of a dead member.
+/// Describes the membership change in progress, if any. It blocks every other change, except the
+/// removal of a dead member.
 fn pending_change(leader: &NodeReport, group_flag: &str) -> Option<String> {
     let goal = leader.changing_to.as_ref()?;
     let is_joint = leader.voter_sets.len() > 1;
@@ -188,7 +194,8 @@ fn pending_change(leader: &NodeReport, group_flag: &str) -> Option<String> {
     ))
 }
 
-/// Which voters to start, as far as the nodes that answer know them.
+/// The advice for a group without a leader: which voters to start, as far as the nodes that answer
+/// know them.
 fn missing(reports: &[&NodeReport]) -> String {
     let Some(newest) = reports.iter().max_by_key(|report| report.last) else {
         return "no node answers: check that the nodes are running, and that these are their URLs"
@@ -215,13 +222,14 @@ fn missing(reports: &[&NodeReport]) -> String {
     }
 }
 
-/// The remedy for a node that runs and is no member any more.
+/// The advice for a node that is running although it was removed from the group.
 fn removed(node: &NodeView, leader: &NodeReport) -> Option<String> {
     let report = node.report.as_ref()?;
     let is_member = leader.members.iter().any(|member| member.id == report.id);
-    // A node that has lost its data was a member once, and would wait for its repair in vain.
+    // An empty node that is being repaired is not new. It was a member once, and would wait for its
+    // repair in vain.
     let waits_to_be_added = report.members.is_empty() && report.rebuilding.is_none();
-    // Otherwise the leader's report is older, or the node has another remedy.
+    // Otherwise the leader's report is the older one, or different advice applies to the node.
     let leader_knows = report.recovery_epoch == leader.recovery_epoch
         && report.membership_at <= leader.membership_at;
     (!is_member && !waits_to_be_added && leader_knows).then(|| {
@@ -233,7 +241,7 @@ fn removed(node: &NodeView, leader: &NodeReport) -> Option<String> {
     })
 }
 
-/// The remedy for a node with a lower recovery epoch than its leader.
+/// The advice for a node that a recovery has left out, which shows in its lower recovery epoch.
 fn given_up(node: &NodeView, leader: &NodeReport) -> Option<String> {
     let id = node.id;
     let epoch = node.report.as_ref()?.recovery_epoch;
@@ -251,9 +259,9 @@ fn given_up(node: &NodeView, leader: &NodeReport) -> Option<String> {
 }
 
 impl Health {
-    /// Judges the health by what is known about the nodes.
+    /// Assesses a group's health from the views of its nodes.
     pub fn of(nodes: &[NodeView]) -> Self {
-        // Every other remedy would judge the nodes of one cluster by the leader of the other.
+        // Any other advice would judge the nodes of one cluster by the leader of the other.
         if let Some(trouble) = two_clusters(nodes) {
             return Self::new(HealthState::Unavailable, 0, vec![trouble]);
         }
@@ -267,7 +275,8 @@ impl Health {
         };
 
         let leader = verdict.leader;
-        // The usual remedies, to wait for a member or to replace it, would not help or would lose data.
+        // The usual advice, to wait for a member or to replace it, would not help or would lose
+        // data.
         if let (Some(obstacle), None) = (&leader.obstacle, leader.stall()) {
             return Self::new(HealthState::Unavailable, 0, vec![printable::line(obstacle)]);
         }
@@ -370,7 +379,7 @@ impl Health {
     }
 }
 
-/// For how many more days a node's certificate is valid. `None` if it need not be replaced yet.
+/// The days until a certificate expires, if it is due for renewal.
 pub fn days_of_old_certificate(validity: Option<(u64, u64)>) -> Option<u64> {
     let (begin, end) = validity?;
     let left = end.saturating_sub(now() / 1000);
@@ -405,7 +414,7 @@ fn tls_trouble(node: &NodeView) -> Option<String> {
     ))
 }
 
-/// The rest of a sentence that begins with a node or a host.
+/// Describes rejected TLS files. The caller puts the name of the node or host in front.
 pub(super) fn rejected_tls_files(reason: &str) -> String {
     format!(
         "rejects its changed TLS files ({reason}): fix them, because a revocation may not apply, and its next start may fail"

@@ -1,4 +1,4 @@
-//! Reports the leaders whose groups get no scheduled backups, on lone nodes as on hosts.
+//! Reports leaders that take no scheduled backups of their groups, on lone nodes and on hosts.
 
 use super::advice::Health;
 use super::verdict::newest_report;
@@ -19,7 +19,8 @@ pub(super) fn add_backup_troubles(health: &mut Health, nodes: &[NodeView]) {
     match view.and_then(|view| view.backups) {
         Some(Backups::Lacking) => health.degrade(lacking("node", id, "the group")),
         Some(Backups::Unscheduled) if is_expected => {
-            // The rollout of the section waits for a healthy group after each restart, and comes to the leader last.
+            // Only a warning: a rolling restart that adds `[backup]` waits for a healthy group
+            // after each node, and reaches the leader last.
             let warning = format!("warning: {}", unscheduled("node", id, "the group"));
             health.troubles.push(warning);
         }
@@ -27,7 +28,7 @@ pub(super) fn add_backup_troubles(health: &mut Health, nodes: &[NodeView]) {
     }
 }
 
-/// `noun` is "node" or "host".
+/// The message for a failed or overdue backup. `noun` is "node" or "host".
 pub(super) fn lacking(noun: &str, id: u64, groups: &str) -> String {
     format!(
         "{noun} {id} leads {groups} without a recent backup: read the reason in the {noun}'s log"

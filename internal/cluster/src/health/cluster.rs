@@ -1,4 +1,5 @@
-//! The reports of all nodes, and the health that follows from them.
+//! Combines the views of a group's nodes into the one report that `raftctl status` and the web UI
+//! show.
 
 use raft_base::erased::sort_by_key;
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,7 @@ use super::tasks::add_task_panics;
 use super::verdict::{StopVerdict, newest_report};
 use crate::api::{NodeReport, NodeView};
 
-/// The group, as far as its nodes answer.
+/// The views of a group's nodes, and the health that follows from them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterReport {
     /// The health of the group.
@@ -29,8 +30,8 @@ impl ClusterReport {
         (newest.role == "leader").then_some(newest)
     }
 
-    /// The report of the node that knows most about the group. `None` if no node answers, or if those that do are of
-    /// clusters that were bootstrapped separately.
+    /// The report with the most current view of the group. `None` if no node answers, or if the
+    /// nodes belong to separately bootstrapped clusters.
     pub fn newest(&self) -> Option<&NodeReport> {
         newest_report(&self.nodes)
     }
@@ -40,8 +41,9 @@ impl ClusterReport {
         StopVerdict::of(&self.nodes, node)
     }
 
-    /// Puts the views of nodes together. If there are several of one node, the one with a report counts, and among
-    /// those the one with the newest recovery epoch. Nodes of different clusters stay apart, even if they have one id.
+    /// Merges the views of nodes. Among several views of one node, it prefers one with a report,
+    /// and then the highest recovery epoch. Nodes of different clusters stay separate, even if they
+    /// have the same id.
     pub fn new(views: Vec<NodeView>) -> Self {
         let members = newest_report(&views)
             .map(|report| report.members.clone())
@@ -92,7 +94,8 @@ impl ClusterReport {
         add_backup_troubles(&mut health, &nodes);
         add_task_panics(&mut health, &nodes);
         add_edited_migrations(&mut health, &nodes);
-        // A stranger that was asked itself is reported as a second cluster.
+        // If the operator has asked a stranger directly, it is already reported as a second
+        // cluster.
         if !is_split {
             health.troubles.extend(warnings);
         }

@@ -19,7 +19,8 @@ pub fn second_cluster(hosts: &[HostView]) -> Option<String> {
         return Some(printable::line(told));
     }
 
-    // A directory that is not ready may be about to merge. It counts only if the operator has named both a stranger and its finder.
+    // A directory that is not ready may be about to merge into another. It counts only if the
+    // operator has named both a stranger and the host that found it.
     let mut counted = Vec::from_iter(reports().filter(|report| report.directory.is_some()));
     for finder in hosts {
         let is_found = |id| finder.strangers.iter().any(|stranger| stranger.id == id);
@@ -46,7 +47,7 @@ pub fn second_cluster(hosts: &[HostView]) -> Option<String> {
     })
 }
 
-/// The remedy for the groups that the directory reports as conflicts.
+/// The advice for the groups that the directory reports as conflicts.
 pub(super) fn remedy_for_groups(directory: &DirectoryReport) -> String {
     if directory.rival_hosts.is_empty() {
         return "these have lost their name to the other group. `destroy-group --superseded --dry-run` lists their ids. Save \

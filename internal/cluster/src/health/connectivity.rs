@@ -1,4 +1,6 @@
-//! Names the zones and hosts that do not answer, and the links that are down. Each cause gets one line.
+//! Reports the zones and hosts that do not answer, and the links that are down.
+//!
+//! One outage shows in many reports, so the symptoms are grouped, and each cause gets one line.
 
 use super::host_advice::named_hosts;
 use super::placement::Placement;
@@ -12,7 +14,7 @@ pub(super) fn down_zones<'a>(hosts: &[HostView], placement: &Placement<'a>) -> V
             .iter()
             .any(|host| host.id == id && host.report.is_none())
     };
-    // With a link that is up, only the host's admin API fails.
+    // If a link to the host is up, only its admin API has failed.
     let is_down = |id: &u64| is_silent(*id) && !has_link(*id, "up", placement.reports);
 
     let zones = placement.directory.zones.iter();
@@ -100,7 +102,8 @@ pub(super) fn broken_links(all: &[&HostReport]) -> Vec<String> {
     troubles
 }
 
-/// A single link does not tell which of its ends is at fault.
+/// Whether all of the host's links to answering peers are down. That takes at least two, because a
+/// single link does not show which end is at fault.
 fn is_cut_off(host: &HostReport, all: &[&HostReport]) -> bool {
     answering_peers(host, all).count() > 1
         && answering_peers(host, all).all(|peer| peer.link == "down")

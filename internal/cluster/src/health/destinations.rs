@@ -1,9 +1,13 @@
-//! Reports hosts that write their scheduled backups to different places, although their paths may be equal.
+//! Warns if hosts write their scheduled backups to different destinations.
+//!
+//! Comparing paths is not enough, because the same path may be a local folder on each host. So each
+//! host writes a marker file, and reports the markers that it sees.
 
 use super::host_advice::named_hosts;
 use crate::api::HostReport;
 
-/// Only a warning, because such hosts do back up every group. Hosts that share a destination see at least one mark in common.
+/// The warning if two hosts see no marker in common. It is not an error, because every group is
+/// still backed up somewhere.
 pub(super) fn warning(hosts: &[&HostReport]) -> Option<String> {
     let marked: Vec<(u64, &Vec<String>)> = hosts
         .iter()

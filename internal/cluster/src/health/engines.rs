@@ -1,6 +1,7 @@
-//! Finds members that apply commands with different engines, such as two versions of SQLite.
+//! Reports members that apply commands with different engines, such as two versions of SQLite,
+//! because their states may diverge.
 //!
-//! A member that names no engine is not compared.
+//! A member that reports no engine is not compared.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,8 @@ pub(super) fn compare_engines(health: &mut Health, nodes: &[NodeView]) {
     }
 }
 
-/// The difference between `all` hosts. It is listed once, with the first of them.
+/// Describes the difference between `all` hosts. Returns it only for the first host, so that it is
+/// listed once.
 pub(super) fn of_engines(host: &HostReport, all: &[&HostReport]) -> Option<String> {
     if all.first()?.id != host.id {
         return None;

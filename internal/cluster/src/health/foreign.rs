@@ -1,7 +1,8 @@
-//! Tells apart the nodes of clusters that have one name, and were bootstrapped separately.
+//! Separates the nodes of clusters that have the same name, but were bootstrapped separately: a
+//! split brain.
 //!
-//! No fact shows which of them has the right data. Their terms, logs and recovery epochs are unrelated, and either may be the
-//! larger one. So nothing here ranks them (rule 412).
+//! Nothing shows which cluster has the right data. Their terms, logs and recovery epochs are
+//! unrelated, and either may be the larger one. So nothing here ranks them.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +25,11 @@ pub(crate) fn clusters(nodes: &[NodeView]) -> Option<BTreeMap<&str, Vec<&NodeVie
     (clusters.len() > 1).then_some(clusters)
 }
 
-/// The nodes as one cluster can count on them, for a question about `node`.
+/// The nodes from the perspective of the cluster `bootstrap_id`, for a question about `node`.
 ///
-/// Those of a different cluster count as silent at once, although the leader may have heard their former disks a moment ago. If
-/// `node` is one of them, it is left out, so that the cluster knows it only if it is a member.
+/// Nodes of other clusters count as silent at once, although the leader may have heard from their
+/// former disks a moment ago. If `node` is one of them, its view is omitted, so that the cluster
+/// knows it only if it is a member.
 pub(super) fn seen_by(nodes: &[NodeView], bootstrap_id: &str, node: u64) -> Vec<NodeView> {
     let (own, foreign): (Vec<_>, Vec<_>) = nodes
         .iter()

@@ -1,6 +1,8 @@
-//! Reports states that differ, and their healings.
+//! Reports replicas whose state has diverged, and their *healing*: the automatic replacement of
+//! that state.
 //!
-//! A healed group has no fault, so all of this is a warning. It must not hold up the rollout of the fix.
+//! A healed group works, so everything here is only a warning. It must not block the rollout of a
+//! fix for the bug that caused the divergence.
 
 use raft_base::printable;
 use raft_core::host::Finding;
@@ -9,20 +11,21 @@ use raft_core::node::Healed;
 use super::verdict::{Fault, Verdict};
 use crate::api::{HostReport, NodeReport, NodeView};
 
-/// The section of the manual.
+/// The section of the manual that explains what to do about diverged states.
 pub const AFTER_A_MISMATCH: &str = "docs/operate/repair.md#after-a-mismatch";
 
-/// The meaning of a faulty digest, with its remedy.
+/// The explanation of a faulty digest, with its fix.
 pub const FAULTY_DIGEST: &str = "the digest is faulty, because it differs right after a snapshot is restored. Nothing is healed until \
      the build changes: make the digest independent of hash order, and let the snapshot include the whole state";
 
 /// The first word of a summary, in place of `healthy`.
 pub(super) const HEALED: &str = "healed";
 
-/// The status of hosts has the details of this many healings.
+/// The maximum number of healings that the status of a cluster of hosts describes in detail.
 const LISTED_MAX: usize = 6;
 
-/// A healing, and the command that brings its copy back. `group` is `None` for lone nodes.
+/// Describes a healing, with the command that restores the replaced state from its copy. `group` is
+/// `None` for lone nodes.
 pub fn describe_healing(healed: &Healed, group: Option<u64>) -> String {
     let Healed {
         index,
@@ -43,14 +46,15 @@ pub fn describe_healing(healed: &Healed, group: Option<u64>) -> String {
     )
 }
 
-/// The end of a command for this group. Without it, `raftctl replace` would move all groups of a host.
+/// The `--group` option for a suggested command, or nothing for a lone node. Without it, `raftctl
+/// replace` would move all groups of a host.
 pub(super) fn group_flag(group: Option<u64>) -> String {
     group
         .map(|group| format!(" --group {group}"))
         .unwrap_or_default()
 }
 
-/// The text comes from a different node, and an operator pastes it into a shell.
+/// Quotes `text` for a shell. It comes from another node, and an operator will paste it.
 fn shell_word(text: &str) -> String {
     let is_plain = |char: char| char.is_ascii_alphanumeric() || "/._-".contains(char);
     if text.chars().all(is_plain) {
@@ -108,7 +112,8 @@ pub(super) fn of_group(
     warnings
 }
 
-/// The warnings of all hosts. `groups_with` counts the groups with a finding in words, and is `None` if there are none.
+/// The warnings of all hosts. `groups_with` gives the number of groups with a finding, such as "2
+/// groups", or `None` if there are none.
 pub(super) fn of_hosts(
     hosts: &[&HostReport],
     groups_with: impl Fn(Finding) -> Option<String>,

@@ -1,4 +1,7 @@
-//! The problems in the verdict of a host, each with its remedy.
+//! Turns one host's verdict into advice for operators: each problem with its fix.
+//!
+//! A fault shows both in the host's own report and in those of its groups' leaders. It is reported
+//! once, as close to its cause as possible.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +17,11 @@ use super::tasks;
 use super::verdict::Fault;
 use crate::api::{HostReport, HostVerdict, name};
 
-/// The remedy for all groups that have permanently lost their quorum.
+/// The advice for groups that have permanently lost their quorum.
 pub(super) const RECOVER: &str = "stop the hosts, and use `recover DIRECTORY --lost HOSTS`";
 
-/// The problems of the replicas on one host that answers. `all` has the reports of all that do. A different line explains why
-/// `unreachable` groups have no leader.
+/// The problems of the replicas on one host. `all` has the reports of all hosts that answer.
+/// `unreachable` is the number of leaderless groups that another line already explains.
 pub(super) fn troubles_of(
     host: &HostReport,
     all: &[&HostReport],
@@ -40,7 +43,8 @@ pub(super) fn troubles_of(
     troubles
 }
 
-/// The number of the host's replicas whose group exists, and may have no leader.
+/// The number of the host's replicas whose group may really have no leader. Omits forgotten groups,
+/// and replicas that only await their leader's first message.
 pub(super) fn without_leader(host: &HostReport, all: &[&HostReport]) -> usize {
     if awaits_leaders(host, all) {
         return 0;
@@ -67,8 +71,9 @@ fn lack_of_leaders(host: &HostReport, verdict: &HostVerdict, all: &[&HostReport]
     format!("host {id} has {replicas} without a leader: {remedy}")
 }
 
-/// Whether the host's replicas that know no leader are empty ones, for each of which a leader elsewhere waits. A replica
-/// that a leader has just created is in this state until the leader's first message arrives.
+/// Whether all leaderless replicas on the host are just empty ones that a leader elsewhere is about
+/// to fill. A replica that a leader has just created is in this state until the leader's first
+/// message arrives.
 fn awaits_leaders(host: &HostReport, all: &[&HostReport]) -> bool {
     let verdict = &host.verdict;
     let faults = faults_of(host.id, all);
@@ -107,7 +112,7 @@ fn of_replicas(host: &HostReport, verdict: &HostVerdict, all: &[&HostReport]) ->
     each.into_iter().flatten().collect()
 }
 
-/// The copies that may end an outage without a loss.
+/// Points out set-aside replicas that may end an outage without data loss.
 pub(super) fn last_copies(host: &HostReport) -> Option<String> {
     let id = host.id;
     let groups = Vec::from_iter(host.verdict.copy_groups.iter().map(u64::to_string));
@@ -202,7 +207,8 @@ fn of_findings(
             Finding::Outdated => format!(
                 "waits for an upgrade in {groups}: keep its data, and start a program there that understands their entries"
             ),
-            // The summary, the members' faults and the replicas' states tell these.
+            // The other findings already show in the summary, the members' faults or the replicas'
+            // states.
             _ => return None,
         };
 
@@ -229,7 +235,7 @@ pub(super) fn faults_of<'a>(member: u64, all: &[&'a HostReport]) -> BTreeMap<&'a
     sums
 }
 
-/// Those of the faults that the leaders of its groups find in a host for which `is_wanted` holds.
+/// One line for each fault that leaders report about host `id`, and that `is_wanted` accepts.
 pub(super) fn as_member(
     id: u64,
     all: &[&HostReport],
@@ -256,7 +262,8 @@ pub(super) fn as_member(
         .collect()
 }
 
-/// Whether a fault that the leaders find follows from a problem that the host reports itself.
+/// Whether a fault that the leaders report is already explained by a problem in the host's own
+/// report.
 fn has_own_line(
     fault: &str,
     host: &HostReport,

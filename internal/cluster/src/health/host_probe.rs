@@ -1,4 +1,8 @@
-//! Collects the evidence for a host's readiness. It uses no clock and no I/O, so the simulator runs it too.
+//! Gathers the inputs of a host's readiness check, which `host_readiness` then evaluates.
+//!
+//! A host that has lost its disk looks like a new one to itself. So until it enters service, it
+//! asks the other hosts how many replicas it should have. This uses no clock and no I/O, so the
+//! simulator runs it too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,7 +14,7 @@ use tokio::time::Instant;
 use super::host_readiness::{Answers, HostReadiness, Observation};
 use crate::api::{HostReport, HostVerdict};
 
-/// The pause between two questions to the other hosts, until this one has entered service.
+/// The interval at which a host polls the other hosts until it has entered service.
 pub const ASK_EVERY: Duration = Duration::from_secs(1);
 
 /// The readiness probe of one process.
@@ -37,7 +41,8 @@ impl HostProbe {
         self.readiness.is_in_service()
     }
 
-    /// Takes the reports of the hosts behind each URL that was asked.
+    /// Records one round of polling. `answers` has, for each URL that was asked, the host reports
+    /// that it returned.
     pub fn hear(&mut self, own: NodeId, answers: &[Vec<HostReport>]) {
         let others = answers.iter().flatten().filter(|host| host.id != own.get());
         let mut expected = BTreeMap::new();
@@ -62,8 +67,8 @@ impl HostProbe {
         self.expected = expected;
     }
 
-    /// Adds the readiness to a verdict. `fenced_with_leader` counts the replicas that a recovery has given up, and that
-    /// would pass for ready.
+    /// Adds the readiness to a verdict. `fenced_with_leader` counts the replicas that a recovery
+    /// has left out, but that know a leader and so would look ready.
     pub fn complete(
         &mut self,
         mut verdict: HostVerdict,
@@ -78,7 +83,7 @@ impl HostProbe {
 
         if !self.is_in_service() {
             let mut expected = self.expected.clone();
-            // The links are more recent.
+            // What the links report is more recent than the poll, so it takes precedence.
             expected.extend(&status.health.expected);
             verdict.count_missing(status, expected);
         }

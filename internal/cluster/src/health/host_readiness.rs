@@ -1,8 +1,10 @@
-//! Decides whether a host is ready, from the sums of its replicas' verdicts and from what its peers expect it to hold.
+//! Decides whether a host is ready, from the totals of its replicas' verdicts and from the replicas
+//! that its peers expect it to have.
 //!
-//! An orchestrator takes the next host as soon as this one is ready. So a host that has started *enters service* only when
-//! its groups can rely on it. From then on it is ready while any replica is, so that one bad group does not cost all others
-//! a host.
+//! In a rolling restart, the orchestrator stops the next host as soon as this one is ready. So a
+//! host that has started *enters service* only when its groups can rely on it. From then on it is
+//! ready while any replica is, so that one bad group does not take the host away from all the
+//! others.
 
 use std::time::Duration;
 
@@ -13,11 +15,14 @@ use super::host_advice::counted;
 use super::verdict::SILENT_MILLIS;
 use crate::api::HostVerdict;
 
-/// The time in which a running peer links with a host that has started: four times the default `backoff_max`.
+/// How long a running peer may take to connect to a host that has started: four times the default
+/// `backoff_max`.
 const PEERS_LINK_WITHIN: Duration = Duration::from_secs(2);
-/// A few replicas that make no progress for this long are taken for bad groups.
+/// If a few replicas make no progress for this long, their groups are assumed to be broken, and the
+/// host stops waiting for them.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(10);
-/// A host may enter service without the data of one group for this many ready replicas, and in any case of one.
+/// A host may enter service with one lost replica for every this many ready ones. One lost replica
+/// is always allowed.
 const READY_PER_LOST: usize = 10;
 
 /// The state of a host at one moment.
@@ -25,7 +30,7 @@ const READY_PER_LOST: usize = 10;
 pub(crate) struct Observation {
     pub(crate) groups: GroupCounts,
     pub(crate) verdict: HostVerdict,
-    /// The number of replicas that can serve reads, and were not given up.
+    /// The number of replicas that can serve reads, except those that a recovery has left out.
     pub(crate) ready: usize,
     pub(crate) disk_is_stalled: bool,
     pub(crate) peers_are_electing: bool,
@@ -34,7 +39,7 @@ pub(crate) struct Observation {
     pub(crate) answers: Answers,
 }
 
-/// Which of the other hosts' admin APIs have told what they expect of this host.
+/// Which other hosts have answered this host's poll for the replicas that it should have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Answers {
@@ -51,12 +56,12 @@ pub enum Answers {
     All,
 }
 
-/// The memory of a host's readiness probe.
+/// The state that a host's readiness check keeps between calls.
 #[derive(Debug)]
 pub(crate) struct HostReadiness {
     started: Instant,
     is_in_service: bool,
-    /// The least number of replicas that were awaited since `progressed`.
+    /// The lowest number of awaited replicas so far. A drop below it counts as progress.
     least_awaited: usize,
     progressed: Instant,
 }
@@ -75,7 +80,8 @@ impl HostReadiness {
         self.is_in_service
     }
 
-    /// The error is the reason why the host is not ready. Clients without credentials read it, so it has only counts.
+    /// Returns why the host is not ready, if it is not. Unauthenticated clients can read the
+    /// reason, so it contains only counts.
     pub(crate) fn check(&mut self, host: &Observation, now: Instant) -> Result<(), String> {
         if let Err(reason) = serves(host) {
             self.progressed = now;
@@ -87,7 +93,8 @@ impl HostReadiness {
         let has_waited = now >= self.started + PEERS_LINK_WITHIN;
         self.has_replicas(host, now)?;
         has_heard_peers(host, has_waited)?;
-        // Otherwise a host that was not heard yet may still expect replicas here.
+        // Enter service for good only then, because a host that has not answered yet may still
+        // expect replicas here.
         self.is_in_service = host.answers == Answers::All || (has_waited && host.ready > 0);
         Ok(())
     }
@@ -127,7 +134,7 @@ impl HostReadiness {
     }
 }
 
-/// Checks what a host needs at any time.
+/// The checks that apply at any time, even after the host has entered service.
 fn serves(host: &Observation) -> Result<(), String> {
     let groups = &host.groups;
     let reason = match () {
@@ -148,7 +155,8 @@ fn serves(host: &Observation) -> Result<(), String> {
     Err(reason.to_owned())
 }
 
-/// Only its peers can tell an empty host whether it is new, or has lost its disk.
+/// Checks that the host has heard enough from its peers. Only they can tell an empty host whether
+/// it is new or has lost its disk.
 fn has_heard_peers(host: &Observation, has_waited: bool) -> Result<(), String> {
     let is_empty = host.groups.total() == 0;
     let has_heard = match host.answers {

@@ -1,4 +1,7 @@
-//! The health of a cluster of hosts, from the sums of its groups' verdicts that each host keeps, and from the directory.
+//! Assesses the health of a cluster of hosts.
+//!
+//! Asking thousands of groups would be too slow. So each host keeps totals of its replicas'
+//! verdicts, and this module combines those totals with the directory's report.
 
 use std::fmt;
 
@@ -29,7 +32,7 @@ use crate::api::{HostReport, HostView};
 pub struct HostsReport {
     /// The verdict on the whole cluster.
     pub health: HostHealth,
-    /// By id.
+    /// The view of each host, in the order of their ids.
     pub hosts: Vec<HostView>,
     /// `None` if the host keeps no directory.
     pub directory: Option<DirectoryReport>,
@@ -37,7 +40,8 @@ pub struct HostsReport {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HostHealth {
-    /// Unavailable if any group cannot commit or is in conflict, or any running replica knows no leader and is not about to be repaired.
+    /// Unavailable if any group cannot commit or is in conflict, or if any running replica has no
+    /// leader and is not about to be repaired.
     pub state: HealthState,
     /// How many more hosts every group can lose. `None` without groups.
     pub tolerance: Option<u64>,
@@ -49,10 +53,10 @@ pub struct HostHealth {
     /// The zones in which no host answers.
     #[serde(default)]
     down_zones: Vec<String>,
-    /// The number of groups that cannot commit or have a replica without a leader, at least.
+    /// A lower bound on the number of groups that cannot commit or have a leaderless replica.
     #[serde(default)]
     unavailable_groups: usize,
-    /// The number of groups that commit, and lack a member or cannot rely on one, at least.
+    /// A lower bound on the number of groups that commit, but have a missing or unreliable member.
     #[serde(default)]
     under_replicated_groups: usize,
     /// Whether a leader reports a healing. That does not affect the state.
@@ -65,8 +69,8 @@ pub struct HostHealth {
 }
 
 impl HostsReport {
-    /// Puts views together. Of several views of one host, the first one with a report counts. Of several reports of the
-    /// directory, that of the best connected host counts.
+    /// Merges the views. Among several views of one host, it takes the first with a report. Among
+    /// several reports of the directory, it takes that of the best connected host.
     pub fn new(
         mut hosts: Vec<HostView>,
         directories: impl IntoIterator<Item = DirectoryReport>,
@@ -80,7 +84,8 @@ impl HostsReport {
             )
         });
 
-        // The hosts of two clusters may have the same ids.
+        // Check this before removing duplicates, because the hosts of two clusters may have the
+        // same ids.
         let split = second_cluster(&hosts);
         let warnings = strangers::warnings("host", hosts.iter().flat_map(|host| &host.strangers));
 
@@ -107,7 +112,7 @@ impl HostsReport {
         );
         health.troubles.extend(warnings);
         if let Some(trouble) = split {
-            // Every other remedy would judge the hosts of one cluster by the records of the other.
+            // Any other advice would judge the hosts of one cluster by the records of the other.
             health.troubles = vec![trouble];
             health.down_zones.clear();
             health.state = HealthState::Unavailable;
@@ -122,7 +127,8 @@ impl HostsReport {
         }
     }
 
-    /// The first reason why a replica of this host is not ready or has not caught up. A full disk is none.
+    /// The first reason why a replica on this host is not ready or has not caught up. A full disk
+    /// does not count.
     pub fn fault(&self, id: u64) -> Option<String> {
         let reports = reports_of(&self.hosts);
         let Some(host) = reports.iter().find(|it| it.id == id) else {
@@ -149,8 +155,9 @@ impl HostsReport {
         }
     }
 
-    /// The reason why a rollout must not go on to this host: a different one migrates no database. A host finds that out only from
-    /// requests, which may come after the wait for it.
+    /// Why a rolling upgrade must not proceed to this host: another host has failed to migrate
+    /// every database that it has tried. A host finds that out only when it gets requests, which
+    /// may be after the rollout has waited for it.
     pub fn failed_rollout(&self, id: u64) -> Option<String> {
         let reports = reports_of(&self.hosts);
         if reports
@@ -179,7 +186,8 @@ impl HostHealth {
         };
 
         let silent = hosts.iter().filter(|host| host.report.is_none());
-        // These may lead groups, or may have died a moment ago.
+        // A host whose admin API is silent but whose link is up may still lead groups, or may have
+        // just died.
         let uncertain = silent
             .filter(|it| has_link(it.id, "up", &reports) || has_link(it.id, "lone", &reports));
         let uncertain = uncertain.count() as u64;
@@ -331,7 +339,7 @@ fn warnings(reports: &[&HostReport]) -> Vec<String> {
     warnings
 }
 
-/// The end of the summary, with the facts that need no remedy.
+/// The end of the summary line, with the facts that need no action.
 fn remarks(placement: &Placement<'_>) -> String {
     let mut verdicts = placement.reports.iter().map(|host| &host.verdict);
 
@@ -359,18 +367,22 @@ fn has_outage(host: &HostReport, all: &[&HostReport]) -> bool {
     without_leader(host, all) > 0 || host.verdict.count(Finding::Unavailable) > 0
 }
 
-/// A follower's report of a conflict may be outdated. A leader's comes with a fault of the member that it ignores.
+/// Whether a group that this host leads has a conflict. A follower's report of one may be outdated.
+/// A leader's can be told apart, because it comes with a fault of the member that the leader
+/// ignores.
 fn leads_conflict(host: &HostReport) -> bool {
     host.verdict.count(Finding::Conflict) > 0 && host.verdict.count(Finding::Degraded) > 0
 }
 
-/// Whether the host has a stopped replica that no leader misses. Its group then has none.
+/// Whether the host has a stopped replica that no leader reports as faulty, which means that its
+/// group has no leader.
 fn has_stopped_group(host: &HostReport, all: &[&HostReport]) -> bool {
     let missed = faults_of(host.id, all).into_values();
     host.groups.stopped > missed.fold(0, usize::saturating_add)
 }
 
-/// A leader that a recovery has given up would count its group a second time.
+/// The number of groups that the host leads. Omits leaders that a recovery has left out, which
+/// would count their group twice.
 fn groups_led(host: &HostReport) -> usize {
     let given_up = host.verdict.given_up_leaders;
     host.groups.leader.saturating_sub(given_up)

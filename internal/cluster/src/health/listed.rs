@@ -1,4 +1,7 @@
-//! One group in the lists of several hosts, and whether it can do without one of them.
+//! Merges the replica lists of several hosts into one entry for each group.
+//!
+//! That is enough to decide for most groups whether a host can be stopped, without a request for
+//! each group.
 
 use std::collections::BTreeMap;
 
@@ -7,20 +10,20 @@ use raft_core::host::Finding;
 use super::verdict::StopEffect;
 use crate::api::GroupReport;
 
-/// A group as its replicas have listed it.
+/// A group, as the replica lists of its hosts show it.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Listed {
-    /// The report of the replica that knows most.
+    /// The report with the most current view of the group.
     pub report: GroupReport,
     /// The hosts that have listed it, beginning with that of the report.
     pub hosts: Vec<u64>,
-    /// Those of them whose replica finds no fault in itself.
+    /// The hosts whose replica reports itself as ready.
     pub ready: Vec<u64>,
 }
 
 impl Listed {
-    /// Puts the lists of hosts together, each with the host's id.
+    /// Merges the lists, each of which comes with its host's id. The result is keyed by group id.
     pub fn merge(lists: Vec<(u64, Vec<GroupReport>)>) -> BTreeMap<u64, Self> {
         let mut groups = BTreeMap::<u64, Self>::new();
         for (host, list) in lists {
@@ -36,8 +39,8 @@ impl Listed {
         groups
     }
 
-    /// Whether the group keeps its quorum without the host `id`.
-    /// `None` if only the group's own verdict can tell: a member votes and does not serve, or a membership change may wait for
+    /// Whether the group keeps its quorum without the host `id`. `None` if that takes the group's
+    /// full verdict: a member votes but does not serve, or a membership change may be waiting for
     /// the host.
     pub fn can_stop(&self, id: u64) -> Option<bool> {
         let leader = &self.report;
@@ -50,7 +53,8 @@ impl Listed {
             .filter(|it| it.only_voting.is_empty())?;
         let ready = &self.ready;
         let voters = leader.members.iter().filter(|it| it.voter).map(|it| it.id);
-        // A replica knows of its new disk before its leader does, and a host that has just died lists nothing.
+        // Check both sides: a replica knows of its new disk before its leader does, and a host that
+        // has just died lists nothing.
         let is_reliable = |host| ready.contains(&host) && !verdict.unreliable.contains(&host);
         let is_changing = verdict.has(Finding::Changing);
         let is_voter = voters.clone().any(|voter| voter == id);
@@ -61,8 +65,9 @@ impl Listed {
         Some(StopEffect::of(id, &[voters.collect()], is_changing, is_reliable).is_safe())
     }
 
-    /// Whether the host `id` is of no use to the group at present, because the replicas on the hosts `stopped` do not run:
-    /// its own is among them, or they leave no quorum. Such a group must not hold up the program that fixes it (rule 265).
+    /// Whether stopping the host `id` costs the group nothing, because its replica is among the
+    /// `stopped` ones or those already leave no quorum. Such a group must not block the rollout of
+    /// the program that fixes it.
     pub fn loses_nothing_without(&self, id: u64, stopped: &[u64]) -> bool {
         let (lost, left): (Vec<_>, Vec<_>) = self
             .report
@@ -71,7 +76,7 @@ impl Listed {
             .filter(|member| member.voter)
             .partition(|voter| stopped.contains(&voter.id));
 
-        // During a change the report does not tell the sets of voters apart.
+        // During a membership change, the report does not distinguish the two voter sets.
         let lacks_quorum = self.report.changing_to.is_none() && left.len() <= lost.len();
         stopped.contains(&id) || lacks_quorum
     }
@@ -85,7 +90,7 @@ impl Listed {
     }
 
     fn add(&mut self, host: u64, report: GroupReport) {
-        // A rival is no replica of the recorded group, so it is listed only if nothing else is.
+        // A rival is not a replica of the recorded group, so it is listed only if nothing else is.
         if report.is_rival != self.report.is_rival {
             if self.report.is_rival {
                 *self = Self::new(host, report);

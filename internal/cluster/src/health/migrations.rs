@@ -30,7 +30,8 @@ pub(super) fn troubles(hosts: &[&HostReport]) -> Vec<String> {
     troubles
 }
 
-/// The fault of a host whose program fits none of the databases that it has tried, with its remedy.
+/// Describes a host whose program has failed to migrate every database that it has tried, with the
+/// fix.
 pub(super) fn fault_of_host(host: &HostReport) -> Option<String> {
     let reason = &host.migration_failures.first()?.reason;
     host.migrates_no_database.then(|| {
@@ -72,7 +73,8 @@ fn lines<'a>(
         .collect()
 }
 
-/// Several hosts count the same group, so the total is known only if all groups are named.
+/// Names the affected groups. Several hosts count the same group, so the total is exact only if all
+/// ids are listed.
 fn named_groups(failures: &[&MigrationFailure]) -> String {
     let ids: BTreeSet<&u64> = failures
         .iter()

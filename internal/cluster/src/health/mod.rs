@@ -1,4 +1,7 @@
 //! The health of a group: whether it works, what to fix, and which nodes are safe to stop.
+//!
+//! Everything here is computed from the reports in [`api`](crate::api). Start with
+//! [`ClusterReport::new`], which merges the nodes' views and assesses their [`Health`].
 
 pub(crate) mod advice;
 mod backups;

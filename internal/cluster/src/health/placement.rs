@@ -1,4 +1,5 @@
-//! The part of the hosts' health that only the directory knows: groups without an answering replica, zones, and moves.
+//! The part of a cluster's health that only the directory knows: groups of which no replica
+//! answers, zones, and moves.
 
 use raft_base::printable;
 
@@ -10,7 +11,7 @@ use crate::api::directory::{
     DirectoryReport, DirectoryState, GroupSample, HostRecord, HostState, ZoneReport,
 };
 
-/// The directory's report, beside those of the hosts that answer.
+/// The directory's report, together with the reports of the hosts that answer.
 pub(super) struct Placement<'a> {
     pub(super) directory: &'a DirectoryReport,
     pub(super) reports: &'a [&'a HostReport],
@@ -27,7 +28,7 @@ pub(super) fn expected_hosts(directory: &DirectoryReport) -> impl Iterator<Item 
 }
 
 impl Placement<'_> {
-    /// The number of groups whose voters that work do not form a quorum.
+    /// The number of groups whose working voters do not form a quorum.
     pub(super) fn unreachable(&self) -> usize {
         // The directory's report has the view of one host, which may be cut off from groups that work.
         let all_answer = expected_hosts(self.directory).all(|host| self.answers(host.id));
@@ -37,7 +38,8 @@ impl Placement<'_> {
         }
     }
 
-    /// Whether the directory waits for the upgrade of a host. The cluster has worked without one so far.
+    /// Whether there is no directory yet because some host's program does not keep one. The cluster
+    /// has worked without it so far.
     pub(super) fn awaits_upgrade(&self) -> bool {
         let keeps_directory = |host: &&HostReport| host.verdict.keeps_directory;
         self.directory.state == DirectoryState::Absent && !self.reports.iter().all(keeps_directory)
@@ -73,7 +75,7 @@ impl Placement<'_> {
             .collect()
     }
 
-    /// The remedy for a host that does not answer, while its groups have their quorums.
+    /// The advice for a host that does not answer, while its groups still have their quorums.
     pub(super) fn remedy_for_silence(&self, id: u64) -> String {
         match expected_hosts(self.directory).find(|host| host.id == id) {
             None => format!("start it, or use `replace {id} NEW`"),
@@ -98,7 +100,7 @@ impl Placement<'_> {
         troubles
     }
 
-    /// The groups without a quorum. The hosts that they lack have their own lines.
+    /// Describes the groups without a quorum. Their missing hosts are reported separately.
     pub(super) fn outage(&self) -> Option<String> {
         (self.unreachable() > 0).then(|| {
             format!(
@@ -109,7 +111,8 @@ impl Placement<'_> {
         })
     }
 
-    /// The signs that requests fail. Most problems have these effects, so they are reported only if no cause is known.
+    /// The signs that requests are failing. Most problems have these effects, so they are reported
+    /// only if no cause is known.
     pub(super) fn symptoms(&self) -> Vec<String> {
         let mut troubles = Vec::new();
         for host in self.reports {
@@ -171,7 +174,8 @@ impl Placement<'_> {
         troubles
     }
 
-    /// A host that does not answer has its own line, and so has a link between hosts that share a group.
+    /// The problem in a host's record, if any. Omits a host that does not answer and a broken link
+    /// between hosts that share a group, which `connectivity` reports.
     fn trouble_of(&self, host: &HostRecord) -> Option<String> {
         let id = host.id;
         let mut peers = self.reports.iter().flat_map(|it| &it.peers);

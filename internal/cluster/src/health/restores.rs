@@ -1,4 +1,7 @@
-//! The restores that have groups left. The cluster cannot tell one that runs from one whose operator is gone.
+//! Reports unfinished restores.
+//!
+//! The cluster cannot tell a running restore from one whose command has died, so the advice covers
+//! both.
 
 use raft_base::printable;
 

@@ -1,8 +1,10 @@
-//! Sets apart the strangers: nodes and hosts of a different cluster that are not members, and answer only because their URL is
-//! still known. The machine of a removed member may run a test under its old id, for example.
+//! Filters out *strangers*: nodes and hosts of a different cluster that are not members, and answer
+//! only because their URL is still known. For example, the machine of a removed member may run a
+//! test under its old id.
 //!
-//! A stranger is only a warning. The node that is asked never takes itself for one. So if the operator names such a node, its own
-//! view shows the second cluster.
+//! Without this, a stranger would be reported as a split brain. It causes only a warning instead.
+//! The node that is asked never considers itself a stranger, so if the operator names such a node
+//! directly, its own view still shows the second cluster.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +18,8 @@ use crate::api::directory::DirectoryReport;
 use crate::api::{HostReport, HostView, NodeReport, NodeView, Stranger};
 use crate::directory_id::are_related;
 
-/// Moves the strangers among `others` into the view of the node that has asked them. `configured` has the URLs that it was given.
+/// Removes the strangers from `others`, and lists them in `own`, the view of the node that has
+/// polled them. `configured` has the URLs in that node's configuration.
 pub fn set_strangers_apart(own: &mut NodeView, others: &mut Vec<NodeView>, configured: &[String]) {
     let clusters = own_clusters(own, others, configured);
     if clusters.is_empty() {
@@ -37,7 +40,8 @@ pub fn set_strangers_apart(own: &mut NodeView, others: &mut Vec<NodeView>, confi
         .map(|member| member.id)
         .collect();
 
-    // A first node that has bootstrapped again on a new disk knows no members, but the cluster that it has left counts on it.
+    // A leading cluster that lists this node is a real split brain, not a stranger. This node may
+    // have bootstrapped again on a new disk, and so know none of its former members.
     let own_id = own.id;
     let is_rival = |report: &NodeReport| report.leader.is_some() && has_member(report, own_id);
     let is_stranger = |view: &mut NodeView| {
@@ -55,8 +59,8 @@ pub fn set_strangers_apart(own: &mut NodeView, others: &mut Vec<NodeView>, confi
         .collect();
 }
 
-/// The bootstrap id of a node. One without data belongs to the clusters that have it as a member, or else to those that it is
-/// configured to ask.
+/// The bootstrap ids that count as the node's own. A node without data has none, so it belongs to
+/// the clusters that list it as a member, or else to those that it is configured to ask.
 fn own_clusters(own: &NodeView, others: &[NodeView], configured: &[String]) -> BTreeSet<String> {
     if let Some(cluster) = cluster_of(own) {
         return BTreeSet::from([cluster.to_owned()]);
@@ -125,14 +129,16 @@ fn is_of_different_cluster(own: &HostReport, other: &HostReport) -> bool {
         return own_id != other_id;
     }
 
-    // A directory that is not ready may be giving way to a greater one, or may be the one that a rebuild has replaced.
+    // A directory that is not ready may be about to merge into one with a greater id, or may be the
+    // one that a rebuild has replaced.
     let may_give_way = own.directory.is_none() && own_id < other_id;
     !may_give_way && !are_related(GroupId::new(own_id), GroupId::new(other_id))
 }
 
 /// One warning for each stranger, however many nodes have found it. `noun` is "node" or "host".
 ///
-/// A stranger takes the members for strangers too, so the warning must not choose a side.
+/// From the stranger's side the members are the strangers, so the warning must not say which
+/// cluster is right.
 pub(super) fn warnings<'a>(noun: &str, found: impl Iterator<Item = &'a Stranger>) -> Vec<String> {
     let warning = |stranger: &Stranger| {
         format!(

@@ -1,11 +1,11 @@
-//! Reports the nodes and hosts on which a background task has lately panicked.
+//! Reports the nodes and hosts on which a background task has recently panicked.
 
 use raft_base::printable;
 
 use super::advice::Health;
 use crate::api::NodeView;
 
-/// The kind of the event that tells of such a panic.
+/// The event kind for a panic in a background task.
 pub const TASK_PANICKED: &str = "task_panicked";
 
 /// Adds the panics on the nodes that answer to the health of their group.
@@ -17,7 +17,7 @@ pub(super) fn add_task_panics(health: &mut Health, nodes: &[NodeView]) {
     }
 }
 
-/// `noun` is "node" or "host".
+/// The message for one panic. `noun` is "node" or "host".
 pub(super) fn trouble(noun: &str, id: u64, panic: &str) -> String {
     format!(
         "{noun} {id} has had to restart a background task ({}): read the {noun}'s log, and report the bug",

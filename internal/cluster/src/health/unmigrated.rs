@@ -1,4 +1,4 @@
-//! A lone node whose database lacks its migrations.
+//! Describes a lone node that cannot serve because its database is not migrated.
 
 use std::fmt;
 
@@ -8,14 +8,14 @@ use crate::api::{ConditionKind, NodeView};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Unmigrated {
-    /// The node has not found out since its start whether its migrations succeed.
+    /// The node has not yet learned, since it started, whether its migrations succeed.
     Pending,
     /// A migration of the node's program has failed.
     Failed,
 }
 
 impl Unmigrated {
-    /// The condition that the node's view has for as long as this holds.
+    /// The condition that the node's view lists while this holds.
     pub fn kind(self) -> ConditionKind {
         match self {
             Self::Pending => ConditionKind::MigrationPending,
@@ -39,7 +39,8 @@ impl Unmigrated {
     }
 }
 
-/// The rest of a sentence that begins with the node.
+/// Writes a predicate, such as "cannot migrate its database". The caller puts the node's name in
+/// front.
 impl fmt::Display for Unmigrated {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

@@ -1,7 +1,9 @@
-//! The one judgement of a group: which members the group can rely on, and what follows from that.
+//! Decides which members a group can rely on, and from that its fault tolerance and which nodes are
+//! safe to stop.
 //!
-//! It is a pure function of the nodes' reports. The readiness probe, `raftctl`, the web UI, the metrics and the
-//! autopilot all read it. Its rules are in `raft-core`, where a host applies them to each of its replicas.
+//! The readiness probe, `raftctl`, the web UI, the metrics and the autopilot must agree on this, so
+//! they all use this pure function of the nodes' reports. The rules for single members are in
+//! `raft-core`, where a host applies them to each of its replicas.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,7 +18,7 @@ use super::foreign::{cluster_of, clusters, seen_by};
 use super::unmigrated::Unmigrated;
 use crate::api::{MemberFault, MemberReport, NodeReport, NodeView, ProgressState, ReplicationMode};
 
-/// The state of a group that has a leader.
+/// An assessment of each member of a group that has a leader.
 #[derive(Debug)]
 pub struct Verdict<'a> {
     /// The leader's report.
@@ -29,7 +31,8 @@ pub struct Verdict<'a> {
 /// The effect of stopping one node on a group that has a leader.
 #[derive(Clone, Copy)]
 pub(crate) enum StopEffect {
-    /// A membership change may give the node a vote, take that of a working node, or be rolled back.
+    /// The effect is unknown: a membership change may give the node a vote, take the vote of a
+    /// working node, or be rolled back.
     Uncertain,
     /// The node is not a voter.
     Nothing,
@@ -38,8 +41,8 @@ pub(crate) enum StopEffect {
     QuorumLost,
 }
 
-/// Whether a node can be stopped without an outage of its group. It holds for one node at a time: after a node was
-/// stopped, ask again.
+/// Whether a node can be stopped without an outage of its group. The answer covers one node at a
+/// time: after stopping a node, ask again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct StopVerdict {
@@ -47,11 +50,12 @@ pub struct StopVerdict {
     pub node: u64,
     /// Whether the other voters are known to form a quorum. `false` if the leader's report is missing.
     pub safe: bool,
-    /// The reason, for people.
+    /// The reason, in human-readable form.
     pub reason: String,
 }
 
-/// The report of the node that knows most about the group. `None` if the nodes are of several clusters, whose terms are unrelated.
+/// The report with the most current view of the group. `None` if the nodes belong to several
+/// clusters, whose terms are unrelated.
 pub(super) fn newest_report(nodes: &[NodeView]) -> Option<&NodeReport> {
     if clusters(nodes).is_some() {
         return None;
@@ -62,14 +66,14 @@ pub(super) fn newest_report(nodes: &[NodeView]) -> Option<&NodeReport> {
 }
 
 impl<'a> Verdict<'a> {
-    /// Judges by everything that is known about the nodes. `None` without a report of the newest leader, and for the nodes of
-    /// several clusters.
+    /// Assesses the group from the views of its nodes. `None` if the newest leader has not
+    /// answered, or if the nodes belong to several clusters.
     pub fn of(nodes: &'a [NodeView]) -> Option<Self> {
         let newest = newest_report(nodes)?;
         (newest.role == "leader").then(|| Self::new(newest, nodes))
     }
 
-    /// Judges by the report of a leader, and by the views of any number of nodes.
+    /// Assesses the group from its leader's report, and the views of any number of nodes.
     pub fn new(leader: &'a NodeReport, nodes: &[NodeView]) -> Self {
         let evidence = leader.members.iter().filter_map(|member| {
             let view = nodes.iter().find(|node| node.id == member.id);
@@ -85,12 +89,13 @@ impl<'a> Verdict<'a> {
         }
     }
 
-    /// For facts about a member that are not from its report. `None` if the node is not a member.
+    /// Lets the caller add facts about a member that are not in the reports. `None` if the node is
+    /// not a member.
     pub(crate) fn evidence_mut(&mut self, id: u64) -> Option<&mut Evidence> {
         self.evidence.get_mut(&id)
     }
 
-    /// `None` if the group can rely on this member.
+    /// The member's fault. `None` if the group can rely on it.
     pub fn fault(&self, id: u64) -> Option<Fault> {
         self.evidence.get(&id)?.fault()
     }
@@ -103,12 +108,12 @@ impl<'a> Verdict<'a> {
             .filter(|_| self.fault(id).is_none())
     }
 
-    /// The facts about a member. Nothing is known against a node that is not a member.
+    /// The facts about a member. For a node that is not a member, they show no fault.
     pub fn evidence(&self, id: u64) -> Evidence {
         self.evidence.get(&id).copied().unwrap_or_default()
     }
 
-    /// Whether this member answers no clients, but votes and stores entries as any other.
+    /// Whether this member serves no clients, but votes and stores entries like any other.
     pub fn only_votes(&self, id: u64) -> bool {
         self.fault(id).is_some_and(Fault::spares_quorum) || self.unmigrated(id).is_some()
     }
@@ -123,16 +128,17 @@ impl<'a> Verdict<'a> {
         self.evidence.get(&id).is_some_and(|it| it.is_disputed)
     }
 
-    /// How many more voters may fail, whichever they are, once the nodes `removed` have left the group. `None` if the
-    /// reliable voters do not form a quorum.
+    /// The number of further voter failures that the group is sure to survive, once the nodes
+    /// `removed` have left it. `None` if the reliable voters do not form a quorum.
     pub fn tolerance(&self, removed: &[u64]) -> Option<u64> {
         spare_voters(self.voter_sets(removed), |id| self.fault(id).is_none())
     }
 
-    /// Whether a quorum stores commands, once the nodes `removed` have left the group. Unlike [`Self::tolerance`], it
-    /// overlooks the faults that delay a commit only for a moment.
+    /// Whether the group can commit, once the nodes `removed` have left it. Unlike
+    /// [`Self::tolerance`], this ignores faults that only delay a commit briefly.
     pub fn commits(&self, removed: &[u64]) -> bool {
-        // The state of a member that is probed or gets a snapshot does not tell its lag.
+        // Use the leader's flag, because the state of a member that is being probed or sent a
+        // snapshot does not show its lag.
         let stalls = removed.is_empty() && self.leader.is_stalled;
         !stalls && commits(self.voter_sets(removed), |id| self.evidence(id))
     }
@@ -146,14 +152,16 @@ impl<'a> Verdict<'a> {
         )
     }
 
-    /// The effect of stopping `node`. A member that only answers no clients counts for the quorum, unless `node` is the last
-    /// one that serves. So it never holds up the rollout of the program that it needs (rule 307).
+    /// The effect of stopping `node`. A member that votes but serves no clients counts towards the
+    /// quorum, unless `node` is the last one that serves. So such a member never blocks the rollout
+    /// of the program that it needs.
     fn effect_of_stop(&self, node: u64) -> StopEffect {
         let leader = self.leader;
         let voters = || self.voter_sets(&[]).flatten();
         let works = |id| self.fault(id).is_none() && self.evidence(id).can_serve();
         let keeps_serving = self.only_votes(node) || voters().any(|id| id != node && works(id));
-        // State machines that hang alike must not hold up their fix, and a node that cannot serve takes no service away.
+        // If several state machines hang, they must not block the rollout of their fix. Stopping a
+        // node that cannot serve costs no service.
         let is_applying = |id| self.fault(id) == Some(Fault::Applying);
         let is_reliable = |id| {
             works(id)
@@ -167,7 +175,8 @@ impl<'a> Verdict<'a> {
             return StopEffect::Nothing;
         }
 
-        // A change may wait for the restart of a member that serves nobody. It can end in either membership.
+        // A membership change may be waiting for the restart of a member that serves no clients.
+        // The change may complete or abort, so both voter sets must keep their quorum.
         let is_committed = leader.membership_at.index.get() <= leader.committed;
         let may_be_awaited = is_learner || is_applying(node) || self.only_votes(node);
         if let Some(goal) = &leader.goal_voters
@@ -184,8 +193,8 @@ impl<'a> Verdict<'a> {
         StopEffect::of(node, &leader.voter_sets, is_changing, is_reliable)
     }
 
-    /// Whether the change in progress takes the vote of a member that answers, and can still be superseded by a repair. Such a
-    /// change may wait without a deadline.
+    /// Whether the change in progress moves a working voter, and can still be superseded by a
+    /// repair. Such a change has no deadline.
     pub fn is_moving(&self) -> bool {
         let goal = self.leader.goal_voters.as_ref();
         let (Some(goal), [voters]) = (goal, self.leader.voter_sets.as_slice()) else {
@@ -204,7 +213,8 @@ impl<'a> Verdict<'a> {
         sets.map(|voters| voters.iter().copied().filter(|id| !removed.contains(id)))
     }
 
-    /// The voters except `id` that are unreliable or cannot serve, in words. Empty if there are none.
+    /// The faults of all voters but `id`, in parentheses, to append to a message. Empty if there
+    /// are none.
     pub fn other_faults(&self, id: u64) -> String {
         let voters = self.leader.members.iter();
         let voters = voters.filter(|member| member.voter && member.id != id);
@@ -264,8 +274,9 @@ fn own_evidence(report: &NodeReport, epoch: u64) -> Evidence {
     evidence
 }
 
-/// A node with a new disk also reports that a different incarnation has its vote: until the leader has taken the vote
-/// from that one, and the node has got that entry. It announces its repair by an event.
+/// Whether the node was started on an old disk. A node with a new disk also reports that another
+/// incarnation has its vote, until it receives the entry that revokes that vote. Its `rebuilding`
+/// event tells the two cases apart.
 fn has_old_disk(view: &NodeView, leader: &NodeReport) -> bool {
     let kinds = view.events.iter().map(|event| event.kind.as_str());
     let mut repairs = kinds.filter(|kind| matches!(*kind, "rebuilding" | "rebuilt"));
@@ -281,15 +292,15 @@ pub fn has_vote(raft: &RaftStatus) -> bool {
     raft.membership.incarnation(raft.id) == Some(raft.incarnation)
 }
 
-/// Checks what a ready node needs besides a successful linearizable read. `epoch` is the newest recovery epoch that it
-/// has heard of.
+/// Checks what a ready node needs besides a successful linearizable read. `epoch` is the newest
+/// recovery epoch that it has heard of.
 ///
-/// The other members do not matter here: if their faults made a node unready, one failure would take the whole group
-/// out of service. Only a leader that commits nothing is unready for their sake.
+/// The other members' faults are ignored: if they made this node unready, one failure would take
+/// the whole group out of service. The one exception is a leader that cannot commit.
 ///
 /// # Errors
 ///
-/// Returns the reason why the node is not ready, for people.
+/// Returns a human-readable reason why the node is not ready.
 pub fn readiness(report: &NodeReport, has_vote: bool, epoch: u64) -> Result<(), String> {
     let mut evidence = own_evidence(report, epoch);
 
@@ -343,8 +354,9 @@ impl StopVerdict {
             return Self::in_one_cluster(nodes, node);
         };
 
-        // A node works only for the cluster of its disk. If that has no leader, as with a single foreign disk, a different one
-        // can tell whether it does without this member.
+        // A node works only for the cluster that its disk belongs to, so ask that cluster. If it
+        // has no leader, as with a single foreign disk, ask whether the other clusters can do
+        // without this member.
         let is_own = |side: &[NodeView]| {
             side.iter()
                 .any(|view| view.id == node && cluster_of(view).is_some())

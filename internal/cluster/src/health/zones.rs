@@ -1,7 +1,8 @@
-//! Finds the hosts whose zone is unclear. Placement takes each spelling, and the lack of a zone, for a zone of its own. So a
-//! group may have its quorum in one real zone.
+//! Warns of misspelled and missing zones.
 //!
-//! Placement cannot merge the spellings, because hosts of all releases must compute the same places.
+//! Placement treats each spelling, and the lack of a zone, as a separate zone. So a group that
+//! looks spread out may have its quorum in one real zone. Placement cannot merge the spellings,
+//! because hosts of all releases must compute the same result.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +26,7 @@ pub fn has_unclear_zones(hosts: &[HostRecord]) -> bool {
 }
 
 pub(super) fn ambiguities(hosts: &[HostRecord]) -> Vec<Ambiguity> {
-    // A joining host has no replicas, and may not have told its zone yet.
+    // A joining host has no replicas, and may not have registered its zone yet.
     let holders = hosts
         .iter()
         .filter(|host| matches!(host.state, HostState::Active | HostState::Leaving));
@@ -66,7 +67,8 @@ pub(super) fn ambiguities(hosts: &[HostRecord]) -> Vec<Ambiguity> {
     found
 }
 
-/// A name without its case, spaces and punctuation. Numbers stay apart, so `r1-12` is not `r11-2`.
+/// Normalizes a zone name by dropping case, spaces and punctuation. Adjacent numbers stay separate,
+/// so `r1-12` is not `r11-2`.
 fn normalized(zone: &str) -> String {
     let mut name = String::new();
     for word in zone.to_lowercase().split(|it: char| !it.is_alphanumeric()) {

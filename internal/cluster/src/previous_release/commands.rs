@@ -1,4 +1,5 @@
-//! Recognises the two errors by which a host declines a command in `POST /commands` before it proposes anything.
+//! Recognizes two errors of `POST /commands` by their text, because a host of 0.1.8 gives them no
+//! code of their own. With both, the host has proposed nothing.
 
 use axum::http::StatusCode;
 use raft_core::id::GroupId;

@@ -1,8 +1,10 @@
-//! Reads the reports of 0.1.8, and writes the texts that it reads in ours.
+//! Converts between the reports of 0.1.8 and the current ones: derives fields from its texts, and
+//! adds the texts that it parses.
 //!
-//! The conversion is a part of `Deserialize`, so it runs on every way on which a report arrives. That includes a current report
-//! whose new fields a node of 0.1.8 has dropped while relaying it. The attribute `remote = "Self"` turns the derived code of these
-//! types into inherent functions, and goes together with this file.
+//! The conversion is part of `Deserialize`, so it runs however a report arrives. That includes a
+//! current report whose new fields a node of 0.1.8 has dropped while relaying it. The attribute
+//! `remote = "Self"` turns the derived code of these types into inherent functions. Remove it
+//! together with this file.
 
 use raft_base::printable;
 use serde::de::Error as _;
@@ -14,7 +16,8 @@ use crate::health::foreign::{cluster_of, clusters};
 
 /// The beginning of a stalled leader's obstacle.
 const STALLS: &str = "no write commits";
-/// The obstacle of each node among those of several clusters, before its bootstrap id.
+/// The obstacle text that 0.1.8 expects on each node of a split brain. The node's bootstrap id
+/// follows it.
 const MARK: &str =
     "its disk is of a different cluster than those of some other nodes: its bootstrap id is ";
 /// The kind of the event that stands for each condition.
@@ -25,7 +28,7 @@ const CONDITION_EVENTS: [(ConditionKind, &str); 5] = [
     (ConditionKind::MigrationPending, "migration_pending"),
     (ConditionKind::MigrationFailed, "migration_failed"),
 ];
-/// The fields of a report that only the view around it has.
+/// The report fields that 0.1.8 sends only in the enclosing view.
 const ONLY_IN_VIEW: [&str; 7] = [
     "bootstrap_id",
     "restore",
@@ -68,7 +71,8 @@ convert_on_arrival!(NodeReport, Kind::Report);
 convert_on_arrival!(NodeView, Kind::View);
 convert_on_arrival!(EventReport, Kind::Event);
 
-/// Derives the fields from the texts, if the object lacks the one field that every current object of its kind has.
+/// Derives the missing fields from the texts. An object of 0.1.8 is recognized by the lack of one
+/// field that every current object of its kind has.
 fn add_missing_fields(kind: Kind, object: &mut Object) {
     match kind {
         Kind::Report if !object.contains_key("is_stalled") => {
@@ -114,7 +118,7 @@ fn text<'a>(object: &'a Object, name: &str) -> &'a str {
     object.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// Takes a goal such as `voters 1,2 learners 3`.
+/// Parses the voters from a goal such as `voters 1,2 learners 3`.
 fn voters_in(goal: &str) -> Option<Vec<u64>> {
     let voters = goal.strip_prefix("voters ")?.split(" learners ").next()?;
     voters.split(',').map(|id| id.parse().ok()).collect()
@@ -143,9 +147,10 @@ fn condition_of(event: &Value) -> Option<Value> {
     Some(json!({ "kind": kind, "text": text(event, "text"), "since": since }))
 }
 
-/// Repeats each condition of a node's own view as an event.
+/// Repeats each condition in a node's own view as an event, which is where 0.1.8 looks for it.
 ///
-/// The event keeps its time from one view to the next, so that those who follow the events do not see a new one each time.
+/// The event keeps its time from one view to the next, so that a client that follows the events
+/// does not see a new one each time.
 pub fn add_condition_events(view: &mut NodeView) {
     let oldest = view.events.first().map_or_else(now, |event| event.at);
     let failed_snapshot = view

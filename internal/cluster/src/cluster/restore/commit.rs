@@ -1,4 +1,4 @@
-//! Reads and changes the restores in the directory.
+//! Helpers by which each step of a restore reads and changes the directory.
 
 use crate::api::Problem;
 use crate::cluster::local::{Current, Local, rejected};

@@ -1,8 +1,10 @@
-//! Ties an upload to its group's reservation, so that no backup is loaded after the group has begun to serve.
+//! Loads an uploaded backup into a reserved group. A late upload must never overwrite a group that
+//! has begun to serve.
 //!
-//! Uploads may overlap, because an operator repeats one whose outcome is unknown. On one host they exclude each other. Between
-//! hosts, each takes a number from the directory, and only the latest can end the reservation. An earlier one belongs to an
-//! earlier term of the group, in which it cannot commit any more.
+//! Uploads may overlap, because an operator retries one whose outcome is unknown. On one host, a
+//! guard makes them mutually exclusive. Across hosts, each upload takes a number from the directory
+//! as a fencing token, and only the latest can end the reservation. An earlier upload belongs to an
+//! earlier term of the group, in which it can no longer commit.
 
 use std::time::Duration;
 
@@ -21,7 +23,7 @@ use crate::cluster::state::{Lineage, ReservationChange, RestoreChange};
 /// A cancellation ends a running upload within this time.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// The permission to load a backup into a group on this host.
+/// Excludes other uploads into the same group on this host, until it is dropped.
 struct Turn<'a> {
     local: &'a Local,
     group: u64,
@@ -95,7 +97,8 @@ pub(super) async fn load(
     Ok(entry)
 }
 
-/// The restore that waits for this group. A single file that an operator restores takes the place of that restore's backup.
+/// The restore that has reserved this group, if any. When an operator restores a single file into
+/// the group, the file replaces that restore's backup.
 fn restore_of(local: &Local, subject: &Subject) -> Option<u64> {
     let copy = local.copy()?;
     let table = &copy.read().restores;
@@ -103,7 +106,8 @@ fn restore_of(local: &Local, subject: &Subject) -> Option<u64> {
     table.held(restore, subject).is_ok().then_some(restore)
 }
 
-/// The restore of a single file must work without the directory. Only the choice of later backups depends on this record.
+/// Records the restore of a single file, if possible. That restore must work without the directory,
+/// and only the choice of later backups depends on the record.
 async fn note_unreserved(local: &Local, group: Lineage, entry: LogId) {
     let last = LastRestore {
         index: entry.index.get(),
@@ -130,7 +134,8 @@ impl Upload {
         })
     }
 
-    /// No rejection is final here. The operator's next attempt finds out whether the group is done.
+    /// Commits the change. Reports every failure as retryable, because the operator's next attempt
+    /// finds out whether the group is done.
     async fn commit(&self, local: &Local, change: ReservationChange) -> Result<(), Problem> {
         let change = RestoreChange::Group {
             restore: self.restore,

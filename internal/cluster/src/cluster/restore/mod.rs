@@ -1,11 +1,15 @@
-//! The cluster's side of a restore. Its operator has the backups, and makes these calls:
+//! The cluster's side of restoring many groups from backups.
+//!
+//! No client may see a group that is empty or half restored, even if the operator's command dies.
+//! So the directory records the progress. The command has the backups, and drives these steps:
 //!
 //! 1. It begins the restore, reserves every group, and seals the list.
-//! 2. For each group, `prepare` makes sure that it exists and can commit. Its leader then takes the backup in `load`, which ends
-//!    the reservation.
+//! 2. For each group, `prepare` makes sure that it exists and can commit. Its leader then takes the
+//!    backup in `load`, which ends the reservation.
 //! 3. It ends the restore.
 //!
-//! The operator may vanish at any point. A later one finds the restore by its key, and goes on with the groups that are left.
+//! A later command finds an interrupted restore by its key, and continues with the remaining
+//! groups.
 
 mod commit;
 mod load;
@@ -47,12 +51,13 @@ impl<'a> Restores<'a> {
         Self { local }
     }
 
-    /// Whether this host's copy has the name as reserved.
+    /// Whether the name is reserved, according to this host's copy.
     pub fn has_name(self, name: &str) -> bool {
         reserved::check_name(self.local, name).is_err()
     }
 
-    /// The group of a reserved name, if it has one already. Only for operators.
+    /// The group of a reserved name, if it exists already. For operators only: clients must not get
+    /// it.
     pub fn group_of(self, name: &str) -> Option<GroupRecord> {
         let copy = self.local.copy()?;
         let state = copy.read();
@@ -73,7 +78,8 @@ impl<'a> Restores<'a> {
         reserved::check_group(self.local, group.get())
     }
 
-    /// Whether this host's copy shows that a restore has created the group, and that no client has had it yet.
+    /// Whether a restore has created the group and no client has used it yet, according to this
+    /// host's copy.
     pub fn awaits_first_state(self, group: GroupId) -> bool {
         reserved::awaits_first_state(self.local, group.get()) == Some(true)
     }
@@ -105,7 +111,7 @@ impl<'a> Restores<'a> {
     /// Begins a restore, or returns the one that has the same key.
     ///
     /// # Errors
-    /// Status 409 if a different restore is in the way, or a host has not told its version.
+    /// Status 409 if a different restore is in the way, or a host has not reported its version.
     pub async fn begin(self, new: NewRestore) -> Result<RestoreReport, Problem> {
         let is_valid =
             |text: &str| text.len() <= TEXT_BYTES_MAX && !text.contains(char::is_control);
@@ -153,11 +159,12 @@ impl<'a> Restores<'a> {
             .collect())
     }
 
-    /// The live group that is to get the backup. It is created if there is none, and replaced if its replicas have stopped.
-    /// The record is not [restoring](GroupRecord::is_restoring) if an upload has succeeded already.
+    /// Returns the live group to load the backup into. Creates the group if there is none, and
+    /// replaces it if its replicas have stopped. The record is not
+    /// [restoring](GroupRecord::is_restoring) if an upload has already succeeded.
     ///
     /// # Errors
-    /// Status 409 if the restore was cancelled, or a different one has the group.
+    /// Status 409 if the restore was cancelled, or a different one has reserved the group.
     pub fn prepare(
         self,
         restore: u64,
@@ -239,7 +246,7 @@ impl std::fmt::Debug for Restores<'_> {
     }
 }
 
-/// The commands that tell a new directory the restores of a former one.
+/// The commands that copy the restores of a former directory into a new one.
 pub(super) fn inheritance(former: &State) -> Vec<Command> {
     let revision = former.restores.revision;
     former
@@ -249,7 +256,8 @@ pub(super) fn inheritance(former: &State) -> Vec<Command> {
         .collect()
 }
 
-/// The groups that a cancellation sets aside. One without a name stays, because its id could never be restored again.
+/// The groups that a cancellation sets aside. An unnamed group stays, because a backup could never
+/// be restored under its id again.
 fn doomed(state: &State, subjects: &[Subject]) -> Vec<Lineage> {
     let is_cancelled = |subject| {
         let reservation = state.restores.reservations.get(subject);

@@ -1,4 +1,4 @@
-//! Both ends of the questions that a restore asks other hosts.
+//! The requests that a restore sends to other hosts, and their handlers.
 
 use raft_base::erased::join_all;
 use raft_core::host::GroupState;
@@ -12,8 +12,8 @@ use crate::cluster::local::{ANSWER_WITHIN, Local};
 use crate::cluster::messages::{Answer, Question, RestoreQuestion};
 use crate::cluster::state::Lineage;
 
-/// A host serves from its own copy, and after a restart from that copy's snapshot. A host that fails here learns of the
-/// reservations when its copy catches up.
+/// Asks every host to catch up and snapshot its copy, so that it honours the reservations even
+/// after a restart. A host that fails here learns of them when its copy catches up.
 pub(super) async fn persist_everywhere(local: &Local) {
     let hosts: Vec<u64> = local
         .roster()
@@ -25,7 +25,7 @@ pub(super) async fn persist_everywhere(local: &Local) {
     confirming(local, &hosts, RestoreQuestion::Persist).await;
 }
 
-/// Asks those of the hosts that are heard, and returns the ones that answer [`Answer::Done`].
+/// Asks each reachable one of `hosts`, and returns those that answer [`Answer::Done`].
 pub(super) async fn confirming(
     local: &Local,
     hosts: &[u64],

@@ -1,4 +1,6 @@
-//! Provides the group that is to get a backup.
+//! Makes sure that a reserved group exists and can commit, before its backup is uploaded.
+//!
+//! The group is created if it is missing, and replaced if too many of its replicas have stopped.
 
 use super::commit::ready;
 use super::peers::confirming;
@@ -60,14 +62,16 @@ pub(super) async fn prepare(
     Ok(group)
 }
 
-/// The record of a group that has got its backup since the restore began. The answer to its upload may have been lost.
+/// The group's record, if it has been restored since this restore began. That happens when the
+/// response to its upload was lost.
 fn finished(state: &State, restore: u64, subject: &Subject) -> Option<GroupRecord> {
     let group = state.record(state.holder(subject)?.lineage.id)?;
     let is_done = group.last_restore?.restore >= restore && !group.is_restoring;
     is_done.then_some(group)
 }
 
-/// A name keeps the id that it has in the backup, unless the cluster has given it a different one or has used that id.
+/// The request that creates the group. A named group keeps its id from the backup, unless the
+/// cluster has given the name a different id or has already used that one.
 fn new_group(state: &State, subject: &Subject, target: &RestoreTarget) -> NewPlacedGroup {
     let keeps_id = match subject {
         Subject::Id(_) => true,
@@ -83,8 +87,8 @@ fn new_group(state: &State, subject: &Subject, target: &RestoreTarget) -> NewPla
     }
 }
 
-/// Ends a group that cannot commit a backup, because too many voters have stopped or lack their replica. The replicas are set
-/// aside. A silent host does not count, because it may return.
+/// Sets the group aside if it cannot commit a backup, because too many voters have stopped or have
+/// no replica. A silent host does not count, because it may return.
 async fn give_up_if_stopped(
     local: &Local,
     current: &Current,

@@ -1,7 +1,8 @@
-//! Ends a reserved group, and keeps a copy of each replica.
+//! Takes a reserved group out of service, and keeps a copy of each replica.
 //!
-//! A destruction would erase the replicas. Even a group that the restore has created may have data: its backup may be loaded
-//! already, and a rebuilt directory may not know that clients have written to it since.
+//! Destroying the group would erase the replicas. Even a group that the restore has created may
+//! have data: its backup may be loaded already, and a rebuilt directory may not know that clients
+//! have written to it since.
 
 use super::peers::confirming;
 use crate::api::Problem;

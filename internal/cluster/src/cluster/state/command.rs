@@ -10,17 +10,18 @@ use super::restores::RestoreChange;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Command {
-    /// The directory is new or was recovered, so it may lack groups.
+    /// Starts a census. The directory is new or was recovered, so it may lack groups.
     BeginCensus {
         epoch: u64,
     },
     EndCensus,
     Host(u64, HostChange),
     Group(u64, GroupChange),
-    /// Every member knows format 2. Once this is in the log, a member that is down no longer holds up commands of that format.
+    /// Records that every member understands format 2. From then on, a member that is down does not
+    /// block commands of that format.
     Upgrade,
     Restore(RestoreChange),
-    /// Changes by an operator, of which all take effect or none.
+    /// An operator's changes to several hosts, applied atomically.
     Hosts(Vec<(u64, HostChange)>),
 }
 
@@ -34,11 +35,12 @@ pub(super) enum Format {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum HostChange {
-    /// During a census: a configuration, a membership or a former directory has this host.
+    /// During a census: wait for this host, which a configuration, a membership or a former
+    /// directory mentions.
     Expect(Box<HostEntry>),
-    /// The host states its settings.
+    /// The host registers its own settings.
     Register(Profile),
-    /// The host has told all its groups in this recovery epoch of the directory.
+    /// The host has reported all its groups in this recovery epoch of the directory.
     Reported {
         epoch: u64,
     },
@@ -61,15 +63,15 @@ pub(crate) enum HostChange {
 pub(crate) enum GroupChange {
     /// Begins a creation.
     Reserve(GroupEntry),
-    /// Gives a creation up, so that its name can get a different id.
+    /// Abandons a creation, so that its name can get a different id.
     Abandon,
-    /// Gives a creation with a given id these initial voters.
+    /// Replaces the initial voters of a creation whose id the caller has chosen.
     Reassign(Vec<u64>),
     /// The group's leader reports a committed membership.
     Led(GroupEntry),
-    /// A different replica, or a former directory, knows the group.
+    /// A replica that is not the leader, or a former directory, knows the group.
     Seen(GroupEntry),
-    /// A host sets or clears its note.
+    /// A host sets or clears its note that it disagrees with the record.
     Note {
         host: u64,
         note: Option<Note>,
@@ -119,12 +121,13 @@ impl Command {
 }
 
 impl GroupChange {
-    /// The report of a replica that leads with a committed membership. `replicas` is for a group that has no record.
+    /// The report of a leader whose membership is committed, or `None` for any other replica.
+    /// `replicas` is the replica count to use if the group has no record yet.
     pub(crate) fn of_leader(view: &ReplicaView, replicas: u8) -> Option<Self> {
         Self::of_member(view, replicas).filter(|_| view.state == GroupState::Leader)
     }
 
-    /// The same report from any member, for a leader that cannot make it.
+    /// As [`Self::of_leader`], from any member. Used when the leader cannot report.
     pub(crate) fn of_member(view: &ReplicaView, replicas: u8) -> Option<Self> {
         let membership = view.membership.as_ref()?;
         let is_passing = membership.is_joint() || membership.is_being_destroyed();

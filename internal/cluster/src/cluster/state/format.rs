@@ -39,7 +39,8 @@ enum Extra {
     Restore(Row),
 }
 
-/// Format 1 has the command version 0, which a state machine has by default.
+/// Maps each command's format to a command version. Format 1 is version 0, a state machine's
+/// default.
 pub(super) fn command_versions() -> CommandVersions {
     let version = |format: Format| format as u16 - 1;
     CommandVersions::new(version(Format::Two), move |command| {

@@ -1,15 +1,18 @@
-//! The rules for the records of groups.
+//! Applies changes to the directory's group records.
 //!
-//! A name has one winner, because a caller gets only a live group, and only a creation that is not live can be abandoned.
+//! Reports arrive late, repeated and from many hosts, so each rule decides whether a report is
+//! newer than the record. A name never resolves to two groups, because callers get only a live
+//! group, and a creation can be abandoned only before it is live.
 
 use super::command::GroupChange;
 use super::records::{GroupEntry, Members, Note, Phase, State};
 
-/// Every host has all records in memory, including those of destroyed groups.
+/// Bounds the memory, because every host holds all records, including those of destroyed groups.
 const RECORDS_MAX: usize = 4_000_000;
 
 impl State {
-    /// The record of a group after a change. The error is for people.
+    /// Computes a group's record after a change, without storing it. The error is a human-readable
+    /// reason for rejecting the change.
     pub(crate) fn revised_group(
         &self,
         id: u64,
@@ -19,7 +22,8 @@ impl State {
         let mut group = match (known, change) {
             (_, GroupChange::Reserve(new)) => self.reserve(id, new)?,
             (Some(known), _) => self.changed(known.clone(), change),
-            // Its empty replica may belong to a group in use, which must never be abandoned.
+            // This empty replica may belong to a group that is in use. A `Creating` record could
+            // later be abandoned, and that group with it.
             (None, GroupChange::Seen(new)) if self.is_complete && new.phase == Phase::Creating => {
                 return Err(format!("this directory has not reserved group {id}"));
             }
@@ -97,7 +101,8 @@ impl State {
         group
     }
 
-    /// Gives each name to its latest live group, if no host is awaited any more.
+    /// Ends the census unless a host is still awaited, and gives each contested name to its latest
+    /// live group.
     pub(super) fn end_census(&mut self) {
         if self.is_complete || !self.awaited().is_empty() {
             return;
@@ -105,7 +110,8 @@ impl State {
         self.is_complete = true;
         self.restores.end_census();
 
-        // A creation may have succeeded on hosts that were given up. If they return, their data must stay.
+        // A creation may have succeeded on hosts that were declared lost. Forget it instead of
+        // abandoning it, so that their data survives if they return.
         let has_reported = |id| self.hosts.get(&id).is_some_and(|it| it.has_reported);
         for group in self.groups.values_mut() {
             let is_unfinished = group.phase == Phase::Creating && !group.has_given_id;
@@ -137,7 +143,8 @@ impl State {
 }
 
 impl GroupEntry {
-    /// A live group may have data, so it stays, and is reported.
+    /// Gives up the name to another group. A live group may have data, so it stays without a name,
+    /// and is reported as a conflict.
     fn yield_name(&mut self) {
         match self.phase {
             Phase::Creating => self.phase = Phase::Abandoned,
@@ -145,11 +152,13 @@ impl GroupEntry {
         }
     }
 
-    /// The group's own log is the authority on its members, and on whether it exists.
+    /// Updates the record from a leader's report. The group's own log is the authority on its
+    /// members, and on whether it exists.
     fn follow_leader(&mut self, reported: &Self, is_complete: bool) {
         let is_different = self.differs_from(reported.bootstrap);
         let is_accepted = match self.phase {
-            // An abandoned group never changes its members, so this is one that a host has brought along.
+            // An abandoned group never changes its members. So other members mean a different
+            // group, which a joining host has brought along.
             Phase::Abandoned => reported.members.all().any(|it| !self.members.contains(it)),
             Phase::Creating => {
                 let is_on_its_hosts = reported.members.all().any(|it| self.members.contains(it));
@@ -181,7 +190,8 @@ impl GroupEntry {
             .retain(|host, note| *note == Note::Rival || reported.members.contains(*host));
     }
 
-    /// Combines two accounts during a census. A former directory knows more than a catalog, but may be outdated.
+    /// Merges another report into the record during a census. A former directory knows more than a
+    /// host's catalog, but may be outdated.
     fn merge(&mut self, seen: &Self) {
         if self.differs_from(seen.bootstrap) {
             return;
@@ -216,7 +226,7 @@ impl GroupEntry {
             Some(note) => self.notes.insert(host, note),
             None => self.notes.remove(&host),
         };
-        // The other members may overrule the host, so its word never frees a name.
+        // The other members may overrule this host, so its note alone never frees a name.
         let is_destroyed = note == Some(Note::DestroyedAlone)
             && former != note
             && self.members.voters.contains(&host);

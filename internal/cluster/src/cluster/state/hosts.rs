@@ -1,4 +1,7 @@
-//! The rules for the records of hosts.
+//! Applies changes to the directory's host records.
+//!
+//! A host goes from joining to active, and after its removal from leaving to retired. Both the host
+//! and an operator can set its zone and weight, so the rules also decide whose value counts.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +17,8 @@ const ADDRESS_BYTES_MAX: usize = 1_024;
 const HOSTS_MAX: usize = 1_000;
 
 impl State {
-    /// The records of all hosts after several changes by an operator. Fails if any of them does.
+    /// Computes all host records after an operator's changes, without storing them. Fails if any
+    /// change does.
     pub(crate) fn revised_hosts(
         &self,
         changes: &[(u64, HostChange)],
@@ -30,7 +34,8 @@ impl State {
         Ok(draft.hosts)
     }
 
-    /// The record of a host after a change. The error is for people.
+    /// Computes a host's record after a change, without storing it. The error is a human-readable
+    /// reason for rejecting the change.
     pub(crate) fn revised_host(&self, id: u64, change: &HostChange) -> Result<HostEntry, String> {
         let known = self.hosts.get(&id);
         let mut host = known.cloned().unwrap_or_else(HostEntry::unknown);
@@ -137,7 +142,8 @@ impl State {
         check_zone_and_weight(&profile.zone, profile.weight)
     }
 
-    /// A retired host that is a member of this group must not be switched off, so it is leaving again.
+    /// Moves each retired member of this group back to `Leaving`, because it must not be switched
+    /// off while the group needs it.
     pub(super) fn recall_members(&mut self, group: u64) {
         let group = self
             .groups
@@ -186,7 +192,8 @@ impl HostEntry {
         }
     }
 
-    /// Takes over the record of a former directory, and keeps all that the host has told this one.
+    /// Adopts the record from a former directory, but keeps what the host has already reported to
+    /// this one.
     fn inherit(&mut self, former: &Self) {
         let own = std::mem::replace(self, former.clone());
         if let Some(stated) = &own.stated {
@@ -197,7 +204,8 @@ impl HostEntry {
         self.is_awaited = !own.has_reported && !is_retired;
     }
 
-    /// A zone or a weight that an operator has set stays until the host's own setting changes.
+    /// Applies the host's own settings. A zone or weight that an operator has set is kept until the
+    /// host's own setting changes.
     fn register(&mut self, stated: &Profile) {
         let former = self.stated.replace(stated.clone());
         let former = former.unwrap_or_else(|| Self::unknown().profile);
@@ -212,14 +220,14 @@ impl HostEntry {
     }
 }
 
-/// The reason why a retired host takes no part, with the remedy.
+/// The error message for a retired host, with the fix.
 pub(crate) fn was_removed(id: u64) -> String {
     format!(
         "host {id} was removed from the cluster: switch it off, or take it back with `raftctl hosts add {id}`"
     )
 }
 
-/// The error is for people.
+/// Validates a host's placement settings. The error is a human-readable message.
 pub(crate) fn check_zone_and_weight(zone: &str, weight: u32) -> Result<(), String> {
     if !(1..=WEIGHT_MAX).contains(&weight) {
         return Err(format!(

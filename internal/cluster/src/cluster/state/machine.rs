@@ -1,4 +1,7 @@
-//! The state machine of the directory.
+//! The directory's state machine, and the shared copies through which the rest of the host reads
+//! it.
+//!
+//! Look-ups take a read lock on a copy, so they never pass through the event loop.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -27,7 +30,7 @@ use crate::api::restore::Subject;
 pub(crate) struct Copies {
     /// A copy outlasts its replica, because it may be all that is left of a directory.
     by_id: Arc<Mutex<BTreeMap<GroupId, Arc<LocalCopy>>>>,
-    /// Notified when any of them has changed.
+    /// Notified when any copy has changed.
     pub(crate) changed: Arc<Notify>,
 }
 
@@ -35,13 +38,13 @@ pub(crate) struct Copies {
 #[derive(Default)]
 pub(crate) struct LocalCopy {
     state: RwLock<State>,
-    /// Rises with each change.
+    /// Incremented with each change.
     revision: AtomicU64,
     /// The records that have changed since they were last taken.
     pub(crate) news: Mutex<Backlog>,
 }
 
-/// Groups that need a look.
+/// The groups that a task has yet to examine. With `has_all`, it must examine every group.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     pub(crate) groups: BTreeSet<u64>,
@@ -135,7 +138,7 @@ impl StateMachine for Machine {
 }
 
 impl State {
-    /// The error is the reason for a rejection, for people.
+    /// Applies one command. The error is a human-readable reason for rejecting it.
     pub(super) fn apply(&mut self, command: &Command) -> Result<(), String> {
         match command {
             Command::BeginCensus { epoch } => self.begin_census(*epoch),
@@ -143,7 +146,7 @@ impl State {
             Command::Host(id, change) => {
                 let host = self.revised_host(*id, change)?;
                 if host.state == HostState::Retired {
-                    // It can no longer clear its notes.
+                    // A retired host can no longer clear its own notes.
                     for group in self.groups.values_mut() {
                         group.notes.remove(id);
                     }

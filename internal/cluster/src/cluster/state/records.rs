@@ -12,16 +12,17 @@ use crate::api::directory::{GroupRecord, HostRecord, HostState, RecordState};
 use crate::api::restore::Subject;
 use crate::group_name::{ids_of, is_name_of};
 
-/// All that the directory knows.
+/// The directory's replicated data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct State {
-    /// The directory's own recovery epoch at the last census, in which every host tells its groups. `None` before the first.
+    /// The directory's own recovery epoch at the start of the last census. `None` before the first
+    /// census.
     pub(crate) census_epoch: Option<u64>,
-    /// Whether that census is over. Before, a name without a record may still exist.
+    /// Whether that census has finished. Until then, a group without a record may still exist.
     pub(crate) is_complete: bool,
     pub(crate) hosts: BTreeMap<u64, HostEntry>,
     pub(crate) groups: BTreeMap<u64, GroupEntry>,
-    /// Whether commands of format 2 are sure to be admitted.
+    /// Whether `Command::Upgrade` was applied, so that commands of format 2 are always admitted.
     pub(crate) is_upgraded: bool,
     pub(crate) restores: RestoreTable,
 }
@@ -37,17 +38,19 @@ pub(crate) struct Profile {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HostEntry {
-    /// The values in force. An operator may have changed them.
+    /// The effective settings. An operator may have overridden the host's own.
     pub(crate) profile: Profile,
-    /// The values that the host has last stated itself. `None` if it never has, and so may run without a directory.
+    /// The settings that the host itself last registered. `None` if it never has, in which case it
+    /// may be running without a directory.
     pub(crate) stated: Option<Profile>,
     pub(crate) state: HostState,
     pub(crate) moves_pinned: bool,
-    /// The number of changes by an operator, and of retirements. It tells the latest among copies of former directories.
+    /// Counts operator changes and retirements. Among the copies of former directories, the record
+    /// with the highest count is the latest.
     pub(crate) decisions: u64,
-    /// Whether it has told its groups since the census began, or since it joined.
+    /// Whether the host has reported its groups since the census began, or since it joined.
     pub(crate) has_reported: bool,
-    /// Whether the census waits for that.
+    /// Whether the census is waiting for that report.
     pub(crate) is_awaited: bool,
 }
 
@@ -56,9 +59,10 @@ pub(crate) struct GroupEntry {
     pub(crate) label: String,
     /// Whether the label is the group's name.
     pub(crate) is_named: bool,
-    /// Whether a caller has chosen the id, so that a failed creation cannot go on under a different one.
+    /// Whether the caller has chosen the id, so that a failed creation cannot be retried under a
+    /// different one.
     pub(crate) has_given_id: bool,
-    /// Whether only a host's catalog vouches for the record. Set only during a census.
+    /// Whether the record is based only on a host's catalog. Set only during a census.
     pub(crate) is_tentative: bool,
     pub(crate) phase: Phase,
     /// `None` if the group is pinned.
@@ -74,9 +78,10 @@ pub(crate) enum Phase {
     /// No caller has been given the group yet.
     Creating,
     Live,
-    /// The creation was given up, so no caller ever gets the group.
+    /// The creation was abandoned, so no caller ever gets the group.
     Abandoned,
-    /// An operator or a single member says that the group is gone. Any leader overrules that.
+    /// An operator or a single member says that the group is gone. A report from any leader of the
+    /// group revives it.
     Forgotten,
     /// The group has committed its destruction.
     Destroyed,
@@ -90,7 +95,7 @@ pub(crate) struct Members {
     pub(crate) as_of: Position,
 }
 
-/// A place in a group's history. A recovery may reuse indexes, so the epoch comes first.
+/// A position in a group's log. A recovery may reuse indexes, so the epoch is compared first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Position {
     pub(crate) epoch: u64,
@@ -101,7 +106,8 @@ pub(crate) struct Position {
 pub(crate) enum Note {
     /// The host is a member, and has no replica.
     Missing,
-    /// The same, because one member has destroyed the group without a quorum.
+    /// The host is a member, and has no replica because one member has destroyed the group without
+    /// a quorum.
     DestroyedAlone,
     /// The host has a replica with a different bootstrap id.
     Rival,
@@ -156,7 +162,8 @@ impl State {
         })
     }
 
-    /// The id for the next creation of a name. It is above all earlier ones, which tells a census the latest creation.
+    /// The id for the next creation of a name. It is greater than all earlier ones, so a census can
+    /// tell which creation is the latest.
     pub(crate) fn next_id(&self, name: &str) -> Option<u64> {
         let ids = ids_of(name);
         let last = self.groups.range(ids.clone()).next_back();
@@ -240,7 +247,8 @@ impl GroupEntry {
         }
     }
 
-    /// The record that follows from a replica alone. A named group is placed, on at least `replicas` hosts.
+    /// Builds a tentative record from a replica. A named group is placed on at least `replicas`
+    /// hosts, and any other is pinned.
     pub(crate) fn of_replica(view: &ReplicaView, replicas: u8) -> Self {
         let mut entry = Self::new(view.info.id.get(), &view.info.label, Phase::Live);
         entry.is_tentative = true;
@@ -254,7 +262,8 @@ impl GroupEntry {
         matches!(self.phase, Phase::Creating | Phase::Live)
     }
 
-    /// The id of a forgotten group is free, so that its backup can be restored.
+    /// Whether the id can never be used again. A forgotten group's id stays free, so that its
+    /// backup can be restored.
     pub(crate) fn is_id_spent(&self) -> bool {
         matches!(self.phase, Phase::Abandoned | Phase::Destroyed)
     }

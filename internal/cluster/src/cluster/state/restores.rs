@@ -1,7 +1,10 @@
-//! The records of restores, and their rules. The order of fields and variants is part of the stored format.
+//! The directory's records of restores, and the rules for changing them. The order of fields and
+//! variants is part of the stored format.
 //!
-//! A restore reserves all its groups before it creates or changes any. No client gets a reserved group. The reservation ends
-//! when the group's leader reports that the backup is the state, so the reservations that are left are the restore's progress.
+//! A restore must survive the death of its command without exposing half-restored groups. So it
+//! reserves all its groups before it creates or changes any, and no client gets a reserved group. A
+//! reservation ends when the group's leader reports that it has loaded the backup. The remaining
+//! reservations are therefore the restore's remaining work.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,17 +16,20 @@ use crate::api::restore::{LastRestore, Subject};
 const RESTORES_MAX: usize = 100;
 /// As many as the cluster directory has records.
 const RESERVATIONS_MAX: usize = 4_000_000;
-/// A command may be killed after its last group. If it is repeated within this time, it does not restore every group again.
+/// How long a finished restore is remembered. Its command may be killed after the last group, and
+/// repeating it within this time does not restore every group again.
 const FINISHED_LASTS_SECONDS: u64 = 3_600;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RestoreTable {
-    /// Rises with each change. It numbers the restores, and tells the latest among copies of former directories.
+    /// Incremented with each change. It numbers the restores, and identifies the latest among the
+    /// copies of former directories.
     pub(crate) revision: u64,
     pub(crate) restores: BTreeMap<u64, RestoreEntry>,
     pub(crate) reservations: BTreeMap<Subject, Reservation>,
     restored: BTreeMap<Lineage, LastRestore>,
-    /// The groups that any former copy has as reserved. They stay so until the census has shown which copy is the latest.
+    /// The subjects that are reserved in any former copy. They stay reserved until the census has
+    /// shown which copy is the latest.
     doubted: BTreeSet<Subject>,
 }
 
@@ -42,10 +48,12 @@ pub(crate) struct RestoreEntry {
 pub(crate) struct Reservation {
     pub(crate) restore: u64,
     pub(crate) backup_time: u64,
-    /// The group that clients had before. Any different one is empty until it is restored.
+    /// The group that clients used before the restore. Any other group with this subject is empty
+    /// until it is restored.
     pub(crate) former: Option<Lineage>,
     pub(crate) stage: Stage,
-    /// The number of the last upload. Only that one may end the reservation, because it may replace the state of an earlier one.
+    /// The number of the latest upload. Only that upload may end the reservation, because it may
+    /// still overwrite what an earlier one has loaded.
     pub(crate) upload: u64,
 }
 
@@ -58,7 +66,7 @@ pub(crate) enum Stage {
     Cancelled,
 }
 
-/// Tells a group from a later one with the same id.
+/// Identifies a group, and distinguishes it from a later one with the same id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Lineage {
     pub(crate) id: u64,
@@ -87,7 +95,7 @@ pub(crate) enum RestoreChange {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ReservationChange {
-    /// Takes the group over if a different restore has it.
+    /// Reserves the group. Takes it over if a different restore has reserved it.
     Reserve {
         backup_time: u64,
     },
@@ -105,7 +113,8 @@ pub(crate) enum ReservationChange {
     Cancel,
 }
 
-/// A part of the table that has a bounded size.
+/// One row of the table. Snapshots and commands carry the table row by row, so that each record has
+/// a bounded size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Row {
     Revision(u64),
@@ -124,7 +133,7 @@ pub(crate) struct Holder {
 }
 
 impl RestoreTable {
-    /// Whether any group may be reserved. This spares the requests of a calm cluster a look-up.
+    /// Whether any group may be reserved. A cheap check that saves most requests a look-up.
     pub(crate) fn has_reservations(&self) -> bool {
         !self.reservations.is_empty() || !self.doubted.is_empty()
     }
@@ -138,7 +147,8 @@ impl RestoreTable {
         self.restored.get(&group).copied()
     }
 
-    /// The reservation by which `restore` may create and load a group. The error is for people.
+    /// The reservation that allows `restore` to create and load a group. The error is a
+    /// human-readable message.
     pub(crate) fn held(&self, restore: u64, subject: &Subject) -> Result<&Reservation, String> {
         let is_sealed = self.restores.get(&restore).is_some_and(|it| it.is_sealed);
         self.reservations
@@ -147,7 +157,8 @@ impl RestoreTable {
             .ok_or_else(|| NOT_HELD.to_owned())
     }
 
-    /// `holder` is that of the change's subject. The error is the reason for a rejection, for people.
+    /// Applies one change. `holder` is the group that currently has the change's subject. The error
+    /// is a human-readable reason for rejecting the change.
     pub(super) fn apply(
         &mut self,
         change: &RestoreChange,
@@ -195,7 +206,8 @@ impl RestoreTable {
             return Ok(());
         }
 
-        // A mistyped repetition would discard the writes to the groups that are done.
+        // If the operator mistypes the command to resume, a second restore would discard the writes
+        // to the groups that are done.
         let rival = self
             .restores
             .iter()
@@ -294,7 +306,7 @@ impl RestoreTable {
         let is_sealed = self.restores.get(&restore).ok_or(ENDED)?.is_sealed;
         let known = self.reservations.get(subject);
         if is_sealed && known.is_none_or(|it| it.restore != restore) {
-            // The group may be done, and have new writes.
+            // The group may already be restored and have new writes, so do not reserve it again.
             return Ok(());
         }
         if known.is_none() && self.reservations.len() >= RESERVATIONS_MAX {
@@ -327,7 +339,8 @@ impl RestoreTable {
         Ok(())
     }
 
-    /// The latest copy replaces all others, because a row that it lacks may be a reservation that has ended.
+    /// Takes a row from a former directory. The latest copy replaces all others instead of being
+    /// merged with them, because a row that it lacks may be a reservation that has ended.
     fn inherit(&mut self, revision: u64, row: &Row) {
         if let Row::Reservation(subject, reservation) = row
             && reservation.stage != Stage::Released
@@ -347,14 +360,15 @@ impl RestoreTable {
         }
     }
 
-    /// An operator has restored a file in place of the rejected backup, so the restore must not return to the group.
+    /// Drops a released reservation. An operator has restored a file in place of the rejected
+    /// backup, so a resumed restore must not overwrite the group.
     pub(super) fn drop_released(&mut self, subject: &Subject) {
         if !self.is_reserved(subject) {
             self.reservations.remove(subject);
         }
     }
 
-    /// Records that clients have had this group, if its subject is reserved.
+    /// Records that clients have used this group, if its subject is reserved.
     pub(super) fn set_former(&mut self, subject: &Subject, group: Lineage) {
         if let Some(reservation) = self.reservations.get_mut(subject) {
             reservation.former = Some(group);

@@ -1,4 +1,5 @@
-//! The autopilot for whole hosts: the directory's leader removes a dead one, and placement replaces its replicas.
+//! The autopilot for placed groups. The directory's leader removes a dead host from the cluster,
+//! and placement then replaces its replicas.
 
 use raft_base::erased::join_all;
 use tokio::time::Instant;
@@ -15,7 +16,7 @@ use crate::cluster::state::{Command, HostChange};
 pub(super) struct DeadWatch {
     hosts: DeadHosts,
     last_look: Instant,
-    /// The news of the last look, which is not told twice.
+    /// The events of the last check, so that none is repeated.
     told: Vec<String>,
 }
 
@@ -32,7 +33,7 @@ impl DeadWatch {
         }
     }
 
-    /// Takes a look if one is due, and returns the removals.
+    /// Checks for dead hosts if a check is due, and returns the commands that remove them.
     pub(super) async fn look(
         &mut self,
         local: &Local,
@@ -83,7 +84,8 @@ impl DeadWatch {
     }
 }
 
-/// A large outage is more likely to end than its hosts are to be lost, and the others may have no room for its replicas.
+/// Why a dead host should stay in the cluster, if it should. A large outage is probably temporary,
+/// and the other hosts may have no room for its replicas.
 fn reason_to_keep(hosts: &[HostRecord], dead: &HostRecord, mode: Mode) -> Option<&'static str> {
     let members = || {
         hosts

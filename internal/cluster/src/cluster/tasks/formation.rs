@@ -1,7 +1,12 @@
-//! Finds the cluster's directory and joins it, or begins one.
+//! Finds the cluster's directory and joins it, or bootstraps one.
 //!
-//! Every directory has an id of its own, and a host follows the greatest. So a rebuilt directory supersedes the former one. But
-//! no host leaves an established cluster for a different one, and a disk that has had a directory never bootstraps a second.
+//! Hosts start in any order, and any of them may have lost its disk, yet they must end up with one
+//! directory. So they exchange greetings. Every directory has its own id, and a host joins the
+//! greatest, so a rebuilt directory supersedes the former one. The host that it joins through is
+//! its *guide*.
+//!
+//! Two rules prevent split brain: no host leaves an established cluster for a different one, and a
+//! disk that has had a directory never bootstraps a second.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice::from_ref;
@@ -27,9 +32,11 @@ use crate::directory_id::{self, are_related};
 /// The pause between greetings doubles between these bounds.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// A host that knows no other may have lost its disk. It gives its cluster this long to reach it.
+/// A host that knows no other host waits this long before it bootstraps. It may have lost its disk,
+/// and its cluster needs time to reach it.
 const ALONE_AFTER: Duration = Duration::from_secs(2);
-/// Two new hosts may list each other by mistake, for instance through a load balancer.
+/// The minimum number of joining hosts that bootstrap because they list each other. Two may do so
+/// by mistake, for instance through a load balancer.
 const MUTUAL_HOSTS_MIN: usize = 3;
 
 pub(super) struct Formation {
@@ -37,7 +44,7 @@ pub(super) struct Formation {
     pause: Duration,
     /// The host that has last answered at each URL.
     answered: BTreeMap<String, u64>,
-    /// The reason why this empty host has joined neither of two clusters in the last round, for people.
+    /// The message of the last round, if this empty host found two clusters and joined neither.
     choice: Option<String>,
 }
 
@@ -71,7 +78,8 @@ impl Task for Formation {
             Some(_) if self.choice.is_some() => {}
             Some(guide) if guide.rank() > own.rank() => follow(local, own, guide).await?,
             _ if own.is_led => {
-                // A second cluster stays out of service although the first one is silent.
+                // Lift only an exclusion that this directory has superseded. An unrelated second
+                // cluster stays out of service even while the first one is silent.
                 local.contacts.lock().exclusion.take_if(|it| {
                     own.directory
                         .is_some_and(|own| own > it.directory || are_related(own, it.directory))
@@ -113,7 +121,8 @@ impl Formation {
         }
     }
 
-    /// Greets the hosts that are not known to work in the same directory. Returns whether there are none.
+    /// Greets the hosts that are not known to work in the same directory. Returns `true` if no host
+    /// needed a greeting.
     async fn greet(&mut self, local: &Local) -> bool {
         let mut urls = all_urls(local);
         self.answered.retain(|url, _| urls.contains(url));
@@ -134,7 +143,7 @@ impl Formation {
         let known = local.known_hosts();
 
         let mut contacts = local.contacts.lock();
-        // A greeting that has arrived meanwhile stays.
+        // Drop the old greetings, but keep any that arrived during this round.
         contacts
             .hellos
             .retain(|id, hello| former.get(id) != Some(hello));
@@ -168,7 +177,7 @@ impl Formation {
             silent
         };
         if own.directory.is_none() && unanswered.is_empty() != own.reaches_all {
-            // The host that begins the directory waits for this news.
+            // Greet again at once, because the host that will bootstrap is waiting for this change.
             local.inboxes.formation.wake();
         }
         contacts.unanswered = Some(unanswered);
@@ -176,7 +185,7 @@ impl Formation {
     }
 }
 
-/// The catalog keeps a tombstone for each deleted replica, so this record needs no storage of its own.
+/// Reads the disk's history from the catalog's tombstones, and stores it in the contacts.
 async fn read_disk(local: &Local) -> Result<DiskRecord, Problem> {
     let deleted = local
         .layer
@@ -195,14 +204,15 @@ async fn read_disk(local: &Local) -> Result<DiskRecord, Problem> {
     Ok(disk)
 }
 
-/// Of the hosts that may bootstrap a cluster, the one with the lowest id does so, once no host can know of an existing one.
+/// Whether this host should bootstrap the cluster: it has the lowest id among the hosts that may,
+/// all hosts reach each other, and none has had a directory.
 fn may_bootstrap(local: &Local, own: &Hello, others: &[Hello]) -> bool {
     let all = || others.iter().chain([own]);
     let are_new = all().all(|it| it.recorded_directory().is_none() && it.reaches_all);
 
     let mut first = all().filter(|it| !it.ties.only_joins).map(|it| it.id).min();
     if first.is_none() && (list_each_other(own, all()) || share_groups(local, others)) {
-        // These hosts have no cluster to wait for: they are the cluster.
+        // All hosts are set to join, but there is evidence that they are themselves the cluster.
         first = all().map(|it| it.id).min();
     }
 
@@ -216,9 +226,11 @@ fn list_each_other<'a>(host: &Hello, all: impl Iterator<Item = &'a Hello>) -> bo
     agreeing == listed.len() && agreeing >= MUTUAL_HOSTS_MIN
 }
 
-/// Whether several new hosts are to join, and every address in their files leads to one of them, as when all name the first.
+/// Whether there are several new hosts that are all set to join, and every address in their
+/// configuration leads to one of them. That happens when all name the first host.
 ///
-/// That is no proof of a new cluster: its other hosts may be down, or a load balancer may have hidden them.
+/// It does not prove that the cluster is new: its other hosts may be down, or hidden by a load
+/// balancer.
 fn join_only_each_other(all: &[Hello]) -> bool {
     let ids = BTreeSet::from_iter(all.iter().map(|it| it.id));
     let is_waiting = |host: &Hello| {
@@ -228,13 +240,14 @@ fn join_only_each_other(all: &[Hello]) -> bool {
     ids.len() > 1 && all.iter().all(is_waiting)
 }
 
-/// The problem and its remedy, if an empty host would have to choose between the cluster of `guide` and a second one (rule 412).
+/// The message for operators if this empty host sees both the cluster of `guide` and a second one.
+/// Nothing shows which is the right one, so the host joins neither.
 fn choice_of_clusters(own: &Hello, guide: &Hello, others: &[Hello]) -> Option<String> {
     if own.recorded_directory().is_some() {
         return None;
     }
 
-    // Hosts that were retired or outranked do not serve, so they are no choice.
+    // Retired and outranked hosts do not serve, so they do not count as a second cluster.
     let serves =
         |host: &Hello| host.is_led && !host.ties.is_retired && host.ties.outranked_at.is_none();
     let second = others
@@ -248,7 +261,7 @@ fn choice_of_clusters(own: &Hello, guide: &Hello, others: &[Hello]) -> Option<St
     ))
 }
 
-/// Tells the remedy once, when the hosts turn out to wait for each other.
+/// Logs the fix, once, if the hosts are all waiting to join each other.
 fn advise_operator(local: &Local, all: &[Hello]) {
     let will_bootstrap = all.iter().any(|host| list_each_other(host, all.iter()));
     let awaits_operator = join_only_each_other(all) && !will_bootstrap;
@@ -261,7 +274,8 @@ fn advise_operator(local: &Local, all: &[Hello]) {
     }
 }
 
-/// Whether a program has bootstrapped groups on this host and some of `others`, and on no further host.
+/// Whether this host runs groups that a program has bootstrapped with some of `others`, and knows
+/// no host beyond `others`.
 fn share_groups(local: &Local, others: &[Hello]) -> bool {
     let is_in_use = local.contacts.lock().disk.is_some_and(|it| it.is_in_use);
     let view = local.view();
@@ -272,9 +286,9 @@ fn share_groups(local: &Local, others: &[Hello]) -> bool {
         && known.iter().all(|id| others.iter().any(|it| it.id == *id))
 }
 
-/// Asks to be taken into the directory of `guide`.
+/// Asks to join the directory of `guide`.
 async fn follow(local: &Local, own: Hello, guide: &Hello) -> Result<(), Problem> {
-    // A recovery has left this replica out, and its leader sends a new one.
+    // A recovery has left this replica out. Erase it, and the leader will send a new one.
     if let Some(id) = own
         .directory
         .filter(|_| guide.directory == own.directory && guide.epoch > own.epoch)
@@ -298,14 +312,15 @@ async fn follow(local: &Local, own: Hello, guide: &Hello) -> Result<(), Problem>
         _ => None,
     };
 
-    // A host of its own, outranked directory cannot lift the exclusion.
+    // Being admitted by a host of this host's own, outranked directory must not lift the exclusion.
     if reason.is_some() || local.outranked().is_none() {
         set_exclusion(local, guide, reason);
     }
     Ok(())
 }
 
-/// A cluster that seems foreign may know this host from before the loss of its disk, and may have retired it.
+/// Asks a higher-ranking foreign cluster to take this host back. That cluster may know the host
+/// from before it lost its disk, and may have retired it.
 async fn ask_foreign_cluster(local: &Local, own: &Hello) {
     let guide = local
         .contacts
@@ -387,7 +402,8 @@ fn settled_hosts(local: &Local) -> Vec<HostRecord> {
     hosts
 }
 
-/// The memberships may have only former addresses. The last suggestion is tried first.
+/// Gives the transport addresses to try for unreachable hosts, because those in the memberships may
+/// be outdated. The last suggestion is tried first.
 async fn suggest_addresses(local: &Local) -> Result<(), Problem> {
     let mut peers = Vec::from_iter(local.roster().iter().map(|it| peer(it.id, &it.address)));
     peers.extend(
@@ -410,7 +426,8 @@ async fn suggest_addresses(local: &Local) -> Result<(), Problem> {
     Ok(local.layer.suggest_addresses(peers).await?)
 }
 
-/// Begins a new directory on an operator's word, and returns when it has this host's groups.
+/// Starts a new directory at an operator's request, and returns when this host has reported its
+/// groups to it.
 pub(in crate::cluster) async fn rebuild(local: &Local) -> Result<(), Problem> {
     read_disk(local).await?;
     Formation::new().greet(local).await;
@@ -478,7 +495,7 @@ async fn begin(local: &Local) -> Result<(), Problem> {
     Ok(())
 }
 
-/// The other tasks go on if this takes too long.
+/// Waits for `is_done`, but only for a limited time. The background tasks carry on regardless.
 async fn wait_until(local: &Local, is_done: impl Fn() -> bool) {
     let deadline = Instant::now() + 2 * local.quorum_within();
     while !is_done() && Instant::now() < deadline {

@@ -1,6 +1,7 @@
-//! Evens out the leaders once after this host has restarted, because the others have taken all its leaderships.
+//! Rebalances the leaders once after this host has restarted, because the other hosts have taken
+//! over all groups that it led.
 //!
-//! The host that has restarted asks for it, because only it knows when its replicas can lead again.
+//! The restarted host starts this itself, because only it knows when its replicas can lead again.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,9 +20,9 @@ use crate::cluster::report::condition;
 
 /// All replicas must be ready for this long, so that a host which fails again at once gets no leadership.
 const STEADY_FOR: Duration = Duration::from_secs(5);
-/// Replicas that make no progress for this long no longer hold up the others.
+/// Stop waiting for replicas that have made no progress for this long.
 const STUCK_AFTER: Duration = Duration::from_secs(60);
-/// A host that is down is not asked again and again.
+/// Limits the requests to a host that is down.
 const ATTEMPTS_MAX: usize = 3;
 
 pub(super) async fn run(local: Arc<Local>) {

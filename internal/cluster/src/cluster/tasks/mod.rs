@@ -1,16 +1,18 @@
-//! The background tasks of the directory on one host. Each compares what is with what should be, so it may fail or restart at
-//! any point. In a calm cluster they all wait for a signal.
+//! The directory's background tasks on one host.
+//!
+//! Each task reconciles the actual state with the desired one, so it may fail or restart at any
+//! point. In an idle cluster they all wait for a signal.
 //!
 //! | task | job |
 //! |---|---|
 //! | `watch` | tells the other tasks what has changed on the host and in its copy |
-//! | `formation` | finds the directory and joins it, or begins it |
-//! | `records` | tells the directory about this host's replicas |
+//! | `formation` | finds the directory and joins it, or bootstraps it |
+//! | `records` | reports this host's replicas to the directory |
 //! | `moves` | moves the groups that this host leads |
 //! | `orphans` | lets replicas without a leader ask whether they were removed |
-//! | `votes` | gets the votes back that a different disk of this host holds |
-//! | `leaders` | evens out the leaders after this host's restart |
-//! | `roster` | on the directory's leader: keeps its members, retires hosts, and ends stuck creations and destructions |
+//! | `votes` | regains the votes that a different disk of this host holds |
+//! | `leaders` | rebalances the leaders after this host's restart |
+//! | `roster` | on the directory's leader: maintains its members, retires hosts, and ends stuck creations and destructions |
 //! | `snapshots` | keeps the copy readable after a restart without a quorum |
 
 mod dead;
@@ -71,7 +73,8 @@ fn in_rounds<T: Task>(
 ) -> BoxFuture<'static, ()> {
     let mut has_run = false;
     supervised(local, name, move |local| {
-        // The panic has taken the task's backlog along, and a calm cluster gives no further signal.
+        // The task's backlog was lost in the panic, and an idle cluster sends no further signal. So
+        // examine every group.
         if has_run {
             T::inbox(&local.inboxes).add(&Backlog {
                 has_all: true,

@@ -1,7 +1,12 @@
-//! Moves the groups that this host leads towards their targets.
+//! Moves the replicas of the groups that this host leads to the hosts that placement has chosen.
 //!
-//! The memberships say which moves are under way, so a new leader carries on. A move has no deadline: it ends when its host is
-//! silent, no longer wanted or too old, when a dead voter must be replaced, or when the core aborts it for lack of progress.
+//! Each round plans the next membership change of each misplaced group, asks the receiving hosts
+//! for permits, and starts the permitted changes. A running move is recorded only in the group's
+//! membership, so a new leader carries on.
+//!
+//! A large state may take hours to move, so a move has no deadline. It is aborted if its receiver
+//! is silent, is no longer wanted or runs too old a program, if a dead voter must be replaced
+//! first, or if the core sees no progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::resume_unwind;
@@ -28,14 +33,16 @@ use crate::cluster::report::scan;
 use crate::cluster::state::{Backlog, GroupEntry, Members, Phase};
 use crate::cluster::step::{Gap, Step};
 
-/// Not every end of an obstacle is signalled, so all unfinished moves are planned again at this interval.
+/// A move may become unblocked without any signal, so all unfinished moves are planned again at
+/// this interval.
 const REVIEW_EVERY: Duration = Duration::from_secs(5);
 /// The number of permits that one request asks for.
 const WANTED_MAX: usize = 64;
 
 pub(super) struct Moves {
     backlog: Backlog,
-    /// The roster for which the moves are planned, and since when its placement holds.
+    /// The roster for which the moves are planned. `hosts_since` is when the inputs of placement
+    /// last changed.
     hosts: Vec<HostRecord>,
     hosts_since: Instant,
     reviewed: Instant,
@@ -55,7 +62,8 @@ struct Move {
     /// The host that gets a replica. `None` if the change needs no permit.
     to: Option<u64>,
     claim: Claim,
-    /// Whether that host is the group's preferred leader.
+    /// Whether that host is the group's preferred leader, and so gets the leadership after the
+    /// move.
     hands_over: bool,
 }
 
@@ -157,7 +165,8 @@ impl Moves {
         while let Some(ended) = self.changes.try_join_next() {
             let (group, failure) = match ended {
                 Ok(ended) => ended,
-                // Its group would count as changing permanently, so this task starts afresh.
+                // Propagate the panic, so that this task restarts. Otherwise the group would stay
+                // in `changing` permanently.
                 Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
                 Err(_) => continue, // The runtime is ending.
             };
@@ -173,7 +182,8 @@ impl Moves {
         current: &Current,
         groups: &[u64],
     ) -> Result<(), Problem> {
-        // The record follows the membership, so a group whose record is in place needs no look at its replica.
+        // The record follows the membership, so skip the replica if the record shows no move to
+        // make.
         let is_open = |id: &u64| {
             let state = current.copy.read();
             let entry = state
@@ -233,7 +243,8 @@ impl Moves {
         };
 
         let mut permitted = BTreeMap::new();
-        // A host that gets no further replica is told so once, which frees its permits.
+        // Send an empty request once to each host that gets no further replica, which frees the
+        // permits there.
         let former = std::mem::take(&mut self.receivers);
         let mut by_receiver = BTreeMap::from_iter(former.into_iter().map(|id| (id, Vec::new())));
         for (group, planned) in &self.moves {
@@ -274,7 +285,7 @@ impl Moves {
                 let group = planned.claim.group;
                 let obstacle = grant.obstacles.remove(&group);
                 if let Some(reason) = obstacle.clone().filter(|_| planned.stage != Stage::Running) {
-                    // The groups behind it get their turn meanwhile.
+                    // Pause this group, so that it does not block those queued behind it.
                     self.paused.insert(group, reason);
                     self.backlog.groups.insert(group);
                 }
@@ -306,7 +317,8 @@ impl Moves {
         self.changes.spawn(async move {
             let changed = node.change_membership(change).await;
             if let Some(successor) = successor.filter(|_| changed.is_ok()) {
-                // Otherwise a new host would lead nothing. The move is complete without it.
+                // Without this a new host would lead nothing. A failure is harmless: the move is
+                // complete.
                 let _ = node
                     .transfer_leadership(TransferTarget::Node(successor))
                     .await;
@@ -323,7 +335,7 @@ impl Moves {
     }
 }
 
-/// All that placement depends on.
+/// The inputs of placement: the id, zone and weight of each active host.
 fn shares(hosts: &[HostRecord]) -> impl Iterator<Item = (u64, &str, u32)> {
     let active = hosts.iter().filter(|it| it.state == HostState::Active);
     active.map(|it| (it.id, it.zone.as_str(), it.weight))
@@ -343,7 +355,8 @@ async fn request(local: &Local, to: u64, moves: &[&Move]) -> Answer {
         .collect();
     let sizes = local.environment.state_bytes(groups).await;
     let claim = |planned: &Move| {
-        // The receiver stores a whole snapshot, and makes the machine's files from it.
+        // The receiver needs space for both a whole snapshot and the state machine's files that it
+        // restores from it.
         let files = sizes.get(&planned.claim.group).copied().unwrap_or(0);
         Claim {
             bytes: planned.claim.bytes.max(files).saturating_add(files),
@@ -358,7 +371,8 @@ async fn request(local: &Local, to: u64, moves: &[&Move]) -> Answer {
     local.ask(to, question, ANSWER_WITHIN).await
 }
 
-/// `None` unless the replica leads the recorded group, and that is not where it belongs.
+/// Plans the group's next move. `None` unless this replica leads the recorded group, and that group
+/// has replicas to move.
 fn next_move(
     own: &Host,
     hosts: &[HostRecord],
@@ -405,7 +419,8 @@ fn next_move(
     let unreliable = Vec::from_iter(view.unreliable.iter().map(|it| it.get()));
     if membership.goal().is_some() || membership.is_joint() || !view.is_committed {
         let joining = membership.joining().first().map(|it| it.get());
-        // The operator may move a pinned group to any host.
+        // Being outside the target does not make a receiver unwanted, because an operator may move
+        // a pinned group to any host.
         let is_unwanted = |id: u64| {
             is_silent(hosts, id) || gap.surplus.contains(&id) || is_too_old(own, view, id)
         };
@@ -474,7 +489,7 @@ fn change_of(step: Step, hosts: &[HostRecord], view: &ReplicaView) -> Option<Mem
     Some(change)
 }
 
-/// Whether a replica of this group could not run on the host `receiver` (rule 308).
+/// Whether the program on the host `receiver` may be too old for this group's commands.
 fn is_too_old(own: &Host, view: &ReplicaView, receiver: u64) -> bool {
     let receiver = NodeId::new(receiver);
     view.outdated.contains(&receiver) || !can_run_on(own, receiver, view.command_version)

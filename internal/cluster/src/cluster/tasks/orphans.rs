@@ -1,4 +1,8 @@
-//! Tells replicas without a leader whom to ask whether they were removed. The answer comes from the group's own log.
+//! Helps leaderless replicas find out whether they were removed from their group.
+//!
+//! A replica that missed its own removal may know no current member, and would wait for a leader
+//! permanently. This task gives it hosts to ask. The answer comes from the group's own log, not
+//! from the directory.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,7 +62,8 @@ impl Task for Orphans {
 }
 
 impl Orphans {
-    /// A retired host has no current copy. A replica asks only the first few hosts, so they take turns.
+    /// The hosts to ask when there is no current record, as on a retired host. A replica asks only
+    /// the first few, so the list is rotated with each pass.
     fn any_hosts(&self, local: &Local) -> Vec<Peer> {
         let contacts = local.contacts.lock();
         let members = contacts.hellos.values().filter(|it| it.directory.is_some());

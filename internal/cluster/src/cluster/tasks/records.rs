@@ -1,7 +1,10 @@
-//! Compares this host's replicas with their records, and tells the directory the differences.
+//! Reconciles this host's replicas with the directory's records.
 //!
-//! A group without a record is adopted. A replica is set aside only if no caller was ever given its group, if that group has
-//! committed its destruction, or if it was forgotten and cannot return.
+//! The groups' own logs are the authority, so the records fall behind whenever a group changes.
+//! This task reports each difference, and the directory adopts a group that has no record.
+//!
+//! In the other direction, it sets a replica aside, but only if no caller was ever given its group,
+//! if that group has committed its destruction, or if it was forgotten and cannot return.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,22 +28,22 @@ use crate::cluster::state::{
 };
 use crate::cluster::verdict::note_report;
 
-/// A difference that usually ends by itself counts after this time.
+/// How long to wait before acting on a difference that usually resolves by itself.
 const GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Records {
     backlog: Backlog,
-    /// The groups with such a difference, and since when.
+    /// The groups with such a difference, and when it was first seen.
     doubted: BTreeMap<u64, Instant>,
 }
 
-/// The consequences of a comparison.
+/// What to do after comparing a batch of replicas with their records.
 #[derive(Default)]
 struct Duties {
     commands: Vec<Command>,
     discards: Vec<u64>,
-    /// The creations whose caller seems to be gone.
+    /// The groups to bootstrap here, because the caller that was creating them seems to be gone.
     starts: Vec<u64>,
 }
 
@@ -107,7 +110,7 @@ impl Task for Records {
 }
 
 impl Records {
-    /// Adds every group that this host has, or should have.
+    /// Adds every group that this host has, or should have, to the backlog.
     async fn list_all(&mut self, local: &Local, current: &Current) -> Result<(), Problem> {
         let groups = &mut self.backlog.groups;
         let mut page = local.layer.catalog(None, SLICE).await?;
@@ -137,13 +140,14 @@ impl Records {
             return Ok(());
         }
 
-        // The copy may be far behind, for example after the loss of the disk.
+        // Before acting, compare again with a current copy. This one may be far behind, for example
+        // after a disk loss.
         current.refresh().await?;
         let duties = self.compare(local, current, groups).await?;
         current.update(duties.commands).await?;
 
         for id in duties.discards.iter().chain(&duties.starts) {
-            // If the call fails, the group is compared again then.
+            // If the call below fails, this schedules another comparison.
             self.doubted.insert(*id, Instant::now());
         }
         if current.check_complete().is_ok() {
@@ -183,7 +187,8 @@ impl Records {
                 && view.leader.is_some_and(|it| state.is_retired(it.get()))
                 && state.groups.contains_key(&id)
             {
-                // That leader has no directory until a record names it again.
+                // A retired leader has no directory until a record lists it as a member again, so
+                // report in its place.
                 let report = GroupChange::of_member(view, local.options.default_replicas());
                 duties
                     .commands
@@ -193,7 +198,8 @@ impl Records {
 
             if is_forgotten_without_leader(&state, id, &holding) {
                 local.forgotten.lock().insert(id);
-                // Neither a retirement nor a successor signals a change of this group.
+                // Keep polling, because neither a host's retirement nor a successor for the name
+                // signals a change of this group.
                 self.doubted.insert(id, since);
             } else {
                 local.forgotten.lock().remove(&id);
@@ -225,7 +231,7 @@ impl Records {
     }
 }
 
-/// The facts about a group that this host can vouch for.
+/// The report that this host can make about a group, given its replica or tombstone.
 fn news(state: &State, holding: &Holding, replicas: u8) -> Option<GroupChange> {
     let Holding::Replica(view) = holding else {
         return GroupChange::of_tombstone(holding);
@@ -237,7 +243,7 @@ fn news(state: &State, holding: &Holding, replicas: u8) -> Option<GroupChange> {
         return None;
     }
 
-    // A name passes to a different history only when an operator has given the recorded one up.
+    // A rival must not take over the name unless an operator has forgotten the recorded group.
     let record = state.groups.get(&view.info.id.get());
     if record.is_some_and(|it| it.claims_name() && it.differs_from(view.bootstrap)) {
         return None;
@@ -245,14 +251,15 @@ fn news(state: &State, holding: &Holding, replicas: u8) -> Option<GroupChange> {
 
     GroupChange::of_leader(view, replicas).or_else(|| {
         let mut entry = GroupEntry::of_replica(view, replicas);
-        // An old catalog record lacks the bootstrap id, so a replica that did not start may have data. That guess waits for the end
-        // of the census, because it must not confirm an unfinished creation.
+        // An old catalog record has no bootstrap id, so a replica that failed to start may have
+        // data. Assume that only after the census, because the guess must not confirm an unfinished
+        // creation.
         let may_have_data =
             view.state == GroupState::Stopped && !entry.is_named && state.is_complete;
         if view.bootstrap.is_none() && !may_have_data {
             entry.phase = Phase::Creating;
         }
-        // A creation with explicit members is its caller's business until it has succeeded.
+        // A creation with explicit members is recorded only once it has succeeded.
         let is_recorded = entry.is_named || entry.phase == Phase::Live;
         (is_recorded && view.membership.is_some()).then_some(GroupChange::Seen(entry))
     })
@@ -261,13 +268,14 @@ fn news(state: &State, holding: &Holding, replicas: u8) -> Option<GroupChange> {
 enum Duty {
     Note(Option<Note>),
     Start,
-    /// The replica is of a creation that was given up.
+    /// The replica belongs to an abandoned creation.
     DiscardUnused,
     /// The replica has missed the destruction of its group, or is of a forgotten group that cannot return.
     DiscardRemains,
 }
 
-/// The consequence of a group's record for the host `own`.
+/// What the host `own` must do about the difference between a group's record and its own replica,
+/// if anything.
 fn duty(state: &State, id: u64, own: u64, holding: &Holding) -> Option<Duty> {
     let entry = state.groups.get(&id)?;
     let is_member = entry.members.contains(own);
@@ -339,7 +347,8 @@ fn is_left_behind(state: &State, entry: &GroupEntry, own: u64, view: &ReplicaVie
     has_successor || left.count() <= voters.len() / 2
 }
 
-/// A name has the same ids in every cluster, so a host that joins may bring a group in use with the id of a failed attempt.
+/// Whether the replica belongs to the abandoned creation in `entry`. The id is not enough: a name
+/// has the same ids in every cluster, so a joining host may bring a group in use that has this id.
 fn is_of_attempt(view: &ReplicaView, entry: &GroupEntry) -> bool {
     let has_same_hosts = Members::of(view).all().all(|it| entry.members.contains(it));
     *view.info.label == entry.label && (has_same_hosts || is_empty(view))
@@ -360,13 +369,13 @@ fn has_missed_destruction(view: &ReplicaView, entry: &GroupEntry) -> bool {
         && view.epoch.get() <= entry.members.as_of.epoch
 }
 
-/// Whether the replica still waits for an initial voter that the creation has given up.
+/// Whether the replica is still waiting for an initial voter that the creation has since replaced.
 fn is_reassigned(view: &ReplicaView, entry: &GroupEntry) -> bool {
     is_empty(view) && !without(&Members::of(view).voters, &entry.members.voters).is_empty()
 }
 
-/// During a census: tells the hosts that this one knows, and the records of former directories. Only those have the groups whose
-/// hosts are all lost.
+/// During a census: reports the hosts that this one knows, and its copies of former directories.
+/// Those copies are the only trace of groups whose hosts are all lost.
 async fn tell_former_knowledge(local: &Local, current: &Current) -> Result<(), Problem> {
     if current.copy.read().is_complete {
         return Ok(());
@@ -379,11 +388,13 @@ async fn tell_former_knowledge(local: &Local, current: &Current) -> Result<(), P
             continue;
         }
         if former.read().is_upgraded {
-            // Before the hosts, because a dead one becomes a member that never tells its version. The leader tries again later.
+            // Upgrade before adding the hosts, because a dead host would become a member that never
+            // reports its version. On a failure the leader tries again later.
             let _ = current.update(vec![Command::Upgrade]).await;
         }
 
-        // Before the records, which would give a reserved name its empty group.
+        // Reservations go before the records. Otherwise clients could resolve a reserved name to
+        // its empty group.
         commands.extend(inheritance(&former.read()));
         commands.extend(
             former
@@ -403,7 +414,8 @@ async fn tell_former_knowledge(local: &Local, current: &Current) -> Result<(), P
     known.extend(local.contacts.lock().hellos.keys());
     commands.extend(known.into_iter().map(|id| expect(id, HostEntry::unknown())));
 
-    // The other hosts tell much the same, so each slice is compared as late as possible.
+    // The other hosts report mostly the same, so check each batch for duplicates as late as
+    // possible.
     for slice in commands.chunks(SLICE) {
         current.update(slice.to_vec()).await?;
     }

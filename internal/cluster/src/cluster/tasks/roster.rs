@@ -1,4 +1,8 @@
-//! The work of the directory's leader. All its times count from the start of its leadership.
+//! The housekeeping that only the directory's leader does.
+//!
+//! It keeps the directory's own membership in line with the list of hosts, ends the census, retires
+//! hosts that no group needs, removes dead hosts, and cleans up creations and destructions whose
+//! caller is gone. All timeouts count from the start of its leadership.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,13 +26,15 @@ use crate::cluster::state::{
     Backlog, Command, GroupChange, GroupEntry, HostChange, Members, Phase,
 };
 
-/// A silent voter of the directory gives its vote to a learner after this time. That moves no data.
+/// A voter of the directory that is silent for this long is swapped with a learner. That moves no
+/// data, because every host has a replica.
 const SILENT_VOTER_LASTS: Duration = Duration::from_secs(30);
 /// A creation or a destruction that no caller completes is ended after this time.
 const UNFINISHED_LASTS: Duration = Duration::from_secs(25);
-/// The same for a creation with a silent voter, which cannot elect its first leader.
+/// The shorter timeout for a creation with a silent voter, which cannot elect its first leader.
 const BLOCKED_CREATION_LASTS: Duration = Duration::from_secs(5);
-/// A host retires when no record has named it for this long. The record of a move that has just begun may be on its way.
+/// A leaving host is retired when no record has listed it for this long. The delay allows for the
+/// report of a move that has just begun.
 const RETIRE_AFTER: Duration = Duration::from_secs(2);
 
 pub(super) struct Roster {
@@ -42,7 +48,7 @@ pub(super) struct Roster {
     unused: BTreeMap<u64, Instant>,
     /// Since when each group is being created, or is half destroyed.
     unfinished: BTreeMap<u64, Instant>,
-    /// The hosts as they were last told to operators.
+    /// The hosts' states as last announced in events.
     told: Vec<HostRecord>,
 }
 
@@ -91,7 +97,8 @@ impl Task for Roster {
         };
         let is_in_place = self.keep_members(local, &current, &view, &hosts).await;
 
-        // The first records must not depend on the disk of the host that has begun the directory.
+        // End the census only once the directory has several voters, so that the first records do
+        // not depend on one disk.
         let heard = hosts
             .iter()
             .filter(|it| it.state == HostState::Active && !it.is_silent)
@@ -107,7 +114,7 @@ impl Task for Roster {
         commands.extend(self.dead.look(local, &self.autopilot, &hosts).await?);
         current.update(commands).await?;
 
-        // This is rejected for as long as a member has not told its version.
+        // This is rejected until every member has reported its version.
         let is_upgraded = current.update(vec![Command::Upgrade]).await.is_ok();
 
         let is_calm = is_in_place
@@ -155,7 +162,8 @@ impl Roster {
         self.told = hosts.to_vec();
     }
 
-    /// Makes one change of the directory's own membership. Returns whether none is needed.
+    /// Makes at most one change to the directory's own membership. Returns `true` if none is
+    /// needed.
     async fn keep_members(
         &self,
         local: &Local,
@@ -178,7 +186,7 @@ impl Roster {
         {
             changes.push(MembershipChange::abort());
         }
-        // One at a time, so that a host with an invalid address holds up no other.
+        // Add hosts one at a time, so that one with an invalid address does not block the others.
         for (id, address) in wanted.iter().filter(|(id, _)| !members.contains(**id)) {
             changes.push(MembershipChange::new().add_learner(*id, address));
         }
@@ -332,12 +340,13 @@ fn wanted_members(current: &Current, hosts: &[HostRecord]) -> BTreeMap<u64, Stri
         let takes_its_address =
             |it: &HostRecord| it.address == host.address && !it.state.is_removed();
         let is_replaced = host.state.is_removed() && hosts.iter().any(takes_its_address);
-        // A host that runs without a directory states nothing, and could not run the replica.
+        // A host that runs without a directory never registers, and could not run the replica.
         let has_stated = state
             .hosts
             .get(&host.id)
             .is_some_and(|it| it.stated.is_some());
-        // A lost host never tells its version, and the census may need commands of format 2.
+        // A lost host never reports its version, and would block the commands of format 2 that the
+        // census may need.
         let is_lost = host.is_silent
             && host.state.is_removed()
             && state
@@ -371,7 +380,8 @@ fn change_of_voters(view: &ReplicaView, wanted: &[u64]) -> Option<MembershipChan
     (is_safe && wanted != members.voters).then_some(change)
 }
 
-/// Keeps the time since which each of `ids` has been among them without a break.
+/// Updates `since` to hold exactly `ids`, each with the time from which it has been listed without
+/// a break.
 fn track(since: &mut BTreeMap<u64, Instant>, ids: impl Iterator<Item = u64>) {
     *since = ids
         .map(|id| (id, since.get(&id).copied().unwrap_or_else(Instant::now)))

@@ -1,7 +1,7 @@
 //! Takes a snapshot of the directory soon after it has changed.
 //!
-//! A replica that restarts applies its log only when a leader tells it what is committed. Its snapshot lets it find groups by
-//! name although the directory has no quorum.
+//! A restarted replica applies its log only once a leader tells it what is committed. A recent
+//! snapshot lets the host resolve names even while the directory has no quorum.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use tokio::time::sleep;
 use super::task::{Round, SECOND, Task};
 use crate::cluster::local::{Inbox, Inboxes, Local};
 
-/// The pause grows by this with each record, so the snapshots take a fixed share of the time.
+/// The pause before a snapshot grows by this for each record, so that snapshots take a fixed share
+/// of the time.
 const PAUSE_PER_RECORD: Duration = Duration::from_millis(1);
 
 #[derive(Default)]

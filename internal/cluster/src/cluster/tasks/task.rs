@@ -1,4 +1,4 @@
-//! The loop that the tasks share.
+//! The loop that drives each background task: wait for a signal or a timeout, then run one round.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,13 +8,13 @@ use tokio::time::{sleep, timeout};
 use crate::api::Problem;
 use crate::cluster::local::{Inbox, Inboxes, Local};
 
-/// The time after which a task wants its next round. With `None`, it waits for a signal.
+/// The result of a round: the delay until the next one, or `None` to wait for a signal.
 pub(super) type Round = Result<Option<Duration>, Problem>;
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 
 pub(super) trait Task: Send + 'static {
-    /// The shortest time between two rounds. The changes in it are handled together.
+    /// The minimum time between two rounds. Changes that arrive meanwhile are handled in one batch.
     const PAUSE: Duration = Duration::from_millis(20);
 
     fn inbox(all: &Inboxes) -> &Inbox;
@@ -23,7 +23,8 @@ pub(super) trait Task: Send + 'static {
     fn round(&mut self, local: &Arc<Local>) -> impl Future<Output = Round> + Send;
 }
 
-/// The first round follows the first survey of the host.
+/// Runs the task until it is dropped. The first round waits for the signal from the first survey of
+/// the host.
 pub(super) async fn run<T: Task>(local: Arc<Local>, mut task: T) {
     let signal = &T::inbox(&local.inboxes).signal;
     let mut next = None;

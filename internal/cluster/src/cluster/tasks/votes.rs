@@ -1,4 +1,6 @@
-//! Asks the leaders for the votes that a different disk of this host holds. `readmission` answers.
+//! Regains the votes that this host's replicas lost while it ran on a different disk.
+//!
+//! This task finds those replicas and asks their leaders. `readmission` has the leader's side.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +31,7 @@ impl Task for Votes {
     }
 
     async fn round(&mut self, local: &Arc<Local>) -> Round {
-        // The host's findings leave the directory's replica out.
+        // Check the directory's replica separately, because the host's findings omit it.
         let view = local.view();
         let directory = view.directory.iter().filter(|it| is_superseded(local, it));
         let mut groups = Vec::from_iter(directory.map(|it| it.info.id.get()));

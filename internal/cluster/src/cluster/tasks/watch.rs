@@ -1,4 +1,7 @@
-//! Surveys the host whenever it or the copy has changed, and wakes the tasks that this concerns. It never waits for the network.
+//! Watches the host and its copy of the directory, and wakes the tasks that a change concerns.
+//!
+//! The other tasks therefore need not poll. This one never waits for the network, so the shared
+//! view stays current while they do.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +17,7 @@ use crate::cluster::state::{Backlog, HostEntry};
 
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// All but the single groups. A change of it concerns every task.
+/// The cluster-wide state, as opposed to that of single groups. A change here concerns every task.
 #[derive(PartialEq)]
 struct Outline {
     links: BTreeMap<u64, LinkState>,
