@@ -1,4 +1,5 @@
-//! The one rule for the host in `HOST:PORT`: it is an IP address or a DNS name.
+//! Parses the host in `HOST:PORT`, which is an IP address or a DNS name. Listen addresses and
+//! members' addresses share this one rule.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

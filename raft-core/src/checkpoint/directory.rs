@@ -1,4 +1,5 @@
-//! The directory of a state machine's database and of its checkpoints.
+//! [`StateDirectory`], which holds a state machine's database and its checkpoints, and switches to
+//! a restored database atomically.
 //!
 //! ```text
 //! lock                  held while the directory is open
@@ -65,7 +66,7 @@ struct Inner {
     holds: Mutex<Vec<Weak<u64>>>,
     /// The immutable files of the latest checkpoint, so that the next one reads only new files.
     known: Mutex<BTreeMap<Stamp, FileDigest>>,
-    /// Set if a reader has found a corrupt file, so that the known files are read again.
+    /// Set if a reader has found a corrupt file. The cached digests in `known` are then discarded.
     doubt: Arc<AtomicBool>,
     /// The number of the latest receiver. Only that one may use `incoming`.
     receiver: Mutex<u64>,
@@ -75,8 +76,9 @@ struct Inner {
 /// Tells an immutable file from other files without reading it: time of its last change, name, size and inode.
 type Stamp = (SystemTime, String, u64, u64);
 
-/// A frozen state that consists of files. [`SnapshotView`](crate::state_machine::SnapshotView) implements
-/// `From<Checkpoint>`. If it is dropped, its files are removed.
+/// A point-in-time state that consists of files. Return it from `snapshot` as a
+/// [`SnapshotView`](crate::state_machine::SnapshotView), which implements `From<Checkpoint>`. If it
+/// is dropped, its files are removed.
 #[derive(Debug)]
 pub struct Checkpoint {
     home: StateDirectory,
@@ -96,12 +98,13 @@ pub struct NewState {
 impl StateDirectory {
     /// Opens the directory, and creates it if it is missing. Removes what a crash has left unfinished.
     ///
-    /// `is_immutable` tells by its name whether the database never changes a file that a checkpoint can contain,
-    /// for instance `|name| name.ends_with(".sst")`. Those files are shared by hard links, and a member that has
-    /// one does not receive it again. The others are copied.
+    /// `is_immutable` gets a file's name, and returns whether the database never changes that file,
+    /// for instance `|name| name.ends_with(".sst")`. Immutable files are shared by hard links, and
+    /// a member that has one does not receive it again. The others are copied.
     ///
     /// # Errors
-    /// Those of the disk. A [`StoreError`] inside tells that the directory is in use, corrupt, or of a newer format.
+    /// I/O errors. An error that wraps a [`StoreError`] means that the directory is in use,
+    /// corrupt, or of a newer format.
     pub fn open(path: impl Into<PathBuf>, is_immutable: fn(&str) -> bool) -> io::Result<Self> {
         let path = path.into();
         create_directory(&path).map_err(io::Error::other)?;
@@ -237,7 +240,8 @@ impl StateDirectory {
         if needless.is_empty() {
             return Ok(());
         }
-        // A checkpoint is held until a snapshot names it, so the holds are looked at first.
+        // A checkpoint is held until a snapshot names it. So check the holds first, or one could be
+        // missed in both.
         let holds = self.0.holds.lock();
         let held: Vec<u64> = holds.iter().filter_map(|it| Some(*it.upgrade()?)).collect();
         let named = named().map_err(io::Error::other)?;
@@ -388,8 +392,8 @@ impl Checkpoint {
         self.keep(manifest)
     }
 
-    /// Makes the manifest and the names of the files durable. The checkpoint is removed at the next sweep, unless a
-    /// snapshot names it before the hold is dropped.
+    /// Makes the manifest and the names of the files durable. The next sweep removes the
+    /// checkpoint, unless a snapshot names it before the returned hold is dropped.
     pub(super) fn keep(mut self, manifest: &Manifest) -> io::Result<Hold> {
         let path = self.directory.path.join(MANIFEST);
         fs::write(&path, &manifest.encoded).map_err(at(&path))?;

@@ -1,4 +1,5 @@
-//! Receives the files of a checkpoint into the directory `incoming`, and finds those that are here already.
+//! Receives a checkpoint without transferring the files that this node already has. They are
+//! collected in the directory `incoming`.
 //!
 //! A file is named by its hash and size there. So whatever arrived in an earlier attempt serves any later checkpoint
 //! that has the same file, also from a different leader or after a restart. Nothing is trusted without its hash.
@@ -201,7 +202,7 @@ impl Arriving {
             remove_file(&link)?;
         }
 
-        // Whether a beginning is right shows only at the end of the file.
+        // Whether a partial file is correct shows only when it is complete.
         let held = match held.filter(|held| held.content.size < size || is_whole(held)) {
             Some(held) => held,
             None => {

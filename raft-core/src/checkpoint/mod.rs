@@ -1,4 +1,5 @@
-//! Snapshots that are sets of files, for a state machine whose database has immutable files, such as RocksDB.
+//! Cheap snapshots for a large state on disk. If a database consists of immutable files, as RocksDB
+//! does, a snapshot can be a set of hard links instead of a copy.
 //!
 //! The machine keeps its database in a [`StateDirectory`]. Its snapshots are then [checkpoints](Checkpoint):
 //!
@@ -13,7 +14,8 @@
 //!
 //! # Steps
 //!
-//! 1. Call [`StateDirectory::open`], whose function tells which files never change. Open the database at [`StateDirectory::current`].
+//! 1. Call [`StateDirectory::open`] with a function that tells which files never change. Open the
+//!    database at [`StateDirectory::current`].
 //! 2. Return a clone from the machine's `state_directory`.
 //! 3. In `snapshot`, call [`StateDirectory::checkpoint`] with a function that makes a folder of hard links.
 //! 4. In `restore`, call [`StateDirectory::restore`]. Open the database at [`NewState::path`], store the position durably, and
@@ -26,7 +28,8 @@
 //! - The receiver must read one file within the sender's `write_timeout`, so keep files below about 1 GiB.
 //! - A checkpoint has no subdirectories. Its manifest has at most 16 MiB: 29 bytes and the name for each file.
 //! - A retained checkpoint keeps files that the database has deleted since. With placeholders, it is soon replaced.
-//! - Without hard links, files are copied. After a session table of more than 64 MiB, the receiver stores a stream.
+//! - Without hard links, files are copied. If the session table has more than 64 MiB, the receiver
+//!   stores the checkpoint as an ordinary snapshot.
 //! - `disk_reserve` watches the node's data directory, so keep the state directory on the same file system.
 
 mod directory;

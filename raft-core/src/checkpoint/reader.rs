@@ -1,4 +1,5 @@
-//! Reads a checkpoint as one stream, and verifies each file on the way.
+//! Presents a checkpoint's files as one stream of bytes, for transports and backups, and verifies
+//! each file on the way.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
@@ -26,7 +27,7 @@ pub(super) struct CheckpointReader {
     /// The file at `offset`, with the digest of its bytes before that.
     open: Option<(File, ContentDigest)>,
     _hold: Hold,
-    /// Tells the directory of a file with a wrong checksum.
+    /// Set if a file has a wrong checksum, so that the directory discards its cached digests.
     doubt: Arc<AtomicBool>,
 }
 

@@ -1,4 +1,5 @@
-//! Temporary files that outlive neither a failure nor a crash.
+//! Temporary files for a state machine's snapshots, which are cleaned up after a failure or a
+//! crash.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};

@@ -1,5 +1,6 @@
-//! Tells from the first bytes of a snapshot whether it is a checkpoint. A member with an older program, or a backup
-//! of one, has a different stream.
+//! Finds out from the first bytes of a received snapshot whether it is a checkpoint, by searching
+//! for the manifest. The snapshot may be a plain stream instead, if it comes from a member with an
+//! older program, or from an older backup.
 
 use std::io::ErrorKind;
 

@@ -1,4 +1,5 @@
-//! Writes a backup into a checkpoint while its chunks are applied, so that the log need not keep them.
+//! Keeps the restore of a large backup from filling the log. While its chunks are applied, they are
+//! written into an unfinished checkpoint, a *spool*, so the log need not keep them.
 //!
 //! A spool is a `checkpoint-N` whose files grow, with one more file, `head`, for the bytes before the manifest. Every
 //! byte has a fixed place there. So a write can be repeated after a failure or a crash, and a placeholder that names

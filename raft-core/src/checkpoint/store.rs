@@ -1,4 +1,6 @@
-//! The snapshots as a node sees them: its snapshot store, with the [stubs](super::stub) in it resolved.
+//! Lets the node treat placeholders and checkpoints like ordinary snapshots, with any snapshot
+//! store. The store holds only a [stub](super::stub) for them, and [`NodeSnapshots`] wraps the
+//! store and resolves the stubs.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -161,7 +163,7 @@ impl NodeSnapshots {
         })
     }
 
-    /// The newest snapshot that reaches this index and is no placeholder.
+    /// The newest snapshot that reaches this index and is not a placeholder.
     pub(crate) fn newest_whole(&self, reaches: LogIndex) -> Result<Option<LogId>, StoreError> {
         for meta in self.store.list()? {
             if meta.id().index >= reaches && !self.is_placeholder(&meta)? {

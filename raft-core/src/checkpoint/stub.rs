@@ -1,4 +1,5 @@
-//! A stub stands in a snapshot store for a state that is elsewhere on this node. It never leaves its node.
+//! The format of a *stub*: a tiny snapshot that only says where the state really is, in the
+//! machine's database or in a checkpoint. A stub never leaves its node.
 //!
 //! ```text
 //! | "raftstub" | check (4) | version (4) | number of the checkpoint, or 0 for a placeholder (8) | head ... |
@@ -46,7 +47,8 @@ pub(crate) struct Spooled {
 }
 
 impl Stub {
-    /// The stub that this snapshot is, if any. A corrupt snapshot is none: its next reader finds the corruption.
+    /// The stub that this snapshot is, if any. `None` for a corrupt snapshot, whose next reader
+    /// finds the corruption.
     pub(crate) fn of(
         store: &dyn SnapshotStore,
         meta: &SnapshotMeta,

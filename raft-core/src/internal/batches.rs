@@ -1,4 +1,5 @@
-//! Calls that reach the event loop together with those of the other ready tasks, so that they share a round.
+//! Lets the service batch its calls: calls of tasks that are ready at the same time reach the event
+//! loop together, so that they share one write or one round of heartbeats.
 
 use crate::node::requests::call_batch::Handover;
 use crate::node::{Node, ProposeOptions, ReadError, ReadMode, ReadPoint};

@@ -1,4 +1,4 @@
-//! The parts from which a service builds its queue of calls.
+//! What the service needs to keep its callers' commands in order.
 
 pub use crate::sessions::client::{PAUSE_MAX, PAUSE_MIN};
 pub use crate::sessions::exchange::{Exchange, Progress};

@@ -1,4 +1,5 @@
-//! Shapes, and the hooks by which a service learns which program each member runs.
+//! The shapes of a machine's types, and the hooks by which a service learns which program each
+//! member runs.
 
 use crate::consensus::has_majority;
 use crate::host::Host;

@@ -1,4 +1,4 @@
-//! Snapshots and backups, for the service's states in memory and its values with names.
+//! Hooks into snapshots, backups and users' databases, for the service's state machines.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Helpers for tasks. A panic of a long-lived background task is logged, and the task starts again.
+//! Helpers for background tasks, above all to restart one that panics.
 //!
 //! Nobody awaits such a task. So a panic would end its job until the process restarts, while all else looks healthy.
 

@@ -1,4 +1,5 @@
-//! The "disk" that the memory stores share, and the right to use it.
+//! The simulated disk that the memory stores share. Only its latest opening may use it, as with a
+//! file lock.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -46,7 +47,7 @@ impl Disk {
     }
 }
 
-/// The right to use the disk. It is lost when the disk is opened again.
+/// Access to the disk. It becomes invalid when the disk is opened again.
 #[derive(Clone)]
 pub(super) struct Handle {
     pub(super) disk: Arc<Mutex<Disk>>,
@@ -81,6 +82,6 @@ impl Handle {
 }
 
 pub(super) fn lock(disk: &Mutex<Disk>) -> MutexGuard<'_, Disk> {
-    // No call leaves the disk half changed, so a panic elsewhere does not damage it.
+    // No call leaves the disk half changed, so a panic elsewhere does not corrupt it.
     disk.lock()
 }

@@ -28,7 +28,7 @@ struct Disk {
     groups: BTreeMap<GroupId, MemoryStores>,
 }
 
-/// The right to use the disk. It is lost when the disk is opened again.
+/// Access to the disk. It becomes invalid when the disk is opened again.
 struct Opened {
     stores: MemoryHostStores,
     opening: u64,

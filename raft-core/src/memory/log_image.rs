@@ -1,4 +1,5 @@
-//! The contents of the log in memory, and the effect of a crash on them.
+//! The log of the memory stores. It can undo the calls since the last sync, to simulate a power
+//! loss.
 
 use std::ops::Range;
 

@@ -1,8 +1,8 @@
 //! Reference backends in memory: for tests, for examples, and for groups that need no disk.
 //!
-//! They follow the contracts exactly, and are the shortest example of them. The data exist as long as any
-//! handle to them: a node can be stopped, crashed and started again on the same [`MemoryStores`], as on a
-//! disk. [`Network`] connects the nodes of one process.
+//! They follow the contracts exactly, and are the shortest example of them. The data exists as long
+//! as any handle to it: a node can be stopped, crashed and started again on the same
+//! [`MemoryStores`], as on a disk. [`Network`] connects the nodes of one process.
 
 mod disk;
 #[cfg(test)]

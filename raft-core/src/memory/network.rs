@@ -41,7 +41,7 @@ pub struct Network {
 pub struct NetworkTransport {
     id: NodeId,
     switch: Arc<Switch>,
-    /// The number of this attachment; zero before `start`. Numbers are never used twice.
+    /// Identifies this attachment to the network. Zero before `start`. Numbers are never reused.
     port: AtomicU64,
 }
 
@@ -50,8 +50,8 @@ pub struct NetworkTransport {
 pub struct NetworkCounts {
     /// The number of messages that reached an inbox.
     pub delivered: u64,
-    /// The number of lost messages. The link was cut, the receiver was absent or its inbox full, or a test
-    /// asked for it.
+    /// The number of lost messages: the link was cut, the receiver was absent or its inbox full, or
+    /// [`Network::lose_when`] selected them.
     pub dropped: u64,
 }
 

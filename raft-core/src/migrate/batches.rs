@@ -1,4 +1,5 @@
-//! Reads a log in batches, one ahead of their use.
+//! Reads the source's log in batches. A thread reads one batch ahead, so that reading and writing
+//! overlap.
 
 use std::ops::Range;
 use std::sync::mpsc;

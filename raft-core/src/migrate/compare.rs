@@ -1,4 +1,4 @@
-//! Reads both stores back and compares them.
+//! Verifies a migration before it takes effect: reads both stores back, and compares them.
 
 use super::batches::{BATCH_BYTES, for_each_batch};
 use super::contents::{Contents, records};

@@ -1,4 +1,4 @@
-//! Finds out what is to be moved, and whether the target has room for it.
+//! Lists what the source of a migration holds, and checks that the target is empty.
 
 use crate::hard_state::Identity;
 use crate::id::ChainLink;

@@ -1,4 +1,5 @@
-//! Copies everything that the target does not have yet.
+//! Copies a node's data to the target of a migration. It skips what an earlier attempt has copied,
+//! so a migration can resume.
 
 use std::io::{self, Read, Write};
 

@@ -1,4 +1,5 @@
-//! Moves everything a node keeps from one kind of store to another, offline.
+//! Moves a stopped node's data from one kind of store to another, for example from redb to the
+//! write-ahead log.
 //!
 //! The node keeps its identity with its incarnation, so the group notices nothing but a restart. But if
 //! both copies of the node ran, they could vote twice in one term. The order of the steps prevents this.
@@ -20,7 +21,7 @@
 //! If the copy is lost between steps 4 and 6, the node has no data. Replace it like a node whose disk was
 //! lost.
 //!
-//! Builds from before migrations existed ignore the marker: do not start one on a retired source.
+//! Builds that know no migrations ignore the marker, so do not start one on a retired source.
 //!
 //! ```no_run
 //! # fn open_old() -> Result<raft_core::store::Stores, raft_core::store::StoreError> { unreachable!() }

@@ -1,4 +1,5 @@
-//! Copies one replica, for a caller that marks whole data directories.
+//! Copies one replica of a host between stores. It writes no migration markers, because its caller
+//! marks the whole data directories.
 
 use super::compare::compare;
 use super::contents::Contents;

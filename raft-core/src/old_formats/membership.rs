@@ -1,15 +1,17 @@
-//! Decodes memberships without a founding: in entries of format 1, and in the headers of snapshot files of version 1.
+//! Decodes memberships from before the bootstrap ID: in entries of format 1, and in the headers of
+//! snapshot files of version 1.
 
 use crate::codec::{self, CodecError};
 use crate::id::{FoundingId, LogId, LogIndex};
 use crate::membership::Membership;
 use crate::snapshot::SnapshotHeader;
 
-/// The founding of every group that was bootstrapped in format 1. That has none, and each member must
-/// supply the same one. With it, members that have lost their disks do not bootstrap the group again.
+/// The bootstrap ID of every group that was bootstrapped in format 1. That format has none, so each
+/// member must supply the same one. With it, members that have lost their disks do not bootstrap
+/// the group again.
 const FOUNDING: FoundingId = FoundingId::new(1);
 
-/// The encoding of the `None` that stands for a missing founding.
+/// The encoding of the `None` that stands for a missing bootstrap ID.
 const NO_FOUNDING: &[u8] = &[0];
 /// The size of [`SnapshotHeader::membership_at`], with which a header of version 1 ends.
 const LOG_ID_BYTES: usize = 16;
@@ -20,7 +22,7 @@ impl Membership {
         Ok(Self::decode(&[bytes, NO_FOUNDING].concat())?.founded_at(at))
     }
 
-    /// As in a new group, only the initial membership lacks the founding.
+    /// As in a new group, only the initial membership lacks the bootstrap ID.
     fn founded_at(&self, at: LogId) -> Self {
         match at.index <= LogIndex::FIRST && self.is_founding() {
             true => self.clone(),
@@ -37,7 +39,7 @@ impl SnapshotHeader {
         let (before, at) = bytes.split_at(bytes.len().saturating_sub(LOG_ID_BYTES));
         let grown = [before, NO_FOUNDING, at, command_version].concat();
         let Ok(mut header) = codec::decode::<Self>(WHAT, &grown) else {
-            // Some files of this version have the founding.
+            // Some files of this version have the bootstrap ID.
             return codec::decode(WHAT, &[bytes, command_version].concat());
         };
         header.membership = header.membership.founded_at(header.membership_at).into();

@@ -6,8 +6,8 @@
 //! | the membership in such a record, and the header of a snapshot file of version 1 | `membership` |
 //! | the marker of a rebuild, in its first layout | `rebuild_marker` |
 //!
-//! The entries and snapshots that these readers decode also call them. So those calls are methods of the decoded types, and the
-//! imports form no cycle.
+//! The decoders of entries and snapshots call these readers, and these readers need their types. So
+//! the readers are methods of those types, which avoids an import cycle.
 //!
 //! Some old formats share their decoder with the current one, and stay beside it:
 //!

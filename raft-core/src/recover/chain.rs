@@ -1,4 +1,5 @@
-//! Arranges entries from several sources into one log, which may have gaps.
+//! Builds the most up-to-date log from entries that were salvaged from several directories. They
+//! may conflict, and there may be gaps.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

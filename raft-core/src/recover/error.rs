@@ -7,7 +7,8 @@ use crate::id::{LogId, LogIndex, NodeId, RecoveryEpoch};
 use crate::remedy::ON_A_HOST;
 use crate::store::StoreError;
 
-/// The reason why a plan was rejected, or not carried out completely. It is safe to repeat what was done.
+/// The reason why a recovery plan was rejected, or was not carried out completely. It is safe to
+/// repeat the call.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoverError {
@@ -48,7 +49,8 @@ pub enum RecoverError {
     /// The new membership has the goal of a different change.
     #[error("the new membership ({0}) is part of an unfinished change: name the final members")]
     Unsettled(String),
-    /// The node could not send its state to a member that the new quorum may need.
+    /// The node was stopped during a restore, so it cannot send its state to the other voters of
+    /// the new membership.
     #[error(
         "a backup was being restored, and node {0} can send no snapshot until a quorum has ended that restore: \
          recover it as the only voter, and add the others afterwards"
@@ -86,7 +88,8 @@ pub enum RecoverError {
     /// The node is to join with empty stores, but has data.
     #[error("node {0} has data of the group: let it follow the plan with that data")]
     NotEmpty(NodeId),
-    /// The node is to follow another one, but has more entries than that one.
+    /// The node is to [follow](super::follow) the plan, but has more entries than the node that was
+    /// recovered.
     #[error(
         "node {node} holds entries through {last}, the plan only through {planned}: recover node {node} instead, or move \
          its directory aside and start it on an empty one. {ON_A_HOST}"

@@ -35,7 +35,7 @@ impl MembershipFile {
     /// The membership that the file describes.
     ///
     /// # Errors
-    /// [`MembershipError`] if there is not a voter, a node is listed twice, or an address is empty.
+    /// [`MembershipError`] if there is no voter, a node is listed twice, or an address is empty.
     pub fn membership(&self) -> Result<Membership, MembershipError> {
         let named = |member: &FileMember| (member.id, member.address.clone());
         let (voters, learners): (Vec<_>, Vec<_>) = self.0.iter().partition(|member| member.voter);

@@ -1,4 +1,5 @@
-//! Carries out a plan, in an order that a crash may interrupt anywhere.
+//! Carries out a recovery plan on a node's stores. The steps are ordered so that a crash may come
+//! between any two.
 
 use super::error::RecoverError;
 use super::open_jump::remove_open_jump;
@@ -35,18 +36,19 @@ impl RecoveryPlan {
 /// |---|---|
 /// | 1. the identity has the new epoch | the node is isolated: nodes of other epochs reject it, and a membership from before its epoch gives nobody a vote |
 /// | 2. the new term, and the vote for itself | as before |
-/// | for rebuilt stores: the node votes by its name again | as before |
+/// | for rebuilt stores: the node may vote again without a recorded incarnation | as before |
 /// | a restore's jump that the node has not applied is removed | as before |
 /// | 3. if the log ends before the snapshot, it is purged through the snapshot | as before; a start would do the same |
 /// | 4. the entry with the new membership | the node has recovered, but does not start yet if it had stopped to protect its data |
-/// | 5. that stop is settled | all is done |
+/// | 5. that stop is cleared | all is done |
 ///
 /// If this is repeated, it continues where it was. It does nothing if all is done.
 ///
 /// # Errors
-/// [`RecoverError::NotLost`] if the members that keep their data could decide without a recovery;
-/// [`RecoverError::Overtaken`] or [`RecoverError::OlderEpoch`] if the plan was not made on what is there;
-/// [`RecoverError::WithinRestore`]; [`RecoverError::Store`], after which the stores must be opened again.
+/// [`RecoverError::NotLost`] if the members that keep their data form a quorum without a recovery;
+/// [`RecoverError::Overtaken`] or [`RecoverError::OlderEpoch`] if the plan was made on different
+/// stores or is out of date; [`RecoverError::WithinRestore`]; [`RecoverError::Store`], after which
+/// the stores must be opened again.
 #[doc(alias("RecoverCluster", "force_new_cluster"))]
 pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), RecoverError> {
     plan.check_lost()?;
@@ -260,8 +262,8 @@ fn check_epoch(found: RecoveryEpoch, plan: &RecoveryPlan) -> Result<(), RecoverE
     })
 }
 
-/// Lets a node with rebuilt stores vote by its name again, even if the group has not admitted it since. A
-/// forced membership accepts the data of its members as the group's state.
+/// Lets a node with rebuilt stores vote again, even if the group has not recorded its new
+/// incarnation. A forced membership accepts the data of its members as the group's state.
 fn settle_repair(stores: &mut Stores) -> Result<(), RecoverError> {
     let former = FormerIncarnations::load(stores.stable.as_ref())?;
     if let Some(former) = former.filter(|former| !former.is_repaired) {

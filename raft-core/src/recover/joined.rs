@@ -1,4 +1,5 @@
-//! Joins the intact parts of several directories into one log.
+//! Recovers a log when no single member has an intact one: joins the intact parts of several
+//! directories.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -24,8 +25,9 @@ use crate::store::{
     MigrationMarker, ReadOnlyStores, SnapshotStore, StableRecord, StoreError, Stores,
 };
 
-/// The newest intact snapshot of several directories, and the entries after it that are intact in any of them. The log ends
-/// before the first entry that is intact nowhere. Its text is a human-readable report.
+/// The newest intact snapshot of several directories, and the entries after it that are intact in
+/// any of them. The log ends before the first entry that is intact nowhere. Its `Display` text is a
+/// human-readable report.
 #[derive(Debug)]
 pub struct JoinedLog {
     /// The node that gets the log.
@@ -54,9 +56,9 @@ const BATCH_ENTRIES: usize = 256;
 const GAPS_SHOWN: usize = 10;
 
 impl JoinedLog {
-    /// Joins directories for one node. `own` are that node's directory, and then the stores that were
-    /// [set aside](Remains::set_aside) in it. `others` are those of other members. Directories of an earlier recovery
-    /// epoch are left out. Changes nothing.
+    /// Joins directories into a log for one node. `own` are that node's directory, and then the
+    /// stores that were [set aside](Remains::set_aside) in it. `others` are those of other members.
+    /// Directories of an earlier recovery epoch are left out. Changes nothing.
     ///
     /// # Errors
     /// [`RecoverError::NoIdentity`] if none of `own` names its node, [`RecoverError::NotJoinable`] if the directories
@@ -131,7 +133,8 @@ impl JoinedLog {
         self.new_disks.iter().copied()
     }
 
-    /// Whether the node's store cannot take the log. Then rebuild it, which moves its files, and join again.
+    /// Whether the node's store is too corrupt to take the log. Then rebuild the store, which moves
+    /// its files aside, and join again.
     pub fn needs_rebuild(&self) -> bool {
         self.needs_rebuild
     }

@@ -6,18 +6,18 @@
 //! survivor, offline:
 //!
 //! 1. Stop every node. Make a [`plan`] on each survivor's stores, a dry run that changes nothing
-//!    ([`plan_read_only`]: not even a file), and compare what they hold. Choose the survivor whose last
-//!    entry is the greatest (first by term, then by index). The plan says what may be lost. It also names
-//!    the nodes that could decide without the recovered one: those must stay off.
+//!    ([`plan_read_only`]: not even a file), and compare what they hold. Choose the survivor whose
+//!    last entry is the greatest (first by term, then by index). The plan says what may be lost. It
+//!    also names the nodes that could form a quorum without the recovered one: those must stay off.
 //! 2. Call [`force_membership`] on its stores. It begins a new recovery epoch and appends the new
 //!    membership in a new term. Keep the plan: the other members need the same one.
 //! 3. Other survivors keep their data and [`follow`] the plan. New nodes [`join`] it with empty stores, or
 //!    start with its epoch ([`NodeBuilder::recovery_epoch`](crate::node::NodeBuilder::recovery_epoch)).
 //! 4. Start every voter of the new membership.
 //!
-//! If the members that keep their data are a majority by themselves, nothing is lost, and the plan is
-//! rejected ([`RecoverError::NotLost`]): start them together. If they cannot decide because one of their
-//! disks was replaced, name that member ([`RecoveryPlan::with_new_disks`]).
+//! If the members that keep their data are a majority by themselves, nothing is lost, and the plan
+//! is rejected ([`RecoverError::NotLost`]): start them together. If they cannot elect a leader
+//! because one of their disks was replaced, name that member ([`RecoveryPlan::with_new_disks`]).
 //!
 //! # Corrupt logs
 //!

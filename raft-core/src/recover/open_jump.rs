@@ -1,6 +1,8 @@
-//! Finds a jump that a stopped member has not applied (`consensus/snapshot/jump.rs`).
+//! Finds the jump of a restore that a stopped member has not applied yet
+//! (`consensus/snapshot/jump.rs`).
 //!
-//! A recovery removes it, and so cancels its restore, because a forced membership after it would be void.
+//! A recovery removes it, and so cancels its restore, because a forced membership after it would be
+//! skipped by the jump.
 
 use crate::entry::{Entry, Payload};
 use crate::id::{ChainLink, LogId};

@@ -1,4 +1,4 @@
-//! The dry run: what the stores hold, what would change, and what may be lost.
+//! The dry run of a recovery: what the stores hold, what would change, and what may be lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +12,8 @@ use crate::membership::Membership;
 use crate::store::rng::entropy;
 use crate::store::{ReadOnlyStores, Stores};
 
-/// A plan for [`super::force_membership`]. Its text is a human-readable table. Serialized, it can be kept with
-/// the records of the incident and given to the other members.
+/// A plan for [`super::force_membership`]. Its `Display` text is a human-readable table.
+/// Serialized, it can be kept with the records of the incident and given to the other members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryPlan {
     /// The contents of the stores.
@@ -88,8 +88,8 @@ fn plan_of(found: Found, membership: Option<Membership>) -> Result<RecoveryPlan,
     let step = entropy() % EPOCH_STEP_MAX;
     let epoch = RecoveryEpoch::new(earliest_epoch(&found).get().saturating_add(step));
 
-    // The first leader after a recovery records the incarnations of the voters again, as after a founding.
-    // The founding stays the same, because the data still belong to it.
+    // The first leader after a recovery records the voters' incarnations again, as after a
+    // bootstrap. The bootstrap ID stays the same, because it is still the same group's data.
     let membership = membership.without_incarnations();
     let membership = match found.membership.founding() {
         Some(founding) => membership.founded(founding),

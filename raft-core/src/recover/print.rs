@@ -1,4 +1,4 @@
-//! The plan as a table for people.
+//! Prints a recovery plan as a table for the operator.
 
 use std::collections::BTreeMap;
 use std::fmt;

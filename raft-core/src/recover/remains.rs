@@ -1,4 +1,5 @@
-//! The intact parts of one directory, whose store may be corrupt.
+//! Reads what is still intact in one node's directory, whose store may be corrupt, as input for a
+//! joined log.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! Finds the intact records in the files of a corrupt store.
+//! Salvages the intact records from the files of a store that is too corrupt to open, by searching
+//! them byte by byte.
 //!
 //! Entries, the bounds of the log and stable records each have a checksum of their own, and every store keeps their bytes
 //! as they are. So the scan needs no frame, page or table to be intact, and does not depend on the kind of store. It also

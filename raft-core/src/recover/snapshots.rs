@@ -1,4 +1,4 @@
-//! The place of the snapshots that a recovery reads.
+//! Opens the snapshots that a recovery reads, of a lone node or of a group on a host.
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;

@@ -1,7 +1,9 @@
-//! Finds a group's intact entries within the corrupt frames and pages of hosts.
+//! Salvages a group's entries from the corrupt parts of a host's store, which holds the entries of
+//! many groups.
 //!
-//! An entry does not name its group, and the frame or page that did cannot be believed. So such a *stray* entry counts only
-//! if the checksum chain connects it to an entry that is known to be the group's.
+//! An entry does not name its group, and the frame or page that did cannot be trusted. So such a
+//! *stray* entry counts only if the checksum chain connects it to an entry that is known to be the
+//! group's.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

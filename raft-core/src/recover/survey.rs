@@ -1,4 +1,5 @@
-//! Reads and verifies the contents of a node's stores, and changes nothing.
+//! The first step of every recovery: reads and verifies the contents of a node's stores, and
+//! changes nothing.
 
 use std::collections::VecDeque;
 use std::io;

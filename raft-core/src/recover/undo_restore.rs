@@ -1,4 +1,5 @@
-//! Takes a stopped member back to the state before a restore that its state machine cannot load.
+//! The way out if a restore has stopped every member, because their state machines cannot load the
+//! backup. It takes a stopped member back to the state before that restore.
 
 use super::error::RecoverError;
 use super::open_jump::last_jump;

@@ -1,4 +1,4 @@
-//! Frames: their bounds and their checksums.
+//! Frames: how a byte stream is split into messages, with a size limit and a checksum for each.
 
 use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -204,7 +204,7 @@ impl Frame {
     /// Decodes one frame that fills `bytes`.
     ///
     /// # Errors
-    /// [`FrameError`] if the bytes are no frame, or more than one.
+    /// [`FrameError`] if the bytes are not a frame, or more than one.
     pub fn decode(bytes: &[u8], limits: FrameLimits) -> Result<Self, FrameError> {
         let mut buffer = BytesMut::from(bytes);
         match Self::take(&mut buffer, limits)? {

@@ -1,4 +1,5 @@
-//! The handshake: both sides introduce themselves, or refuse the other.
+//! The handshake, which keeps a node from talking to the wrong peer. Both sides introduce
+//! themselves, and refuse a different cluster, group, node, recovery epoch or protocol.
 
 use std::fmt;
 
@@ -265,7 +266,8 @@ impl Hello {
     }
 }
 
-/// The text for people if two nodes have different recovery epochs. Both nodes give the same text.
+/// The text of the refusal if two nodes have different recovery epochs. Both nodes give the same
+/// text.
 fn two_epochs(one: Identity, other: Identity) -> String {
     let (old, new) = match one.epoch < other.epoch {
         true => (one, other),

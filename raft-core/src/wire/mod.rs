@@ -1,4 +1,4 @@
-//! Bytes on a connection: frames, the handshake, and the messages within.
+//! The wire format that the transports share: frames, the handshake, and the messages within.
 //!
 //! Everything is a [`Frame`]: a fixed header, a small control part and a raw tail.
 //!

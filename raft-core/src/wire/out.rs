@@ -1,4 +1,5 @@
-//! Encoded frames that wait to be written. Small parts are gathered, and large payloads are not copied.
+//! A connection's output buffer. It gathers small frames into one write, and shares large payloads
+//! instead of copying them.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;

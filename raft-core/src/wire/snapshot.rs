@@ -39,7 +39,7 @@ pub struct SnapshotOffer {
 /// A part of a snapshot's bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotChunk {
-    /// The [mark](SnapshotOffer::mark) of the offer that the part belongs to.
+    /// The [checksum](SnapshotOffer::mark) of the offer that the part belongs to.
     pub offer: u32,
     /// The offset of its first byte in the snapshot.
     pub offset: u64,
@@ -59,8 +59,8 @@ struct ChunkControl {
 }
 
 impl SnapshotOffer {
-    /// Ties each chunk to this offer: to every field of the snapshot's description, and to the leader's
-    /// term.
+    /// A checksum of this offer: of the snapshot's metadata and the leader's term. Each chunk
+    /// carries it, which ties the chunk to the offer.
     pub fn mark(&self) -> u32 {
         // An offer that cannot be encoded is never sent.
         let encoded = codec::encode("snapshot offer", self).unwrap_or_default();
@@ -69,7 +69,7 @@ impl SnapshotOffer {
 }
 
 impl OutBuffer {
-    /// Appends the part of the snapshot that the receiver has.
+    /// Appends a frame that reports how much of the snapshot the receiver has.
     ///
     /// # Errors
     /// None in practice: its size is below every limit.

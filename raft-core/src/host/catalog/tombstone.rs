@@ -60,7 +60,7 @@ impl Tombstone {
     /// Whether this destruction, which the host `holder` reports, applies to a replica whose latest
     /// membership is that of the entry `at`.
     ///
-    /// It applies only if that membership counts the reporting host as a voter. A deleted replica
+    /// The reporting host is believed if that membership counts it as a voter. A deleted replica
     /// never gets a vote. So a host with a vote has been a member since before the destruction,
     /// whereas one that was removed and is being added again has none.
     pub(in crate::host) fn reaches(

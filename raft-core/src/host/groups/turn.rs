@@ -102,8 +102,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Ends the turn: updates each touched replica's totals, health and timers, and sends the
-    /// notices.
+    /// Ends the turn of each replica that has had input, and sends the notices.
     pub fn end_turn(&mut self) {
         self.drain_touched(Self::end_turn_of);
 

@@ -1,4 +1,5 @@
-//! The directory of the snapshots. Unfinished snapshots share it, so that it stays locked for them.
+//! The snapshot directory, as the store and its sinks share it. So it stays locked as long as any
+//! snapshot is being written.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The files of the snapshots: their names and their descriptions.
+//! The names of the snapshot files, and the listing of their metadata.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -21,7 +21,7 @@ use crate::snapshot::{SnapshotHeader, SnapshotMeta};
 use crate::store::StoreError;
 
 const MAGIC: [u8; 8] = *b"raftsnap";
-/// Version 1 has no founding and no version of commands in its header.
+/// Version 1 has no bootstrap ID and no version of commands in its header.
 const VERSION: u32 = 2;
 const VERSION_MIN: u32 = 1;
 const PREFIX_BYTES: usize = MAGIC.len() + 4 + 4;

@@ -1,4 +1,6 @@
-//! The marks of a partly received snapshot, by which its data is verified.
+//! Verifies a partly received snapshot, so that its transfer can resume after a crash. A *mark*
+//! records the size and checksum of the data so far, and the data is kept up to the last mark that
+//! matches.
 //!
 //! This module works on readers and writers. `partial` describes the layout and keeps it in files; the
 //! simulator keeps the same in memory.

@@ -19,9 +19,10 @@
 //! | while receiving | a `.part` of any length and its `.marks` | verified and continued when the same snapshot is received again; removed when another one is received, or a newer one is finished (see `partial`) |
 //! | during a removal | the file or no file | removed by the next removal, or gone already |
 //!
-//! Names come from the index and the term, never from another node. Each file has a description with a
-//! checksum, and a checksum over the data (see `format`), so damage is noticed. This store cannot notice
-//! that a whole file was removed; the node does, because its log begins after a snapshot that is missing.
+//! Names come from the index and the term, never from another node. Each file has a description
+//! with a checksum, and a checksum over the data (see `format`), so corruption is noticed. This
+//! store cannot notice that a whole file was removed; the node does, because its log begins after a
+//! snapshot that is missing.
 
 mod directory;
 mod files;
@@ -89,8 +90,9 @@ impl FileSnapshotStore {
         Self { directory, data }
     }
 
-    /// Names the directory that also has the log, so that [`SnapshotStore::stored_bytes`] counts all data of the node.
-    /// [`SnapshotStore::free_bytes`] then keeps 20 MiB of disk space in its subdirectory `reserve`, for a full disk.
+    /// Sets the node's data directory, which also has the log, so that
+    /// [`SnapshotStore::stored_bytes`] counts all data of the node. [`SnapshotStore::free_bytes`]
+    /// then keeps 20 MiB of disk space in its subdirectory `reserve`, for a full disk.
     #[must_use]
     pub fn within(mut self, data: impl Into<PathBuf>) -> Self {
         self.data = data.into();

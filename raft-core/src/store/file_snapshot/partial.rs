@@ -1,4 +1,5 @@
-//! A partly received snapshot: its bytes, and marks to verify them by.
+//! Keeps a partly received snapshot on disk, so that a broken connection or a restart does not
+//! waste the transfer.
 //!
 //! The file of the data has the format of a finished snapshot, without the trailer. A second file has the
 //! marks. All numbers are little-endian.

@@ -1,4 +1,5 @@
-//! Directories of stores on files: durable names, and free space.
+//! Directory operations for stores on files: creating and renaming durably, and measuring the free
+//! space.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;

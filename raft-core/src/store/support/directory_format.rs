@@ -1,4 +1,5 @@
-//! The format version of a data directory: the name of the empty file `raft-format-2` in it.
+//! Keeps an older build from mistaking a newer build's data for corruption. A data directory's
+//! format version is in the name of an empty file in it, such as `raft-format-2`.
 //!
 //! The directory's lock looks at this name first, so files of a later build are never judged by this
 //! build's checksums, and never rebuilt. A name needs no checksum, and a crash cannot leave half of it. A

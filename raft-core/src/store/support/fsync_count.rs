@@ -1,4 +1,4 @@
-//! Shows the progress of a disk within a commit.
+//! Keeps a slow but working disk from counting as stalled, by counting the fsyncs within a commit.
 //!
 //! A commit can take several fsyncs, for example if it begins a file. Each of them shows that the disk has not stalled.
 

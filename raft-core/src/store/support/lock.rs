@@ -1,4 +1,4 @@
-//! One owner at a time for the directory of a store.
+//! Locks a store's directory, so that two processes never run on the same data.
 
 use std::fs::{File, TryLockError};
 use std::io;
@@ -29,7 +29,7 @@ impl DirectoryLock {
         Self::take(directory)
     }
 
-    /// A lock of nothing, for a directory within one that is locked.
+    /// A lock that holds nothing, for a directory within one that is locked.
     pub(crate) fn inherited() -> Self {
         Self { files: Vec::new() }
     }

@@ -1,10 +1,11 @@
-//! Disk space that a node holds in the directory `reserve`, and gives up when a write fails for lack of space.
+//! Lets a node on a full disk still vote, purge and restart. It holds some disk space in the
+//! directory `reserve`, and releases that when a write fails for lack of space.
 //!
 //! The free space that the system reports is not enough to rely on. It does not show most quotas, another program can
 //! take it at any moment, and a copy-on-write file system needs new space even to overwrite a file. So the reserve is
 //! real: files with allocated space and no content that matters.
 //!
-//! | file | size | given up for |
+//! | file | size | released for |
 //! |---|---|---|
 //! | `0` | 16 MiB | any write: the commands that were accepted before the node knew that the disk is full |
 //! | `1` to `4` | 1 MiB each | [small](WriteSize::Small) writes. Several files, because another program may take what one frees |

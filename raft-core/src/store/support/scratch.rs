@@ -1,4 +1,4 @@
-//! The place for the files of the conformance suites, the simulator and the tests.
+//! Picks a fast temporary directory for the conformance suites, the simulator and the tests.
 
 use std::env;
 use std::ffi::OsString;

@@ -1,4 +1,5 @@
-//! Reads the records of entries from a database, and verifies every one.
+//! Helpers for a store on a database: they decode the entries that it reads, and report anything
+//! missing or altered as corruption.
 
 use std::ops::Range;
 
@@ -102,7 +103,7 @@ impl<'a> StoredRange<'a> {
         })
     }
 
-    /// Whether a different entry is needed.
+    /// Whether a further entry is needed.
     ///
     /// # Errors
     /// [`StoreError::Misuse`] if it is after the end of the log.
@@ -152,8 +153,8 @@ fn check_chain(place: &str, previous: Option<ChainLink>, entry: &Entry) -> Resul
     }
 }
 
-/// An intact record of a later build must not pass for corruption, which would make the node discard it.
-/// An intact record that this build does not know is of a newer format, and every other one is corrupt.
+/// An intact record that this build does not know is of a newer format, and any other is corrupt.
+/// The former must not be taken for corruption, which would make the node discard it.
 pub(crate) fn unreadable(place: &str, index: LogIndex, error: &RecordError) -> StoreError {
     match error {
         RecordError::Unknown { version, kind, .. } => StoreError::Format {

@@ -1,5 +1,5 @@
-//! Counts the commits of a database, checks the count against the watermark, and refuses commits after a
-//! failed one.
+//! [`SyncCounter`], the commit logic that the stores on databases share. It numbers the commits,
+//! checks the count against the watermark, and rejects commits after a failed one.
 
 use std::path::Path;
 use std::{io, mem};
@@ -12,7 +12,7 @@ use super::reserve::{WriteSize, release};
 use crate::id::ChainLink;
 use crate::store::{StoreError, Watermark, WatermarkRecord};
 
-/// The state of the thread that commits to a database, whichever database that is.
+/// Numbers and guards the commits of any database. The thread that commits owns it.
 ///
 /// It numbers the commits and raises the [`Watermark`] after each. After a failed commit it rejects all
 /// others: the state that the failed one has left is unknown until the store is opened again. Dropping this
@@ -30,7 +30,7 @@ pub struct SyncCounter {
     failed: bool,
 }
 
-/// The mark that a commit leaves in the [`Watermark`].
+/// What a commit records in the [`Watermark`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SyncMark {
     /// The last entry of the log after the commit; `None` if the commit does not change it.
@@ -97,7 +97,7 @@ impl SyncCounter {
         }
         // A missing file explains a failed write, too.
         self.watched.check().and(written)?;
-        // A database need not tell of its own fsyncs.
+        // A database need not report its own fsyncs.
         note_fsync();
 
         self.commits = commits;

@@ -1,9 +1,10 @@
-//! The watermark: a small file beside the database that records how far the store had got.
+//! Detects a store that has silently lost its latest commits. The *watermark* is a small file
+//! beside the database that records how many it has made.
 //!
-//! A database that has lost its newest commit, or was replaced by an older copy, looks intact. Raft needs
-//! to know better: a node must still have everything that it acknowledged, or know that it does not. So the
-//! store counts its commits in the database, and writes the count to this file after each one. A database
-//! with a lower count than this file is damaged.
+//! A database that has lost its newest commit, or was replaced by an older copy, looks intact. But
+//! Raft must know: a node must still have everything that it acknowledged, or know that it does
+//! not. So the store counts its commits in the database, and writes the count to this file after
+//! each one. A database with a lower count than this file is damaged.
 //!
 //! ```text
 //!  0                    4096                 8192

@@ -1,4 +1,5 @@
-//! Collects the log calls since the last sync into one change.
+//! Merges a log's calls since the last sync into one change, so that a store can commit them
+//! atomically.
 
 use std::ops::Range;
 

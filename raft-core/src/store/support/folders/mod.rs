@@ -1,7 +1,9 @@
-//! The folders of a data directory, of which each may be on a disk of its own.
+//! Lets an operator put a folder of the data directory, such as the log, on a separate disk. The
+//! node then cannot simply rename or remove that folder.
 //!
-//! A folder is *pinned* if it is a symbolic link or a mount point. It belongs to the operator, so only its content is ever
-//! moved or removed. An empty folder counts as a missing one. The node keeps all else that must be on that disk in `raft-disk`:
+//! Such a folder, a symbolic link or a mount point, is *pinned*. It belongs to the operator, so
+//! only its content is ever moved or removed. An empty folder counts as a missing one. The node
+//! keeps everything else that must be on that disk in the subfolder `raft-disk`:
 //!
 //! ```text
 //! raft.wal/            pinned
@@ -43,7 +45,8 @@ pub(super) const OWN: &str = "raft-disk";
 /// A new file system has this folder.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// Whether a name within a folder is about its disk, and is not part of its content.
+/// Whether a name within a folder belongs to its disk, such as `lost+found`, and is not part of its
+/// content.
 pub fn is_of_disk(name: &str) -> bool {
     [OWN, LOST_AND_FOUND].contains(&name)
 }
@@ -79,7 +82,7 @@ pub fn holds_data(path: &Path) -> Result<bool, StoreError> {
 
 /// Whether `folder` exists, and must stay in its place. Always false outside Unix.
 pub fn is_pinned(folder: &Path) -> bool {
-    // These names also give away a mount point that the system does not report.
+    // These names also reveal a mount point that the system does not report.
     let has_disk_names = || {
         [OWN, LOST_AND_FOUND]
             .iter()
