@@ -37,11 +37,11 @@ pub struct ClusterId(u128);
 #[serde(transparent)]
 pub struct Incarnation(u64);
 
-/// The bootstrap id: distinguishes groups that were bootstrapped separately with the same members.
+/// The bootstrap ID: distinguishes groups that were bootstrapped separately with the same members.
 ///
 /// The first leader draws it at random and writes it into its first entry; every later
-/// [membership](crate::membership::Membership::founding) holds it. Nodes ignore messages with a different bootstrap
-/// id, which prevents split brain.
+/// [membership](crate::membership::Membership::founding) holds it. Nodes ignore messages with a
+/// different bootstrap ID, which prevents split brain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 #[doc(alias = "BootstrapId")]

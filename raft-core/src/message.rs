@@ -21,7 +21,8 @@ pub struct Message {
     pub from: NodeId,
     /// The incarnation of the sender. A node whose disk was wiped has a new one.
     pub incarnation: Incarnation,
-    /// The bootstrap id of the group that the sender's data belongs to; `None` while it has no data.
+    /// The bootstrap ID of the group that the sender's data belongs to; `None` while it has no
+    /// data.
     pub founding: Option<FoundingId>,
     /// The receiver.
     pub to: NodeId,

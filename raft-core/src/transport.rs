@@ -68,7 +68,7 @@ pub trait Transport: Send + Sync + 'static {
     /// Begins to listen, and to deliver into `inbox`.
     ///
     /// # Errors
-    /// Those of the system, for instance an address in use. After an error the node drops the transport and
+    /// I/O errors, for instance an address in use. After an error the node drops the transport and
     /// does not call [`Transport::stop`], so a second start must leave the first one running.
     fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()>;
 

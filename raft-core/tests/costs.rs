@@ -507,5 +507,5 @@ const WARM_UP: u32 = 50;
 const BATCHES: u32 = 1000;
 /// Valgrind takes fifty times as long.
 const COUNTED_BATCHES: u32 = 200;
-/// A payload whose checksum is no large part of the work.
+/// A payload whose checksum is not a large part of the work.
 const FEW_BYTES: usize = 16;

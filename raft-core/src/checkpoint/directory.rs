@@ -137,7 +137,7 @@ impl StateDirectory {
     /// the current state, and no subdirectories. Those files must not change afterwards, and need not be fsynced.
     ///
     /// # Errors
-    /// Those of the disk and of `create`.
+    /// I/O errors, and the errors of `create`.
     pub fn checkpoint<E>(
         &self,
         create: impl FnOnce(&Path) -> Result<(), E>,
@@ -154,8 +154,8 @@ impl StateDirectory {
     /// checkpoint, its files are used, and the rest of the stream is not read.
     ///
     /// # Errors
-    /// Those of the disk and of `from`; `InvalidData` if the bytes are not an intact checkpoint. The current state
-    /// stays.
+    /// I/O errors, and the errors of `from`; `InvalidData` if the bytes are not an intact
+    /// checkpoint. The current state stays.
     pub fn restore(&self, from: &mut dyn Read) -> io::Result<NewState> {
         let manifest = Manifest::read(from)?;
         let mut stored = self.checkpoints()?.into_iter();
@@ -424,7 +424,8 @@ impl NewState {
     /// stay open. On Windows, close the former one first; otherwise it stays until the next start.
     ///
     /// # Errors
-    /// Those of the disk. It is not known then which database the next start finds, so the machine must stop.
+    /// I/O errors. It is not known then which database the next start finds, so the machine must
+    /// stop.
     pub fn commit(mut self) -> io::Result<()> {
         self.directory.keep();
         let (home, new) = (&self.home.0, &self.directory.path);

@@ -38,7 +38,7 @@ impl ScratchDirectory {
     /// database first, and give each state machine a different directory.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// I/O errors.
     pub fn open(path: impl Into<PathBuf>) -> io::Result<Self> {
         let path = path.into();
         private_directory()
@@ -54,7 +54,7 @@ impl ScratchDirectory {
     /// Writes all bytes of `from` to a new file.
     ///
     /// # Errors
-    /// Those of the disk and of `from`. Nothing is left behind.
+    /// I/O errors, and the errors of `from`. Nothing is left behind.
     pub fn copy_of(&self, from: &mut dyn Read) -> io::Result<ScratchFile> {
         let scratch = self.new_file()?;
         let file = File::create_new(&scratch.path).map_err(at(&scratch.path))?;

@@ -202,7 +202,8 @@ impl NodeState {
         out.push(Effect::Dropped(invalid_message));
     }
 
-    /// The reply to a leader that this node does not follow. It tells only this node's term and bootstrap id.
+    /// The reply to a leader that this node does not follow. It tells only this node's term and
+    /// bootstrap ID.
     pub(super) fn empty_reply(&self) -> Body {
         Body::HeartbeatReply {
             round: Round::default(),

@@ -429,9 +429,9 @@ pub enum InvalidMessage {
     OtherFounding {
         /// The sender.
         from: NodeId,
-        /// The bootstrap id of this node's data.
+        /// The bootstrap ID of this node's data.
         ours: FoundingId,
-        /// The sender's bootstrap id.
+        /// The sender's bootstrap ID.
         theirs: FoundingId,
     },
     /// A claim that no correct node makes, such as an acknowledgement of an entry that was never sent.

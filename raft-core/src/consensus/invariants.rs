@@ -35,7 +35,7 @@ impl Mark {
 /// Checks that a step has taken nothing back that other nodes may rely on.
 ///
 /// # Panics
-/// If one is violated, because going on would lose data.
+/// If one is violated, because continuing would lose data.
 pub(super) fn check_step(before: &Mark, raft: &Raft) {
     let now = Mark::of(raft);
     let id = raft.state.id;

@@ -83,7 +83,7 @@ use crate::time::Timestamp;
 pub struct Raft {
     /// The data that a node has in every role.
     state: NodeState,
-    /// The present role, with the data that the node drops when it leaves the role.
+    /// The current role, with the data that the node drops when it leaves the role.
     role: Role,
 }
 
@@ -180,7 +180,7 @@ impl Raft {
         }
     }
 
-    /// The present settings.
+    /// The current settings.
     pub(crate) fn config(&self) -> &Arc<Config> {
         &self.state.config
     }

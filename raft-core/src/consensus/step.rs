@@ -285,9 +285,10 @@ impl Raft {
         self.on_current((from, message.incarnation), body, out);
     }
 
-    /// Handles a message from an earlier term. If its sender leads or campaigns, it is told the present term,
-    /// so that a later one begins. Otherwise this node could be cut off permanently: it ignores that leader, and
-    /// the others ignore its requests for votes as long as they hear the leader (rule 56).
+    /// Handles a message from an earlier term. If its sender leads or campaigns, it is told the
+    /// current term, so that a later one begins. Otherwise this node could be cut off permanently:
+    /// it ignores that leader, and the others ignore its requests for votes as long as they hear
+    /// the leader (rule 56).
     fn on_outdated(&mut self, from: NodeId, body: &Body, out: &mut Effects) {
         let state = &self.state;
         let answer = match body {
@@ -322,7 +323,7 @@ impl Raft {
         state.send(from, answer, out);
     }
 
-    /// Handles a message of the present term.
+    /// Handles a message of the current term.
     fn on_current(&mut self, sender @ (from, _): Replica, body: Body, out: &mut Effects) {
         match body {
             // `on_message` has handled these.
@@ -333,7 +334,8 @@ impl Raft {
             Body::PreVoteReply {
                 removed: Some(at), ..
             } if self.on_removal(at, out) => {} // This node has stopped campaigning.
-            // A refusal. The target of a transfer counts only grants, which `on_message` has handled.
+            // A rejection. The target of a transfer counts only grants, which `on_message` has
+            // handled.
             Body::PreVoteReply { transfer: true, .. } => {}
             Body::PreVoteReply { granted, .. } => self.count_pre_vote(sender, granted, out),
             Body::Vote { last, transfer: _ } => self.on_vote(from, last, out),

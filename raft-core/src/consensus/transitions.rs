@@ -28,16 +28,17 @@ impl Raft {
         }
     }
 
-    /// Becomes a follower of `asserted`, if that is a greater term than the present one (thesis §3.3). Not
-    /// called for two kinds of messages: a pre-vote only asks about a term (§9.6), and a request for a vote
-    /// is ignored if a leader is heard (§4.2.3).
+    /// Becomes a follower of `asserted`, if that is a greater term than the current one
+    /// (thesis §3.3). Not called for two kinds of messages: a pre-vote only asks about a term
+    /// (§9.6), and a request for a vote is ignored if a leader is heard (§4.2.3).
     pub(super) fn observe_term(&mut self, asserted: Term, out: &mut Effects) {
         if asserted > self.state.term() {
             self.become_follower(asserted, None, out);
         }
     }
 
-    /// Becomes a follower in `term`, which is the present term or a later one, and of its leader, if known.
+    /// Becomes a follower in `term`, which is the current term or a later one, and of its leader,
+    /// if known.
     ///
     /// A running election timer continues. It is restarted only when this node hears a leader or grants its
     /// vote (rule 60). A leader and a delegated follower have no running one, so it is started here.

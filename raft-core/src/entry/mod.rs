@@ -333,7 +333,7 @@ impl Entry {
     pub fn header(&self) -> [u8; HEADER_BYTES] {
         let mut header = [0; HEADER_BYTES];
         // The length fits: configuration bounds an entry far below 4 GiB, and `Proposal` payloads
-        // over that bound are refused before they get here.
+        // over that bound are rejected before they get here.
         let length = u32::try_from(self.payload.bytes().len()).unwrap_or(u32::MAX);
         let fields: [(usize, &[u8]); 10] = [
             (0, &[self.version, self.payload.kind()]),

@@ -80,7 +80,7 @@ pub enum GroupError {
     NotSetAside {
         /// The group.
         group: GroupId,
-        /// The reason, for people.
+        /// The reason, as human-readable text.
         reason: String,
     },
     /// The host has no such [copy](super::Host::copies).
@@ -100,7 +100,7 @@ pub enum GroupError {
         group: GroupId,
         /// The number of the copy.
         number: u64,
-        /// The reason, for people.
+        /// The reason, as human-readable text.
         reason: String,
     },
     /// The host has stopped.
@@ -127,7 +127,8 @@ pub enum GroupError {
          member knows it, create the group again with its label, `if_absent` and only this host, which keeps its data"
     )]
     LabelLost(GroupId),
-    /// The replica was not started or deleted within [`call_timeout`](super::HostLimits::call_timeout). The work goes on.
+    /// The replica was not started or deleted within
+    /// [`call_timeout`](super::HostLimits::call_timeout). The work continues.
     #[error(
         "the replica of group {0} is still being started or deleted after call_timeout: check whether its state machine or the \
          disk hangs. The work goes on"
@@ -142,7 +143,7 @@ pub enum GroupError {
     StateNotSaved {
         /// The group.
         group: GroupId,
-        /// The causes, for people.
+        /// The causes, as human-readable text.
         reason: String,
     },
 }

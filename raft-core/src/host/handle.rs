@@ -176,7 +176,8 @@ impl Host {
     /// To delete only one replica, remove its host from the group.
     ///
     /// # Errors
-    /// [`GroupError`]. A deletion that has begun goes on after a crash, and if the future is dropped.
+    /// [`GroupError`]. A deletion that has begun continues after a crash, and if the future is
+    /// dropped.
     pub async fn destroy(&self, group: GroupId) -> Result<(), GroupError> {
         self.loss_hook()
             .before(group, StateLoss::Destruction, LOSS_HOOK_WITHIN)

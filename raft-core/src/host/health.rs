@@ -40,7 +40,7 @@ pub enum Finding {
     QuorumLost,
     /// The replica's state machine is 3 s or more behind.
     SlowMachine,
-    /// A member's replica has a different label or bootstrap id, so two different groups use this
+    /// A member's replica has a different label or bootstrap ID, so two different groups use this
     /// group ID.
     Conflict,
     /// The state machine cannot load its own snapshot, so the replica keeps its log and provides no
@@ -99,14 +99,14 @@ pub struct HealthSums {
     pub peers_are_electing: bool,
     /// How long the disk has completed no write although one is waiting.
     pub disk_waits: Duration,
-    /// The last group whose replica this host has declined to create, with the reason for people. `None` if there is none, or
-    /// the host has created that replica since.
+    /// The last group whose replica this host has declined to create, with the reason as text.
+    /// `None` if there is none, or the host has created that replica since.
     pub declined: Option<(GroupId, String)>,
     /// The replicas that this host has set aside.
     pub copies: CopySums,
     /// The healings in the first three groups with the finding [`Finding::Healed`].
     pub healed: Vec<(GroupId, Healed)>,
-    /// The first group with the finding [`Finding::FailedSnapshot`], and its error for people.
+    /// The first group with the finding [`Finding::FailedSnapshot`], and its error as text.
     pub snapshot_failure: Option<(GroupId, String)>,
 }
 

@@ -37,7 +37,7 @@ impl HostLayer {
     }
 
     /// Makes [`Host::node`] hide the replicas that `is_hidden` selects by their group and their
-    /// bootstrap id. It runs in each such call, so it must be quick. Only the first call on a host
+    /// bootstrap ID. It runs in each such call, so it must be quick. Only the first call on a host
     /// has an effect.
     pub fn hide_replicas(
         &self,

@@ -62,7 +62,8 @@ pub struct HostLimits {
     #[serde(with = "size")]
     pub set_aside_bytes_max: u64,
     /// The deadline of a call that restarts, deletes or brings back a replica. The call then
-    /// [fails](super::GroupError::TimedOut), and its work goes on. Default 1 hour, because that work may copy the whole state.
+    /// [fails](super::GroupError::TimedOut), and its work continues. Default 1 hour, because that
+    /// work may copy the whole state.
     #[serde(with = "duration")]
     pub call_timeout: Duration,
 }

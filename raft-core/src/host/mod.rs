@@ -59,10 +59,11 @@
 //! double from an election timeout to a minute. They start over once it has run for a minute. The host repeats a failed `delete`
 //! after pauses that double from a second to an hour.
 //!
-//! A machine whose `may_block` is false runs on the event loop, and delays every group while it works. Any other call that is slow
-//! or hangs gets a thread of its own, and delays the calls behind it once, by about 10 ms. `restart`, `destroy` and `discard` wait for
-//! the machine until [`HostLimits::call_timeout`]. The work goes on after that, and if you drop their future. `shutdown` has no
-//! deadline, because it promises closed stores.
+//! A machine whose `may_block` is false runs on the event loop, and delays every group while it
+//! works. Any other call that is slow or hangs gets a thread of its own, and delays the calls
+//! behind it once, by about 10 ms. `restart`, `destroy` and `discard` wait for the machine until
+//! [`HostLimits::call_timeout`]. The work continues after that, and if you drop their future.
+//! `shutdown` has no deadline, because it promises closed stores.
 //!
 //! A host declines a new replica if it has [`HostLimits::groups_max`] already, and the leader asks again. On Linux, it opens no further
 //! machine when the process is within 64 descriptors of its limit of open files, so that its log can still open files. A service

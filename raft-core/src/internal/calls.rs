@@ -17,7 +17,7 @@ pub fn in_order(mut options: ProposeOptions) -> ProposeOptions {
     options
 }
 
-/// The bootstrap id of a host's replica, once the host knows it. `None` for a lone node.
+/// The bootstrap ID of a host's replica, once the host knows it. `None` for a lone node.
 pub fn founding_of(node: &Node) -> Option<FoundingId> {
     *node.shared.bootstrap.lock()
 }

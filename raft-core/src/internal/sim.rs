@@ -99,7 +99,7 @@ pub fn is_placeholder(view: &SnapshotView) -> bool {
 /// Ends a snapshot that has arrived, without telling the node.
 ///
 /// # Errors
-/// The error of the store, or that data are missing.
+/// The error of the store, or that data is missing.
 pub fn complete(snapshot: IncomingSnapshot) -> io::Result<SnapshotMeta> {
     snapshot.complete()
 }

@@ -6,7 +6,7 @@ use std::{fs, io};
 /// Reads a text file.
 ///
 /// # Errors
-/// Those of the disk, and of [`decode_text`].
+/// I/O errors, and the errors of [`decode_text`].
 pub fn read_text(path: &Path) -> io::Result<String> {
     decode_text(&fs::read(path)?).map(str::to_owned)
 }

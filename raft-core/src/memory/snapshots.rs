@@ -19,7 +19,7 @@ struct MemorySink {
     data: Vec<u8>,
 }
 
-/// One attempt to receive a snapshot. The data that have arrived are on the disk.
+/// One attempt to receive a snapshot. The data that has arrived are on the disk.
 struct MemoryReceiver {
     handle: Handle,
     attempt: u64,
@@ -117,7 +117,7 @@ impl SnapshotSink for MemorySink {
 }
 
 impl MemoryReceiver {
-    /// Takes the data that have arrived, if this is still the current attempt.
+    /// Takes the data that has arrived, if this is still the current attempt.
     fn take(&self, operation: &'static str) -> Result<Partial, StoreError> {
         let mut disk = self.handle.write(operation)?;
         let own = |partial: &mut Partial| partial.attempt == self.attempt;

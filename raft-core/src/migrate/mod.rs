@@ -104,7 +104,7 @@ pub fn migrate(
         At::Nothing => begin(to, &found.identity, places)?,
     };
 
-    // A retired source is copied again too, in case the copy was damaged or lost.
+    // A retired source is copied again too, in case the copy was corrupted or lost.
     copy(from, to, &found, &mut sync_each, watch)?;
     compare(from, to, &found, watch)?;
 

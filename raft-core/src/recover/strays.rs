@@ -153,8 +153,8 @@ impl Stray {
     }
 }
 
-/// Whether only this group's entries can continue the log. Groups with the same members may have the same entries, until
-/// one records the random bootstrap id.
+/// Whether only this group's entries can continue the log. Groups with the same members may have
+/// the same entries, until one records the random bootstrap ID.
 fn is_distinct<'a>(purged: ChainLink, entries: impl IntoIterator<Item = &'a Entry>) -> bool {
     let has_bootstrap_id = |entry: &Entry| match entry.payload() {
         Payload::Membership { membership, .. } => membership.founding().is_some(),

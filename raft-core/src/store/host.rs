@@ -36,7 +36,7 @@ pub trait HostStore: Send + 'static {
     /// the store it is opaque bytes: at least one, usually about a hundred, and at most 1 MiB.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     fn put(&mut self, group: GroupId, record: &[u8]) -> Result<(), StoreError>;
 
     /// Opens the stores of a group that has a record. They are empty if the group is new or was erased. For many groups
@@ -56,7 +56,7 @@ pub trait HostStore: Send + 'static {
     /// erases the group again before it opens it.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     fn erase(&mut self, group: GroupId) -> Result<(), StoreError>;
 
     /// Makes every earlier `put`, `erase` and staged write durable. Readers see the staged entries from then on.
@@ -85,7 +85,8 @@ pub trait HostStore: Send + 'static {
     /// is full or the logs exceed their limit. So a call with nothing to gain should be cheap. By default it does nothing.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium, which stops the host. If there is no room for the work, return `Ok(false)`.
+    /// [`StoreError`] if the storage fails, which stops the host. If there is no room for the work,
+    /// return `Ok(false)`.
     fn reclaim(&mut self, space: SpaceUse) -> Result<bool, StoreError> {
         let _ = space;
         Ok(false)

@@ -73,7 +73,7 @@ pub trait LogStore: Send + 'static {
     /// index, all entries are removed. The next entry then follows `through`.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     #[doc(alias("compact", "DeleteRange"))]
     fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError>;
 
@@ -109,7 +109,7 @@ pub trait LogStore: Send + 'static {
     /// outline must not contain an entry that another one has replaced.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     fn outline(&mut self) -> Result<LogOutline, StoreError> {
         Ok(LogOutline::default())
     }
@@ -121,7 +121,8 @@ pub trait LogStore: Send + 'static {
     /// cheap. A store that the groups of a host share implements [`HostStore::reclaim`](super::HostStore::reclaim) instead.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium, which stops the replica. A lack of room for the work is not an error.
+    /// [`StoreError`] if the storage fails, which stops the replica. A lack of room for the work is
+    /// not an error.
     fn reclaim(&mut self, space: SpaceUse) -> Result<(), StoreError> {
         let _ = space;
         Ok(())

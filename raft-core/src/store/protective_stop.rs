@@ -44,7 +44,7 @@ impl ProtectiveStop {
     /// there was none.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     pub fn settle(stable: &mut dyn StableStore) -> Result<Option<String>, StoreError> {
         let Some(found) = Self::load(stable)?.filter(|found| !found.is_settled) else {
             return Ok(None);

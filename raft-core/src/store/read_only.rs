@@ -119,7 +119,7 @@ impl ReadOnlyStores {
     /// The finished snapshots, the newest first, as [`SnapshotStore::list`].
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     pub fn snapshots(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
         self.snapshots.list()
     }
@@ -127,7 +127,7 @@ impl ReadOnlyStores {
     /// The snapshots that cannot be listed, as [`SnapshotStore::damaged`].
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     pub fn damaged_snapshots(&self) -> Result<Vec<StoreError>, StoreError> {
         self.snapshots.damaged()
     }

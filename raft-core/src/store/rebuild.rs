@@ -64,7 +64,7 @@ pub struct Rebuild<'a> {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Marker {
     former: FormerIncarnations,
-    /// The directory for the damaged data.
+    /// The directory for the corrupt data.
     aside: String,
     is_moved: bool,
 }
@@ -183,7 +183,7 @@ impl<'a> Rebuild<'a> {
         Ok(true)
     }
 
-    /// Moves the next damaged file away.
+    /// Moves the next corrupt file away.
     fn move_something(&self, marker: &Marker) -> Result<bool, StoreError> {
         let aside = self.path(&marker.aside);
         create_directory(&aside)?;
@@ -269,10 +269,10 @@ pub fn name_for_damaged(directory: &Path) -> Result<String, StoreError> {
     })
 }
 
-/// Makes the record of the former incarnations from the stable records of the damaged stores.
+/// Makes the record of the former incarnations from the stable records of the corrupt stores.
 ///
 /// # Errors
-/// Those of `records` that are not corruption, and those of a [`MigrationMarker`] in them.
+/// The errors of `records` that are not corruption, and those of a [`MigrationMarker`] in them.
 pub fn former_incarnations(
     records: Result<StableRecords, StoreError>,
     reason: &str,
@@ -323,8 +323,8 @@ pub fn move_unsound_snapshots(
 }
 
 impl FileSnapshotStore {
-    /// The snapshots that the new stores must not contain: damaged ones, those from before the group
-    /// recorded any incarnation, and all of them if the owner is unknown.
+    /// The snapshots that the new stores must not contain: corrupt ones, those from before the
+    /// group recorded any incarnation, and all of them if the owner is unknown.
     fn unsound(&self, is_known: bool) -> Result<Vec<PathBuf>, StoreError> {
         let mut unsound = self.damaged_files()?;
         for meta in self.list()? {
@@ -377,7 +377,8 @@ mod tests {
         store.file_of(&sink.finish().unwrap())
     }
 
-    /// A damaged directory, with a sound snapshot at 10, a damaged one at 20, and one of the founding.
+    /// A corrupt directory, with a sound snapshot at 10, a corrupt one at 20, and one of the
+    /// bootstrap.
     fn damaged() -> TempDir {
         let directory = TempDir::new().unwrap();
         for name in ["db", "floor"] {

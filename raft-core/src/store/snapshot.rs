@@ -24,7 +24,7 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// [`SnapshotStore::damaged`] has the others.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError>;
 
     /// The finished snapshots that cannot be listed because their metadata is corrupt, the newest
@@ -33,7 +33,7 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// medium cannot be corrupted need not implement this.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     #[doc(alias = "corrupt")]
     fn damaged(&self) -> Result<Vec<StoreError>, StoreError> {
         Ok(Vec::new())
@@ -42,7 +42,7 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// Begins to write a snapshot. Several may be written at the same time.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError>;
 
     /// Begins to receive a snapshot from another node, or resumes a transfer that was interrupted.
@@ -58,13 +58,13 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// By default nothing is kept, and every attempt starts at the first byte.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     fn receive(&self, meta: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StoreError> {
         self.create(&meta.header)
     }
 
-    /// Opens the snapshot whose last entry is `last`. The data are verified while they are read: a reader
-    /// that reaches the end has read what was written.
+    /// Opens the snapshot whose last entry is `last`. The data is verified while it is read: a
+    /// reader that reaches the end has read what was written.
     ///
     /// # Errors
     /// [`StoreError::Damaged`], or [`StoreError::Misuse`] if there is no such snapshot.
@@ -75,7 +75,7 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// ([`disk_reserve`](crate::config::Config::disk_reserve)).
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     fn free_bytes(&self) -> Result<Option<u64>, StoreError> {
         Ok(None)
     }
@@ -84,7 +84,7 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// known.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     fn stored_bytes(&self) -> Result<Option<u64>, StoreError> {
         Ok(None)
     }
@@ -101,7 +101,7 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// Corrupt ones stay for inspection. Open readers are not disturbed.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError>;
 
     /// Removes one listed snapshot durably, even the newest.
@@ -110,7 +110,7 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// it fails.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium. The default fails with [`StoreError::Misuse`].
+    /// [`StoreError`] if the storage fails. The default fails with [`StoreError::Misuse`].
     fn remove_snapshot(&self, meta: &SnapshotMeta) -> Result<(), StoreError> {
         let detail = "this store cannot remove it: implement SnapshotStore::remove_snapshot";
         Err(StoreError::misuse(meta.to_string(), detail))
@@ -130,7 +130,7 @@ pub trait SnapshotSink: Write + Send {
     /// write, or `None` if it has skipped nothing. The default skips nothing.
     ///
     /// # Errors
-    /// Those of the medium.
+    /// I/O errors.
     fn skip_held(&mut self) -> std::io::Result<Option<ContentDigest>> {
         Ok(None)
     }
@@ -152,7 +152,7 @@ pub trait SnapshotRead: Read + Send {
     /// moved. By default it cannot, and returns false.
     ///
     /// # Errors
-    /// Those of the medium.
+    /// I/O errors.
     fn start_after(&mut self, kept: ContentDigest) -> std::io::Result<bool> {
         let _ = kept;
         Ok(false)
@@ -163,7 +163,7 @@ pub trait SnapshotRead: Read + Send {
     /// [checkpoint](crate::checkpoint). Returns whether it has moved.
     ///
     /// # Errors
-    /// Those of the medium.
+    /// I/O errors.
     fn skip_to(&mut self, offset: u64) -> std::io::Result<bool> {
         let _ = offset;
         Ok(false)

@@ -37,7 +37,7 @@ pub trait StableRecord: Serialize + DeserializeOwned {
     /// Stores the record in `stable`; durable on return.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     fn save(&self, stable: &mut dyn StableStore) -> Result<(), StoreError> {
         stable.set(Self::KEY, &self.to_record()?)
     }
@@ -45,7 +45,7 @@ pub trait StableRecord: Serialize + DeserializeOwned {
     /// Stores the record in `stable`. It is durable after the next sync of the log store.
     ///
     /// # Errors
-    /// [`StoreError`] of the medium.
+    /// [`StoreError`] if the storage fails.
     fn save_with_log(&self, stable: &mut dyn StableStore) -> Result<(), StoreError> {
         stable.set_with_log(Self::KEY, &self.to_record()?)
     }

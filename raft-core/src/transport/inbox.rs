@@ -54,7 +54,7 @@ pub(super) struct Recipient {
     lineage: Mutex<Lineage>,
 }
 
-/// The snapshots that may arrive, by their bootstrap id (rule 203).
+/// The snapshots that may arrive, by their bootstrap ID (rule 203).
 #[derive(Clone, Copy)]
 enum Admission {
     /// A lone node without data joins the first group that reaches it.
@@ -221,7 +221,7 @@ impl Inbox {
         self.of(replica)
     }
 
-    /// As [`Inbox::add_group`], but no snapshot arrives until its bootstrap id is admitted.
+    /// As [`Inbox::add_group`], but no snapshot arrives until its bootstrap ID is admitted.
     pub(crate) fn add_unidentified(
         &self,
         identity: Identity,
@@ -418,7 +418,7 @@ impl Inbox {
         self.lanes.is_new_to_network.load(Ordering::Relaxed)
     }
 
-    /// Lets only the snapshots with this bootstrap id arrive. `None` rejects all.
+    /// Lets only the snapshots with this bootstrap ID arrive. `None` rejects all.
     #[doc(hidden)]
     pub fn admit_snapshots(&self, founding: Option<FoundingId>) {
         if let Some(replica) = &self.replica {

@@ -128,7 +128,7 @@ impl IncomingSnapshot {
     /// A transport that does not call this receives every byte.
     ///
     /// # Errors
-    /// Those of the store.
+    /// The store's errors.
     pub fn skip_held(&mut self) -> io::Result<()> {
         let end = self.kept.size.saturating_add(SKIPPED_AT_ONCE_BYTES);
         while let Some(sink) = self.sink.as_mut().filter(|_| self.kept.size < end)
@@ -142,7 +142,7 @@ impl IncomingSnapshot {
     /// Discards the bytes that have arrived so far. May block.
     ///
     /// # Errors
-    /// Those of the store.
+    /// The store's errors.
     pub fn start_over(&mut self) -> io::Result<()> {
         if let Some(sink) = self.sink.take() {
             sink.discard();

@@ -47,7 +47,7 @@ impl OutboundSnapshot {
     /// The parts that a receiver with the bytes `kept` still needs, each up to `bytes_max` bytes.
     ///
     /// # Errors
-    /// Those of the medium.
+    /// I/O errors.
     pub fn parts(self, kept: ContentDigest, bytes_max: u32) -> io::Result<SnapshotParts> {
         let mut data = self.data;
         let goes_on = kept.size > 0 && data.start_after(kept)?;
@@ -73,7 +73,7 @@ impl SnapshotParts {
     /// nothing unless the snapshot is a [checkpoint](crate::checkpoint).
     ///
     /// # Errors
-    /// Those of the medium.
+    /// I/O errors.
     pub fn skip_to(&mut self, offset: u64) -> io::Result<()> {
         // After starting over, the report may be about the bytes that the receiver has discarded.
         if offset > self.offset && !self.has_started_over && self.data.skip_to(offset)? {

@@ -212,7 +212,8 @@ mod tests {
 
     #[test]
     fn whatever_passes_the_encoder_passes_the_decoder() {
-        // The decoder's limit must not refuse values that are small when encoded and large in memory.
+        // The decoder's limit must not reject values that are small when encoded and large in
+        // memory.
         let sparse: Vec<Option<[u64; 32]>> = vec![None; CONTROL_BYTES_MAX - 8];
         let bytes = encoded(&sparse).unwrap();
         let decoded: Vec<Option<[u64; 32]>> = codec::decode("command", &bytes).unwrap();

@@ -26,8 +26,8 @@ const CHECK_AT: usize = TAIL_AT + 4;
 const CONTROL_LENGTH_MAX: u32 = CONTROL_BYTES_MAX as u32;
 const _: () = assert!(CONTROL_LENGTH_MAX as usize == CONTROL_BYTES_MAX);
 
-/// The largest amount of memory that a reader reserves for data that have not arrived, whatever size a
-/// frame announces. More is reserved only as data arrive.
+/// The largest amount of memory that a reader reserves for data that has not arrived, whatever size
+/// a frame announces. More is reserved only as data arrive.
 const AHEAD_BYTES_MAX: usize = 2 << 20;
 
 /// The kind of a frame. The numbers are part of the format.

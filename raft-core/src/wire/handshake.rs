@@ -418,7 +418,7 @@ impl Frame {
     /// Decodes a hello. Fields that a later build has appended are ignored.
     ///
     /// # Errors
-    /// [`FrameError`] if the frame is no hello.
+    /// [`FrameError`] if the frame is not a hello.
     pub fn hello(&self) -> Result<Hello, FrameError> {
         self.expect_kind(FrameKind::Hello)?;
         let control = self.control();
@@ -474,7 +474,7 @@ impl Frame {
     /// Decodes a refusal. Its text is safe to print.
     ///
     /// # Errors
-    /// [`FrameError`] if the frame is no refusal.
+    /// [`FrameError`] if the frame is not a refusal.
     pub fn refusal(&self) -> Result<Refusal, FrameError> {
         self.expect_kind(FrameKind::Refusal)?;
         let (number, text) = match self.control() {

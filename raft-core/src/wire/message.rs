@@ -223,8 +223,8 @@ fn split_commands(tail: &Bytes, parts: &[(u32, u32, u16)]) -> Result<Vec<Proposa
     Ok(commands)
 }
 
-/// Length, checksum and version of a command. A command of 4 GiB does not fit into a tail, and the limit of
-/// frames refuses it.
+/// Length, checksum and version of a command. A command of 4 GiB does not fit into a tail, and the
+/// limit of frames rejects it.
 fn part(command: &Proposal) -> (u32, u32, u16) {
     let length = u32::try_from(command.len()).unwrap_or(u32::MAX);
     (length, command.check(), command.command_version())
@@ -269,7 +269,7 @@ fn control_body(body: &Body) -> ControlBody {
         } => ControlBody::Append {
             previous,
             commit,
-            // So many entries do not fit into a tail, and the limit of frames refuses them.
+            // So many entries do not fit into a tail, and the limit of frames rejects them.
             entries: u32::try_from(entries.len()).unwrap_or(u32::MAX),
         },
         Body::Heartbeat {

@@ -14,8 +14,8 @@
 //! A receiver that has files of a checkpoint reports more progress than was sent. The sender may then continue there.
 //! Until it does, the receiver ignores the bytes that it has.
 //!
-//! The outcome may come at any time, also instead of the first answer: the snapshot is not needed, or
-//! refused. Both ends then close the connection, which carries one snapshot only.
+//! The outcome may come at any time, also instead of the first answer: the snapshot is not needed,
+//! or rejected. Both ends then close the connection, which carries one snapshot only.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -132,7 +132,7 @@ impl Frame {
     /// Decodes an offer.
     ///
     /// # Errors
-    /// [`FrameError`] if the frame is no offer.
+    /// [`FrameError`] if the frame is not an offer.
     pub fn snapshot_offer(&self) -> Result<SnapshotOffer, FrameError> {
         self.expect_no_tail()?;
         self.control_as(FrameKind::SnapshotOffer, "snapshot offer")
@@ -150,7 +150,7 @@ impl Frame {
     /// Decodes and verifies a chunk.
     ///
     /// # Errors
-    /// [`FrameError`] if the frame is no chunk, or a corrupt one.
+    /// [`FrameError`] if the frame is not a chunk, or a corrupt one.
     pub fn snapshot_chunk(&self) -> Result<SnapshotChunk, FrameError> {
         let control: ChunkControl = self.control_as(FrameKind::SnapshotChunk, "snapshot chunk")?;
         let data = self.tail();
@@ -168,7 +168,7 @@ impl Frame {
     /// Decodes an outcome. The text of the reason is safe to print.
     ///
     /// # Errors
-    /// [`FrameError`] if the frame is no outcome.
+    /// [`FrameError`] if the frame is not an outcome.
     pub fn snapshot_outcome(&self) -> Result<SnapshotOutcome, FrameError> {
         self.expect_no_tail()?;
         let outcome: SnapshotOutcome =

@@ -1,4 +1,5 @@
-//! The codec with hostile and damaged bytes. It returns an error or the original value, and never panics.
+//! The codec with hostile and corrupt bytes. It returns an error or the original value, and never
+//! panics.
 
 use std::time::Duration;
 

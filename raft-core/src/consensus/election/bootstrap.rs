@@ -213,8 +213,8 @@ impl Raft {
 }
 
 impl VoteTally {
-    /// `Some(true)` if every voter has granted its vote, `Some(false)` if one has refused, otherwise
-    /// `None`.
+    /// `Some(true)` if every voter has granted its vote, `Some(false)` if one has rejected the
+    /// candidate, otherwise `None`.
     pub(crate) fn unanimity(&self, state: &NodeState) -> Option<bool> {
         let voters = state.membership().voters();
         if voters.iter().any(|voter| self.refused.contains(voter)) {

@@ -68,9 +68,9 @@ impl Raft {
         }
     }
 
-    /// The connection to a peer broke. If the peer is the leader, it may have died, so this node campaigns
-    /// soon. This does no harm if the leader is alive: the nodes that hear it refuse the pre-vote, and this
-    /// node follows it again with its next heartbeat.
+    /// The connection to a peer broke. If the peer is the leader, it may have died, so this node
+    /// campaigns soon. This does no harm if the leader is alive: the nodes that hear it reject the
+    /// pre-vote, and this node follows it again with its next heartbeat.
     pub(super) fn on_unreachable(&mut self, peer: NodeId) {
         self.state.doubt_forwards(peer, self.state.now);
         self.end_former_forwards();
@@ -135,8 +135,9 @@ impl Raft {
         self.count_vote(self.state.own(), true, out);
     }
 
-    /// This node has refused a pre-vote although it hears no leader, usually because the sender's log lacks
-    /// entries. Such a sender may be unable to win, so this node campaigns soon, if it may.
+    /// This node has rejected a pre-vote although it hears no leader, usually because the sender's
+    /// log lacks entries. Such a sender may be unable to win, so this node campaigns soon, if it
+    /// may.
     fn campaign_instead(&mut self) {
         if !matches!(self.role, Role::Candidate(_)) && self.state.may_campaign() {
             self.state.stop_deferring();
@@ -177,7 +178,7 @@ impl Raft {
         }
     }
 
-    /// Counts a vote or its refusal. With a majority of votes, this node becomes the leader.
+    /// Counts a vote or its rejection. With a majority of votes, this node becomes the leader.
     pub(super) fn count_vote(&mut self, from: Replica, granted: bool, out: &mut Effects) {
         let own = self.state.id;
         let Some(tally) = self.role.candidacy() else {
@@ -269,8 +270,8 @@ impl NodeState {
 }
 
 impl VoteTally {
-    /// Counts the answer of a node. A vote counts only if it comes from the incarnation that the group has
-    /// recorded (rule 25). A refusal always counts.
+    /// Counts the answer of a node. A vote counts only if it comes from the incarnation that the
+    /// group has recorded (rule 25). A rejection always counts.
     pub(super) fn count(&mut self, state: &NodeState, (from, incarnation): Replica, granted: bool) {
         let counts = state.may_count_vote(from, incarnation);
         if !counts {

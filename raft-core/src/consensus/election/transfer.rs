@@ -47,7 +47,7 @@ impl Leader {
         }
     }
 
-    /// The node that can take over, or the reason why the transfer is refused.
+    /// The node that can take over, or the reason why the transfer is rejected.
     fn transfer_target(
         &self,
         state: &NodeState,
@@ -139,8 +139,8 @@ impl Leader {
         }
     }
 
-    /// The target reports that a majority would follow it. From now on the leader refuses proposals, so that
-    /// the target can get the whole log.
+    /// The target reports that a majority would follow it. From now on the leader rejects
+    /// proposals, so that the target can get the whole log.
     pub(crate) fn on_ready_to_lead(
         &mut self,
         state: &mut NodeState,
@@ -222,7 +222,8 @@ impl Raft {
 }
 
 impl NodeState {
-    /// The node that is about to take over the leadership. While there is one, the leader refuses proposals.
+    /// The node that is about to take over the leadership. While there is one, the leader rejects
+    /// proposals.
     pub(crate) fn successor(&self) -> Option<NodeId> {
         let Transfer { to, stage } = self.transfer?;
         matches!(stage, TransferStage::HandingOver | TransferStage::Ordered).then_some(to)

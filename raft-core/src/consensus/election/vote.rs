@@ -30,9 +30,9 @@ impl Raft {
             .send_when_durable(from, Body::VoteReply { granted: true }, out);
     }
 
-    /// Answers whether this node would vote for the sender, whose log ends with `last`. Term and vote stay. A
-    /// refusal carries this node's term, because a sender with an earlier term must learn it (rules 56 and
-    /// 57).
+    /// Answers whether this node would vote for the sender, whose log ends with `last`. Term and
+    /// vote stay. A rejection carries this node's term, because a sender with an earlier term must
+    /// learn it (rules 56 and 57).
     ///
     /// `transfer` is true if the leader wants to transfer its leadership to the sender. In that case it does
     /// not matter what the sender's log lacks, because the leader first sends the rest. But this node must hear
@@ -59,7 +59,8 @@ impl Raft {
             self.campaign_instead();
         }
         if granted && !transfer {
-            // A grant would end the election that waits for this node's vote, and a refusal could make its candidate give up.
+            // A grant would end the election that waits for this node's vote, and a rejection could
+            // make its candidate give up.
             if self.state.pending.holds_vote() {
                 return;
             }

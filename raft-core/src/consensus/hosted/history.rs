@@ -55,7 +55,7 @@ impl Raft {
 }
 
 impl Recovery {
-    /// The bootstrap id of the stored data.
+    /// The bootstrap ID of the stored data.
     pub(crate) fn founding(&self) -> Option<FoundingId> {
         self.memberships.current().founding()
     }

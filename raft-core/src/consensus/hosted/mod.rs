@@ -289,7 +289,7 @@ impl Raft {
         )
     }
 
-    /// The bootstrap id of this node's data.
+    /// The bootstrap ID of this node's data.
     pub(crate) fn founding(&self) -> Option<FoundingId> {
         self.state.founding()
     }

@@ -40,7 +40,7 @@ impl NodeState {
         }
     }
 
-    /// Whether the present incarnation of this node has a vote in `membership`.
+    /// Whether the current incarnation of this node has a vote in `membership`.
     pub(crate) fn has_vote_in(&self, membership: &Membership) -> bool {
         membership.is_voter(self.id)
             && !self.lacks_recovery()
@@ -50,7 +50,7 @@ impl NodeState {
             }
     }
 
-    /// The incarnation of this node that has the vote in place of the present one, if there is one.
+    /// The incarnation of this node that has the vote in place of the current one, if there is one.
     pub(crate) fn other_incarnation_with_vote(&self) -> Option<Incarnation> {
         let recorded = self.memberships.own_incarnation()?;
         (recorded != self.incarnation && !self.lacks_recovery()).then_some(recorded)

@@ -1,6 +1,6 @@
 //! Tells a node that it was removed from the group while it was down or cut off.
 //!
-//! Otherwise it would campaign indefinitely. So a member that refuses its pre-vote names the
+//! Otherwise it would campaign indefinitely. So a member that rejects its pre-vote names the
 //! committed entry whose membership no longer contains the node. The node then reports its removal
 //! once, and campaigns only rarely. One member's reply is enough, because a mistake does no harm:
 //! the node still answers every message, and counts as a member again when it hears a leader.
@@ -82,9 +82,9 @@ impl NodeState {
 }
 
 impl Raft {
-    /// A member has refused a pre-vote, because this node was removed with the entry `at`. Returns
+    /// A member has rejected a pre-vote, because this node was removed with the entry `at`. Returns
     /// whether this node accepts that. If its log has a later membership, the member's knowledge is
-    /// old. If it hears a leader, the refusal is late, and this node must keep rejecting that
+    /// old. If it hears a leader, the rejection is late, and this node must keep rejecting that
     /// leader's rivals. A node that accepts the removal stops its campaign.
     pub(crate) fn on_removal(&mut self, at: LogId, out: &mut Effects) -> bool {
         let is_news = at >= self.state.memberships.current_at();

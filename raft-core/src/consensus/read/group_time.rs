@@ -12,7 +12,8 @@ use crate::id::LogIndex;
 use crate::time::ClusterTime;
 
 impl Leader {
-    /// The group's present time. It continues from the time in the log, by this node's monotonic clock.
+    /// The group's current time. It continues from the time in the log, by this node's monotonic
+    /// clock.
     pub(crate) fn cluster_time(&self, state: &NodeState) -> ClusterTime {
         let now = self.time_at_election.plus(state.now.since(self.elected_at));
         now.max(state.log.last_time())

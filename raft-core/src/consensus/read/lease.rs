@@ -59,7 +59,7 @@ impl Leader {
         Some(*sent + lease_length(state))
     }
 
-    /// Records when the present round was sent. Forgets rounds that are too old for a lease.
+    /// Records when the current round was sent. Forgets rounds that are too old for a lease.
     pub(crate) fn record_sent_round(&mut self, state: &NodeState) {
         if !state.config.lease_reads {
             return;

@@ -282,7 +282,7 @@ impl NodeState {
         }
     }
 
-    /// The refusal for a read that has waited for too long.
+    /// The rejection for a read that has waited for too long.
     fn too_late(&self, freshness: Freshness) -> Refusal {
         let Freshness::Bounded(lag) = freshness else {
             return Refusal::TimedOut;

@@ -38,8 +38,8 @@ impl Leader {
         self.start_round(state, out);
     }
 
-    /// Whether the present round goes to `peer`. A peer whose own read waits for the round always gets the heartbeat,
-    /// because it needs the commit index.
+    /// Whether the current round goes to `peer`. A peer whose own read waits for the round always
+    /// gets the heartbeat, because it needs the commit index.
     pub(crate) fn asks(&self, peer: NodeId) -> bool {
         let chosen = self.read_quorum.chosen.as_ref();
         chosen.is_none_or(|chosen| chosen.contains(&peer))

@@ -69,7 +69,7 @@ impl Leader {
         }
     }
 
-    /// The reason for refusing a command of this version, if a member may not know it.
+    /// The reason for rejecting a command of this version, if a member may not know it.
     pub(crate) fn too_new(&self, state: &NodeState, version: u16) -> Option<Refusal> {
         if version <= state.log.command_version() {
             return None;
@@ -96,8 +96,8 @@ impl Leader {
         })
     }
 
-    /// The reason for refusing a command, if there is one. `before` is the size of the commands that were
-    /// accepted together with it, in bytes.
+    /// The reason for rejecting a command, if there is one. `before` is the size of the commands
+    /// that were accepted together with it, in bytes.
     pub(crate) fn refusal(
         &self,
         state: &NodeState,

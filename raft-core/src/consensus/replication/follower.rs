@@ -18,8 +18,9 @@ use crate::snapshot::SnapshotMeta;
 use crate::time::ClusterTime;
 
 impl Raft {
-    /// Becomes a follower of the sender, which leads the present term. Returns the parts that the message is
-    /// passed to, or `None` if the sender cannot lead, because the term has another leader.
+    /// Becomes a follower of the sender, which leads the current term. Returns the parts that the
+    /// message is passed to, or `None` if the sender cannot lead, because the term has another
+    /// leader.
     pub(crate) fn follow(
         &mut self,
         from: NodeId,
@@ -90,7 +91,7 @@ impl Raft {
         }
         self.observe_term(term, out);
         if term < self.state.term() {
-            return; // The sender no longer leads. The present leader sends what this node needs.
+            return; // The sender no longer leads. The current leader sends what this node needs.
         }
 
         if let Some((follower, state)) = self.follow(from, out) {

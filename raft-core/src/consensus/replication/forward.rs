@@ -5,10 +5,10 @@
 //! Neither of them repeats a message or passes it on. If a message is lost, the node does not know whether
 //! the commands were appended.
 //!
-//! The leader must append the commands at most once, even if the network repeats the message. So it records
-//! the numbers of the messages that it has received in its term. It must also refuse only commands that it
-//! has not appended. So it keeps these numbers after it has lost its leadership, and a node that has not led
-//! the term of the message answers nothing.
+//! The leader must append the commands at most once, even if the network repeats the message. So it
+//! records the numbers of the messages that it has received in its term. It must also reject only
+//! commands that it has not appended. So it keeps these numbers after it has lost its leadership,
+//! and a node that has not led the term of the message answers nothing.
 //!
 //! A message is rejected if a later one from the same node has overtaken it, because its callers
 //! may have given up and sent their next commands.
@@ -37,7 +37,7 @@ struct Answer {
     first: LogIndex,
     /// The number of commands that were appended.
     count: u32,
-    /// The reason why the others were refused, if any were.
+    /// The reason why the others were rejected, if any were.
     refused: Option<Rejection>,
 }
 
@@ -122,8 +122,8 @@ impl Raft {
         state.set_forwards_timer();
     }
 
-    /// Another node has sent commands to the leader of `term`. That may be an earlier term than the present
-    /// one.
+    /// Another node has sent commands to the leader of `term`. That may be an earlier term than the
+    /// current one.
     fn on_forwarded(
         &mut self,
         from: NodeId,
@@ -138,7 +138,7 @@ impl Raft {
         if !self.state.membership().contains(from)
             || !self.state.forwards.take_if_new(term, from, forward)
         {
-            return; // This node cannot tell whether the commands were appended, so it must not refuse them.
+            return; // This node cannot tell whether the commands were appended, so it must not reject them.
         }
 
         let refused = match &mut self.role {
@@ -161,8 +161,8 @@ impl Raft {
 }
 
 impl Leader {
-    /// Appends the commands before the first one that must be refused, and refuses all others, so that their
-    /// order stays. Tells the node that forwarded them.
+    /// Appends the commands before the first one that must be rejected, and rejects all others, so
+    /// that their order stays. Tells the node that forwarded them.
     fn take_forwarded(
         &mut self,
         state: &mut NodeState,
@@ -206,8 +206,9 @@ impl Leader {
 }
 
 impl NodeState {
-    /// Sends commands to the leader, in messages of limited size. Refuses those that are too large for an
-    /// entry. Commands `in_order` get one message, because a second one may arrive although the first is lost.
+    /// Sends commands to the leader, in messages of limited size. Rejects those that are too large
+    /// for an entry. Commands `in_order` get one message, because a second one may arrive although
+    /// the first is lost.
     pub(crate) fn forward(
         &mut self,
         leader: NodeId,
@@ -253,7 +254,8 @@ impl NodeState {
         }
     }
 
-    /// Sends one message with commands to the leader, or refuses them if too many wait for an answer.
+    /// Sends one message with commands to the leader, or rejects them if too many wait for an
+    /// answer.
     fn send_commands(
         &mut self,
         to: NodeId,
@@ -372,7 +374,7 @@ fn forward_timeout(config: &Config) -> Duration {
     2 * config.election_timeout
 }
 
-/// The form of a leader's refusal in a message.
+/// The form of a leader's rejection in a message.
 fn rejection(reason: &Refusal) -> Rejection {
     match *reason {
         Refusal::NotLeader(leader) => Rejection::NotLeader(leader),

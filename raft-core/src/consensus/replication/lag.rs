@@ -189,7 +189,8 @@ impl NodeState {
         self.delivered_bytes.0 = self.delivered_bytes.0.saturating_add(bytes);
     }
 
-    /// The time and the size of each message with commands that the present leader has not committed.
+    /// The time and the size of each message with commands that the current leader has not
+    /// committed.
     fn uncommitted_forwards(&self) -> impl Iterator<Item = (Timestamp, usize)> {
         let (term, commit) = (self.term(), self.heard_commit());
         let placed = self.forwards.placed.0.iter();

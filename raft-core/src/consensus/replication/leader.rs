@@ -80,7 +80,7 @@ impl Leader {
         self.confirm_reads(state, out);
     }
 
-    /// Appends the commands that are not refused, and answers all of them in order.
+    /// Appends the commands that are not rejected, and answers all of them in order.
     pub(crate) fn on_proposed(
         &mut self,
         state: &mut NodeState,
@@ -108,7 +108,7 @@ impl Leader {
         self.append_commands(state, batch, bytes, out);
     }
 
-    /// Appends commands that were not refused. `bytes` is their size.
+    /// Appends commands that were not rejected. `bytes` is their size.
     pub(crate) fn append_commands(
         &mut self,
         state: &mut NodeState,

@@ -83,9 +83,9 @@ impl Leader {
         }
     }
 
-    /// A follower has refused an append, because it lacks the entry at `previous`. `hint` is the last entry
-    /// at which the logs may agree. The message may be old, so it only lowers `next`, and never `matched`
-    /// (rule 39).
+    /// A follower has rejected an append, because it lacks the entry at `previous`. `hint` is the
+    /// last entry at which the logs may agree. The message may be old, so it only lowers `next`,
+    /// and never `matched` (rule 39).
     pub(super) fn on_rejected(
         &mut self,
         state: &mut NodeState,
@@ -331,7 +331,8 @@ fn next_for(progress: &Progress, floor: LogIndex, state: &NodeState) -> Next {
         return Next::Append(previous, entries);
     }
 
-    // The entries are only on disk. They are not read for a probe, because the follower may refuse it.
+    // The entries are only on disk. They are not read for a probe, because the follower may reject
+    // it.
     if is_probe {
         Next::Append(previous, Entries::default())
     } else {

@@ -56,7 +56,7 @@ impl Memberships {
         self.in_force.at
     }
 
-    /// The bootstrap id in the membership in force.
+    /// The bootstrap ID in the membership in force.
     pub(crate) fn founding(&self) -> Option<FoundingId> {
         self.in_force.founding
     }

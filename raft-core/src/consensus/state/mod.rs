@@ -118,7 +118,8 @@ pub(crate) struct NodeState {
     pub(crate) first_state: Option<Box<OwnFirstState>>,
     /// The entry since which this node no longer belongs to the group, if it knows of one.
     pub(crate) removed: Option<LogId>,
-    /// The incarnation of this node that has the vote in place of the present one, as it was last reported.
+    /// The incarnation of this node that has the vote in place of the current one, as it was last
+    /// reported.
     pub(crate) superseded_by: Option<Incarnation>,
     /// The repair of corrupt or empty stores. `None` when the group counts this incarnation.
     pub(crate) repair: Option<Box<Repair>>,
@@ -138,7 +139,7 @@ pub(crate) struct NodeState {
     pub(crate) persisted_at: Unhashed<Timestamp>,
     /// The size of the committed proposals that the node has not measured yet, in bytes (`lag`).
     pub(crate) delivered_bytes: Unhashed<usize>,
-    /// Whether this node has stopped, because going on would lose data.
+    /// Whether this node has stopped, because continuing would lose data.
     pub(crate) halted: bool,
 }
 
@@ -392,10 +393,10 @@ pub(crate) enum TransferStage {
     CatchingUp(LogIndex),
     /// The target asks the other voters whether they would follow it. The leader accepts proposals.
     Asking,
-    /// A majority would follow the target. The leader refuses proposals, and the target gets the last
-    /// entries.
+    /// A majority would follow the target. The leader rejects proposals, and the target gets the
+    /// last entries.
     HandingOver,
-    /// The target has the whole log and was ordered to campaign. The leader refuses proposals.
+    /// The target has the whole log and was ordered to campaign. The leader rejects proposals.
     Ordered,
 }
 

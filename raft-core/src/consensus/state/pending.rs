@@ -22,7 +22,7 @@ pub(crate) struct Pending {
     issued: Sequence,
     /// The last write that is durable.
     durable: Sequence,
-    /// The changes that the present step has staged.
+    /// The changes that the current step has staged.
     draft: Write,
     /// The end of the log after the draft, if the draft changes it.
     draft_log_end: Option<LogIndex>,

@@ -124,8 +124,8 @@ struct Sent {
 const SNAPSHOT_DOUBLINGS_MAX: u32 = 8;
 
 impl Progress {
-    /// A follower about which nothing is known yet. It counts as heard now. Otherwise a new leader would step
-    /// down at once, for want of a quorum.
+    /// A follower about which nothing is known yet. It counts as heard now. Otherwise a new leader
+    /// would step down at once, for lack of a quorum.
     pub(crate) fn new(next: LogIndex, now: Timestamp) -> Self {
         Self {
             next,
@@ -210,8 +210,8 @@ impl Progress {
         self.probed = None;
     }
 
-    /// The follower has stored a snapshot that ends with `last`, and will report when it is installed. Until
-    /// then the probes carry no entries, because the follower would refuse them.
+    /// The follower has stored a snapshot that ends with `last`, and will report when it is
+    /// installed. Until then the probes carry no entries, because the follower would reject them.
     pub(crate) fn follow_snapshot(&mut self, last: LogIndex) {
         self.become_probe(last.next());
         self.state = Replication::Probe {
@@ -389,7 +389,7 @@ impl Default for Replication {
 }
 
 impl Replication {
-    /// The name of the state, for people.
+    /// The name of the state, as human-readable text.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Probe { .. } => "probe",

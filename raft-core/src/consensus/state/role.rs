@@ -106,8 +106,8 @@ pub(crate) struct Leader {
     pub(crate) append_times: Unhashed<AppendTimes>,
     /// The group's time at the election, which the leader counts on from there.
     pub(crate) time_at_election: ClusterTime,
-    /// Until this time the leader does not step down for want of a quorum. Set after a pause of this process,
-    /// because replies that came meanwhile have not been read yet.
+    /// Until this time the leader does not step down for lack of a quorum. Set after a pause of
+    /// this process, because replies that came meanwhile have not been read yet.
     pub(crate) grace_until: Timestamp,
     /// The times at which the last rounds were sent, for the lease.
     pub(crate) sent_rounds: VecDeque<(Round, Timestamp)>,

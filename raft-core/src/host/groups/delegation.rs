@@ -337,7 +337,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// The time at which the sweep can go on. `None` if it is over.
+    /// The time at which the sweep can continue. `None` if it is over.
     pub(super) fn sweep_deadline(&self) -> Option<Timestamp> {
         match self.sweep.left {
             0 => (!self.sweep.leaders.is_empty()).then(|| self.pacing.rounds.room_at()),

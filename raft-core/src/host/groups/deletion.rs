@@ -27,7 +27,7 @@ use crate::membership::Membership;
 #[derive(Clone, Debug)]
 pub(super) struct ReplicaFacts {
     pub(super) node: NodeId,
-    /// The bootstrap id. `None` matches no other.
+    /// The bootstrap ID. `None` matches no other.
     pub(super) founding: Option<FoundingId>,
     pub(super) epoch: RecoveryEpoch,
     /// Whether an operator has brought the replica back, and so overruled the evidence that other hosts still have.
@@ -290,7 +290,8 @@ impl ReplicaFacts {
         matches!(self.contents, Contents::Nothing)
     }
 
-    /// Whether evidence with this bootstrap id concerns the replica. An unknown id matches only where nothing can be lost.
+    /// Whether evidence with this bootstrap ID concerns the replica. An unknown id matches only
+    /// where nothing can be lost.
     fn is_of(&self, founding: Option<FoundingId>) -> bool {
         match self.founding {
             Some(own) => Some(own) == founding,

@@ -42,7 +42,7 @@ pub enum Holding {
     Replica(ReplicaView),
     /// It has deleted its replica, because the group was destroyed.
     Destroyed {
-        /// The bootstrap id.
+        /// The bootstrap ID.
         bootstrap: Option<FoundingId>,
         /// The recovery epoch.
         epoch: RecoveryEpoch,
@@ -79,7 +79,7 @@ pub struct ReplicaView {
     pub membership_at: LogId,
     /// Whether it runs, and knows that entry to be committed.
     pub is_committed: bool,
-    /// The bootstrap id, which need not be committed.
+    /// The bootstrap ID, which need not be committed.
     pub bootstrap: Option<FoundingId>,
     /// The recovery epoch.
     pub epoch: RecoveryEpoch,

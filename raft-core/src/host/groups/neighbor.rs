@@ -107,8 +107,9 @@ impl Neighbor {
         }
     }
 
-    /// A membership has this address for it. A wrong address in one group must not cut off all others, so the present one
-    /// stays as long as it works. Returns whether the address has changed.
+    /// A membership has this address for it. A wrong address in one group must not cut off all
+    /// others, so the current one stays as long as it works. Returns whether the address has
+    /// changed.
     pub(super) fn learn_address(&mut self, address: &str) -> bool {
         if self.peer.address.is_empty() {
             address.clone_into(&mut self.peer.address);

@@ -101,7 +101,7 @@ pub(super) struct Hosted<W> {
     pub(super) epoch: RecoveryEpoch,
     pub(super) replica: Replica,
     pub(super) workers: W,
-    /// The entry of the membership in the origin, and that membership's bootstrap id.
+    /// The entry of the membership in the origin, and that membership's bootstrap ID.
     pub(super) since: LogId,
     pub(super) founding: Option<FoundingId>,
     /// The members in the origin, until the replica's own log has them.
@@ -145,7 +145,8 @@ pub(super) enum Match {
     /// This incarnation of the peer's replica belongs to the same group.
     Same(Incarnation),
     Different,
-    /// The peer has a different bootstrap id. The core drops its messages, so this is only reported.
+    /// The peer has a different bootstrap ID. The core drops its messages, so this is only
+    /// reported.
     Foreign,
 }
 
@@ -445,7 +446,7 @@ impl<W> Hosted<W> {
             .find(|peer_state| peer_state.peer == peer)
     }
 
-    /// The bootstrap id of the group, as far as this replica knows it.
+    /// The bootstrap ID of the group, as far as this replica knows it.
     pub(super) fn founding(&self) -> Option<FoundingId> {
         self.replica.raft().founding().or(self.founding)
     }

@@ -8,7 +8,7 @@
 //! host ends the generation, and begins a greater one, in these cases:
 //!
 //! - It has heard the other host in this generation, and no heartbeat has counted for an election timeout.
-//! - A boot id does not match, so one of the hosts has forgotten the link.
+//! - A boot ID does not match, so one of the hosts has forgotten the link.
 //! - Its notices are not acknowledged for two election timeouts, or too many wait.
 //!
 //! Overload lengthens these timeouts by a bounded allowance.

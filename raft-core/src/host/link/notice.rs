@@ -19,7 +19,7 @@ pub(crate) struct HostHeartbeat {
     pub(crate) generation: u64,
     /// Rises with every heartbeat.
     pub(crate) round: u64,
-    /// The receiver's boot id, if the sender has heard it in this generation.
+    /// The receiver's boot ID, if the sender has heard it in this generation.
     pub(crate) hears: Option<u64>,
     /// The number of notices that the sender has received in this generation.
     pub(crate) acknowledged: u64,

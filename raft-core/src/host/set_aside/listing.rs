@@ -35,7 +35,7 @@ pub struct ReplicaCopy {
     /// The time until the copy expires. An expired copy stays while its group is not known to be
     /// working. `None` unless a running host has listed it.
     pub expires_in: Option<Duration>,
-    /// The reason why the copy is incomplete or cannot be read, for people.
+    /// The reason why the copy is incomplete or cannot be read, as human-readable text.
     pub problem: Option<String>,
     /// The directory of the copy. `None` if it is in memory.
     pub directory: Option<PathBuf>,

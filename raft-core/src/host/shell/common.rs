@@ -26,7 +26,7 @@ pub(in crate::host) struct Common {
     pub(in crate::host) is_hidden: OnceLock<ReplicaFilter>,
 }
 
-/// Selects replicas by their group and their bootstrap id.
+/// Selects replicas by their group and their bootstrap ID.
 type ReplicaFilter = Box<dyn Fn(GroupId, FoundingId) -> bool + Send + Sync>;
 
 impl Common {

@@ -21,7 +21,7 @@ pub(in crate::host) type Calls = mpsc::UnboundedSender<Call>;
 pub(super) struct EventLoop {
     groups: Groups<Shell>,
     sources: Sources<Call>,
-    /// The time of the present turn.
+    /// The time of the current turn.
     now: Timestamp,
 }
 

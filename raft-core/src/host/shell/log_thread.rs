@@ -14,7 +14,7 @@ use crate::store::support::fsync_count::FsyncCount;
 
 pub(super) enum Log {
     InPlace(HostLog),
-    /// With the jobs of the present turn. The thread ends when this is dropped, after its last job.
+    /// With the jobs of the current turn. The thread ends when this is dropped, after its last job.
     Thread(Jobs, mpsc::UnboundedSender<Jobs>, FsyncCount),
 }
 

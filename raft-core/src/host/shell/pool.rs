@@ -26,7 +26,7 @@ pub(super) trait Task: Send + Sync {
 /// The threads end when this is dropped, and the queue is empty.
 pub(super) struct Pool {
     shared: Arc<Shared>,
-    /// The tasks of the present turn of the event loop.
+    /// The tasks of the current turn of the event loop.
     collected: Vec<Arc<dyn Task>>,
 }
 

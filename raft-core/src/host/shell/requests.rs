@@ -97,7 +97,8 @@ impl Shell {
         Ok(())
     }
 
-    /// Changes the settings of every part of the node that keeps some of them. If one is refused, none changes.
+    /// Changes the settings of every part of the node that keeps some of them. If one is rejected,
+    /// none changes.
     fn set_config(
         &mut self,
         workers: &Workers,

@@ -120,7 +120,7 @@ mod system {
             Ok(())
         }
 
-        /// May also be ready for a time that was set before the present one.
+        /// May also be ready for a time that was set before the current one.
         pub(super) fn poll_expired(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
             ready!(self.0.poll_read_ready(context))?;
             // This error makes the runtime wait for the next expiration. The count of expirations need not be read,

@@ -80,7 +80,7 @@ pub(super) struct Pools {
     pub(super) lifecycle: Option<Pool>,
 }
 
-/// The workers of one replica, with its jobs of the present turn. A thread gets them together.
+/// The workers of one replica, with its jobs of the current turn. A thread gets them together.
 pub(in crate::host) struct Workers {
     pub(super) shared: Arc<Shared>,
     inbox: Inbox,

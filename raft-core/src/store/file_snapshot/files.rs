@@ -125,7 +125,7 @@ pub(super) fn parse_stem(text: &str) -> Option<LogId> {
     (stem(id) == text).then_some(id)
 }
 
-/// Refuses a file whose name does not fit its description, because it was renamed or swapped.
+/// Rejects a file whose name does not fit its description, because it was renamed or swapped.
 pub(super) fn check_name(path: &Path, named: LogId, meta: &SnapshotMeta) -> Result<(), StoreError> {
     if meta.id() == named {
         return Ok(());

@@ -27,7 +27,7 @@ impl Found {
     /// Reads marks and data. Each must begin with the given bytes; `None` if one of them does not.
     ///
     /// # Errors
-    /// Those of the medium. A file that ends early is not an error.
+    /// I/O errors. A file that ends early is not an error.
     pub fn read(
         (marks, marks_head): (&mut impl Read, &[u8]),
         (data, head): (&mut impl Read, &[u8]),

@@ -104,7 +104,7 @@ impl FileSnapshotStore {
         self.directory.files.finished_path(meta.id())
     }
 
-    /// The files of finished snapshots whose descriptions are damaged.
+    /// The files of finished snapshots whose descriptions are corrupt.
     pub(super) fn damaged_files(&self) -> Result<Vec<PathBuf>, StoreError> {
         let mut damaged = Vec::new();
         for name in self.directory.files.names()? {

@@ -113,7 +113,7 @@ impl Partial {
         written
     }
 
-    /// The stream was cut off: makes the data durable that have arrived.
+    /// The stream was cut off: makes the data that has arrived durable.
     pub(super) fn pause(&mut self) {
         if !self.has_failed {
             // Data that are not on the disk are received again.
@@ -121,7 +121,7 @@ impl Partial {
         }
     }
 
-    /// The data are complete: writes the trailer.
+    /// The data is complete: writes the trailer.
     pub(super) fn complete(&mut self) -> Result<PathBuf, StoreError> {
         let place = self.paths.data.display().to_string();
         if self.has_failed || !self.kept.is_all_of(&self.meta) {
@@ -136,7 +136,7 @@ impl Partial {
         Ok(self.paths.data.clone())
     }
 
-    /// The data have become a finished snapshot.
+    /// The data has become a finished snapshot.
     pub(super) fn remove_marks(&self) {
         // If this fails, the next open removes the file.
         let _ = fs::remove_file(&self.paths.marks);
@@ -205,7 +205,7 @@ impl Paths {
         }
     }
 
-    /// The data that agree with their marks. `None` if there are none, or if they belong to another
+    /// The data that agrees with its marks. `None` if there are none, or if they belong to another
     /// snapshot.
     fn found(&self, head: &[u8], marks_head: &[u8]) -> io::Result<Option<Found>> {
         let (Some(marks), Some(mut data)) = (existing(&self.marks)?, existing(&self.data)?) else {
@@ -215,7 +215,7 @@ impl Paths {
         Found::read((&mut marks, marks_head), (&mut data, head))
     }
 
-    /// Opens both files, cut off after the data that were found, to continue there.
+    /// Opens both files, cut off after the data that was found, to continue there.
     fn open_at(&self, head: &[u8], marks_head: &[u8], found: Found) -> io::Result<(File, File)> {
         let open = |path: &PathBuf, head: &[u8], rest: u64| {
             let mut options = File::options();

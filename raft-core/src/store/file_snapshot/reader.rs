@@ -1,4 +1,4 @@
-//! Reads the data of one snapshot and verifies them on the way.
+//! Reads the data of one snapshot and verifies it on the way.
 
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom};
@@ -7,8 +7,8 @@ use crate::snapshot::{ContentDigest, SnapshotMeta};
 use crate::store::error::is_unreadable;
 use crate::store::{SnapshotRead, StoreError};
 
-/// Returns the data. The last bytes are returned only if the checksum over all of them is right, so a
-/// caller that reads exactly the announced size is told of damage too.
+/// Returns the data. The last bytes are returned only if the checksum over all of them is right, so
+/// a caller that reads exactly the announced size is told of corruption too.
 pub(super) struct FileReader {
     place: String,
     file: BufReader<File>,

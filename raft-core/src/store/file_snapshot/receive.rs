@@ -8,7 +8,7 @@ use super::partial::Partial;
 use crate::snapshot::{ContentDigest, SnapshotMeta};
 use crate::store::{SnapshotSink, StoreError};
 
-/// One attempt. If it is dropped, the next one continues with the data that have arrived.
+/// One attempt. If it is dropped, the next one continues with the data that has arrived.
 pub(super) struct ReceivingSink {
     directory: Arc<Directory>,
     number: u64,

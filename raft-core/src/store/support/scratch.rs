@@ -14,7 +14,7 @@ const MEMORY_FREE_BYTES_MIN: u64 = 2 << 30;
 /// an fsync takes no time, or in the system's temporary directory if the memory has too little room or may not be written.
 ///
 /// # Errors
-/// That of `make` in the last place.
+/// The error of `make` in the last place.
 pub fn make_scratch<T, E>(make: impl Fn(PathBuf) -> Result<T, E>) -> Result<T, E> {
     make(scratch_parent()).or_else(|_| make(env::temp_dir()))
 }

@@ -76,8 +76,9 @@ impl SyncCounter {
     /// Makes one commit. `write` gets the commit's number and makes it durable.
     ///
     /// # Errors
-    /// Those of `write` and of the watermark, or [`StoreError::Damaged`] if the count cannot rise or the
-    /// [watched](Self::watch) file is gone. After any of them every further commit fails with [`StoreError::Io`] and writes nothing.
+    /// The errors of `write` and of the watermark, or [`StoreError::Damaged`] if the count cannot
+    /// rise or the [watched](Self::watch) file is gone. After any of them every further commit
+    /// fails with [`StoreError::Io`] and writes nothing.
     pub fn commit(
         &mut self,
         operation: &'static str,
@@ -115,7 +116,7 @@ impl SyncCounter {
     /// Changes the database's files between two commits, without changing the data in them.
     ///
     /// # Errors
-    /// Those of `change`. As after a failed commit, every further commit fails.
+    /// The errors of `change`. As after a failed commit, every further commit fails.
     pub fn tidy<T>(
         &mut self,
         operation: &'static str,

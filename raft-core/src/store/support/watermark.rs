@@ -4,7 +4,7 @@
 //! A database that has lost its newest commit, or was replaced by an older copy, looks intact. But
 //! Raft must know: a node must still have everything that it acknowledged, or know that it does
 //! not. So the store counts its commits in the database, and writes the count to this file after
-//! each one. A database with a lower count than this file is damaged.
+//! each one. A database with a lower count than this file is corrupt.
 //!
 //! ```text
 //!  0                    4096                 8192
@@ -13,8 +13,9 @@
 //!  slot: | "floor" (8) | version (4) | count (8) | index (8) | term (8) | check (4) | crc32c (4) |
 //! ```
 //!
-//! All numbers are little-endian. Index, term and check are those of the log's last entry. The two slots
-//! are written in turn, and the one with the greater count is valid. So a torn write damages only the newest mark.
+//! All numbers are little-endian. Index, term and check are those of the log's last entry. The two
+//! slots are written in turn, and the one with the greater count is valid. So a torn write corrupts
+//! only the newest mark.
 //!
 //! The store does not sync this file for every commit. This has consequences:
 //!
@@ -172,7 +173,7 @@ impl WatermarkRecord {
 
 const MAGIC: [u8; 8] = *b"floor\0\0\0";
 const VERSION: u32 = 1;
-/// No device writes more than this at once, so a torn write cannot damage both slots.
+/// No device writes more than this at once, so a torn write cannot corrupt both slots.
 const SLOT_BYTES: usize = 4096;
 const MARK_BYTES: usize = MAGIC.len() + 4 + 8 + 8 + 8 + 4 + 4;
 

@@ -123,7 +123,7 @@ impl WriteBuffer {
     /// As [`crate::store::LogStore::purge_prefix`]. `durable_link` reads the link of a durable entry.
     ///
     /// # Errors
-    /// Those of `durable_link`.
+    /// The errors of `durable_link`.
     pub fn purge(
         &mut self,
         through: ChainLink,

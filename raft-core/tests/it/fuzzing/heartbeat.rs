@@ -4,7 +4,7 @@
 //! for each heartbeat: | hundredths of a second since the one before (1) | length (2) | bytes |
 //! ```
 //!
-//! A receiver's boot id of zero is replaced by the right one, without which no notice is handled.
+//! A receiver's boot ID of zero is replaced by the right one, without which no notice is handled.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use raft_core::transport::Inbound;
 
 use super::host::{pass, start};
 
-/// The position of the receiver's boot id. A heartbeat begins with that of its sender.
+/// The position of the receiver's boot ID. A heartbeat begins with that of its sender.
 const HEARS: Range<usize> = 25..33;
 /// The position of the number of acknowledged notices.
 const ACKNOWLEDGED: Range<usize> = 33..41;

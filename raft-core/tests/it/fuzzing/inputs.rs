@@ -15,8 +15,8 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Runs `body` on `seeds` and on the files of `target`. With `REGENERATE=1`, it first writes the seeds.
 ///
-/// Every seed must be valid and need no repair. Otherwise the body does not know the present format, and
-/// fuzzing ends at the first checksum.
+/// Every seed must be valid and need no repair. Otherwise the body does not know the current
+/// format, and fuzzing ends at the first checksum.
 pub(crate) fn replay(target: &str, body: fn(&[u8]) -> bool, seeds: &Seeds) {
     let above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
     let inputs = above

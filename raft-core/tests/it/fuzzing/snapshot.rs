@@ -165,7 +165,7 @@ fn read(store: &dyn SnapshotStore, id: LogId) -> Option<(SnapshotMeta, Vec<u8>)>
     Some((meta, data))
 }
 
-/// Invalid bytes are no failure of the disk, and no mistake of the caller.
+/// Invalid bytes are not a failure of the disk, and no mistake of the caller.
 fn refused(error: &StoreError) -> bool {
     let is_named = error.is_damage() || matches!(error, StoreError::Format { .. });
     assert!(is_named, "{error}");

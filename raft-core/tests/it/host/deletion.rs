@@ -25,8 +25,8 @@ fn purging(size: u64) -> Hosts {
     hosts
 }
 
-/// The group has grown from one voter to three. Host 1 returns with the log from before that, and goes on alone for longer
-/// than the group has. The other hosts are down.
+/// The group has grown from one voter to three. Host 1 returns with the log from before that, and
+/// continues alone for longer than the group has. The other hosts are down.
 async fn after_return_on_old_disk() -> Hosts {
     let mut hosts = purging(4).and_groups(0).await;
     succeeds(hosts.host(1).create(group(1), members(1)).into_future()).await;

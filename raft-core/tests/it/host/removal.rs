@@ -243,7 +243,7 @@ async fn a_group_is_destroyed_through_a_replica_that_is_stopped() {
 async fn a_replica_that_did_not_start_does_not_pretend_to_destroy_its_group() {
     let mut hosts = Hosts::with_groups(3, 1).await;
     hosts.crash(2).await;
-    // The data of a lone node has no record, which would tell the bootstrap id.
+    // The data of a lone node has no record, which would tell the bootstrap ID.
     hosts.disks[&2].open().put(group(1), &[]).unwrap();
     hosts.books[&2].state().failing.insert(1);
     hosts.start(2).await;

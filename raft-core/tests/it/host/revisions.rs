@@ -28,7 +28,8 @@ fn waiting_host() -> Groups<Io> {
     host
 }
 
-/// Delivers a heartbeat with one encoded notice. It names the receiver's boot id, so it is valid but for its revision.
+/// Delivers a heartbeat with one encoded notice. It names the receiver's boot ID, so it is valid
+/// but for its revision.
 fn deliver(host: &mut Groups<Io>, round: u64, notice: &[u8], end: &[u8]) {
     let boot: u64 = codec::decode("boot id", &host.driver.heartbeat[..8]).unwrap();
     let boot_generation_round = [5, 0, round];

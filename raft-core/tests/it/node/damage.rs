@@ -1,4 +1,4 @@
-//! Damaged snapshot files of running nodes and of nodes that start.
+//! Corrupt snapshot files of running nodes and of nodes that start.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -123,7 +123,7 @@ async fn a_damaged_snapshot_alone_is_no_empty_store() {
     assert!(error.is_damage());
 }
 
-/// Node 3 joins a group whose leader has a damaged snapshot.
+/// Node 3 joins a group whose leader has a corrupt snapshot.
 #[cluster_test(start_paused = true)]
 async fn a_leader_whose_snapshot_rots_says_so_and_hands_over() {
     let directories = [(); 2].map(|()| TempDir::new().unwrap());
@@ -157,6 +157,6 @@ async fn a_leader_whose_snapshot_rots_says_so_and_hands_over() {
     assert_eq!(cluster.leader_other_than(leader).await, successor);
     cluster.book(3).has(20).await;
 
-    // The damaged snapshot was replaced, and the new one is sent like any other.
+    // The corrupt snapshot was replaced, and the new one is sent like any other.
     next_snapshot(&mut events).await;
 }

@@ -175,7 +175,7 @@ async fn dropping_the_last_handle_stops_the_node() {
     assert!(!cluster.network.is_attached(1));
 }
 
-/// One of the configuration files was edited, before or after the group was founded.
+/// One of the configuration files was edited, before or after the group was bootstrapped.
 #[cluster_test(
     start_paused = true,
     lone = "hosts get the membership from its creator"

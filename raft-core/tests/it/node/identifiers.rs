@@ -15,7 +15,7 @@ use super::staged_backups::FAR;
 
 const WITHIN: Duration = Duration::from_secs(60);
 
-/// A node that is not founded yet, with sessions.
+/// A node that is not bootstrapped yet, with sessions.
 async fn unfounded() -> (Node, Book) {
     let book = Book::new();
     let builder = Cluster::unstarted(1).builder(1, Sessions::new(book.clone()));

@@ -1,4 +1,4 @@
-//! Requests that are refused at once, with the reason.
+//! Requests that are rejected at once, with the reason.
 
 use std::time::Duration;
 

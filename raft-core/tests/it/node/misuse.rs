@@ -1,4 +1,5 @@
-//! Calls that are certainly mistakes. Each is refused, changes nothing, and explains what to do instead.
+//! Calls that are certainly mistakes. Each is rejected, changes nothing, and explains what to do
+//! instead.
 
 use std::time::Duration;
 

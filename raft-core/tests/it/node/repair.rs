@@ -1,4 +1,4 @@
-//! Nodes whose stores were damaged and rebuilt.
+//! Nodes whose stores were corrupt and rebuilt.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -99,7 +99,7 @@ async fn a_damaged_voter_says_so_abstains_and_is_a_voter_again() {
     assert_eq!(status.raft.rebuilding, None);
 }
 
-/// The disks of the group are damaged one after the other, and no acknowledged write is lost.
+/// The disks of the group are corrupted one after the other, and no acknowledged write is lost.
 #[cluster_test(start_paused = true)]
 async fn one_disk_after_the_other_may_rot() {
     let mut cluster = Cluster::start(3).await;
@@ -191,8 +191,8 @@ fn rotting(stores: Stores, rotten: Arc<AtomicBool>) -> Stores {
     })
 }
 
-/// A leader reads damaged data when a follower needs an old entry. The others continue, and restore the
-/// data.
+/// A leader reads corrupt data when a follower needs an old entry. The others continue, and restore
+/// the data.
 #[cluster_test(start_paused = true)]
 async fn damage_that_a_running_node_reads_stops_it_and_it_comes_back() {
     let mut config = Config::default();

@@ -52,7 +52,7 @@ async fn backup_with(numbers: Range<usize>) -> (BackupMeta, Vec<u8>) {
     backup_of(cluster.node(1)).await
 }
 
-/// A restoration that is halted at byte `stop` until the test continues it.
+/// A restore that is halted at byte `stop` until the test continues it.
 struct Halted {
     outcome: JoinHandle<Result<Restored, RestoreError>>,
     go_on: threads::Sender<io::Result<()>>,
@@ -170,7 +170,7 @@ async fn a_leader_lost_in_the_middle_leaves_the_old_state_and_says_so() {
     cluster.network.heal();
     cluster.write(next, 6..7).await;
     cluster.all_hold(&lines(0..7)).await;
-    // The restoration hinders no other operation.
+    // The restore hinders no other operation.
     cluster.snapshot_all().await;
     restore(cluster.node(next), &meta, &bytes).await.unwrap();
     cluster.all_hold(&lines(100..120)).await;
@@ -229,7 +229,8 @@ async fn a_member_that_restarts_in_the_middle_finds_the_pieces_in_its_log() {
     }
 }
 
-/// The member was cut off before the beginning of the restoration, or between its beginning and its end.
+/// The member was cut off before the beginning of the restore, or between its beginning and its
+/// end.
 #[cluster_test(start_paused = true)]
 async fn a_member_that_was_cut_off_gets_the_backup_as_a_snapshot() {
     let (meta, bytes) = backup_with(100..120).await;

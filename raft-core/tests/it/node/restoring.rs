@@ -1,4 +1,4 @@
-//! A state machine that refuses a snapshot.
+//! A state machine that rejects a snapshot.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use raft_test_support::{
     Altered, Book, Cluster, assert_matches, cluster_test, next_snapshot, on_snapshot_open, soon,
 };
 
-/// Accepts commands, and refuses every snapshot.
+/// Accepts commands, and rejects every snapshot.
 fn stubborn() -> Altered {
     let mut machine = Altered::new(Book::that_may_block());
     machine.restore = Some(Box::new(|_, from| {

@@ -172,7 +172,7 @@ async fn entries_that_the_transport_cannot_carry_are_refused_at_the_start() {
     start((1 << 20) - 1_000, 1_000).await.unwrap();
 }
 
-/// A program uses this to decide whether to found a group or to join one.
+/// A program uses this to decide whether to bootstrap a group or to join one.
 #[cluster_test(
     start_paused = true,
     lone = "a host has no replica before it is invited"

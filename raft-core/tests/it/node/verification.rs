@@ -115,8 +115,9 @@ async fn with_flaws(flaws: &[Flaw]) -> Cluster {
     cluster
 }
 
-/// Stops the followers once they have caught up, and then the leader, so that no log is shorter than that of node 1.
-/// Otherwise node 1 may win the next election: a member that refuses a pre-vote for a shorter log campaigns itself.
+/// Stops the followers once they have caught up, and then the leader, so that no log is shorter
+/// than that of node 1. Otherwise node 1 may win the next election: a member that rejects a
+/// pre-vote for a shorter log campaigns itself.
 async fn stop_leader_last(cluster: &mut Cluster) {
     let leader = cluster.leader().await;
     for follower in (1..=3).filter(|node| *node != leader) {

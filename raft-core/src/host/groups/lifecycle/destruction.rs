@@ -29,7 +29,7 @@ impl<D: Driver> Groups<D> {
     /// Begins to delete a group on all its members.
     ///
     /// # Errors
-    /// If the host has no replica of it, was removed from it, or cannot know its bootstrap id.
+    /// If the host has no replica of it, was removed from it, or cannot know its bootstrap ID.
     pub fn destroy(&mut self, group: GroupId) -> Result<(), GroupError> {
         let key = self.slots.key_of(group).ok_or(GroupError::Unknown(group))?;
         let slot = self.slots.get(key).filter(|it| !it.info.is_internal());

@@ -2,12 +2,12 @@
 //! twice at once, or again after a loss. So replicas work together only if they have the same
 //! bootstrap ID and label (rule 203).
 //!
-//! Every message carries its sender's bootstrap id. A replica that does not know that id yet holds
+//! Every message carries its sender's bootstrap ID. A replica that does not know that id yet holds
 //! a member's messages back until the two have compared their labels and initial members. The first
-//! election needs every initial voter, so one bootstrap id never gets two labels. A follower also
+//! election needs every initial voter, so one bootstrap ID never gets two labels. A follower also
 //! sends each leader a checksum of its label, which finds differences that are already stored.
 //!
-//! A lone node has no label, so only its bootstrap id is compared.
+//! A lone node has no label, so only its bootstrap ID is compared.
 
 use bytes::Bytes;
 
@@ -240,7 +240,7 @@ impl<D: Driver> Groups<D> {
         gives_way
     }
 
-    /// At the end of a turn: stores the bootstrap id in the catalog once it is final. From then on
+    /// At the end of a turn: stores the bootstrap ID in the catalog once it is final. From then on
     /// the replica never bootstraps again, even if its data is lost (rule 204).
     pub(in crate::host::groups) fn review_identity(&mut self, hosted: &mut Hosted<D::Workers>) {
         let raft = hosted.replica.raft();
@@ -357,7 +357,7 @@ pub(super) fn is_foreign<W>(hosted: &Hosted<W>, theirs: Option<FoundingId>) -> b
     both.is_some_and(|(own, theirs)| own != theirs)
 }
 
-/// `peer` no longer runs a replica with a different bootstrap id.
+/// `peer` no longer runs a replica with a different bootstrap ID.
 pub(super) fn forget_foreign<W>(hosted: &mut Hosted<W>, peer: NodeId) {
     hosted
         .meetings

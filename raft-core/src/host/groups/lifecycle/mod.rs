@@ -7,7 +7,7 @@
 //! | `creation` | creates a replica, for a caller or on an invitation |
 //! | `stages` | starts and stops it |
 //! | `opening` | starts the stored replicas, and repeats a failed start |
-//! | `identity` | compares its label and bootstrap id with those of the members |
+//! | `identity` | compares its label and bootstrap ID with those of the members |
 //! | `removal`, `destruction`, `repair` | gather the evidence for its deletion |
 //! | `facts` | gives that evidence to `deletion`, which decides |
 //! | `erasure` | carries the deletion out |
