@@ -15,15 +15,17 @@ pub(crate) const LARGEST_ROWID: &str =
 
 /// Reads every page, and compares each index with its table.
 ///
-/// Whatever valid SQL can cause does not count, because it would make all members corrupt at once: a value that violates a
-/// constraint, an expression of the schema that fails, and a full-text index that does not match its content. SQLite checks all
-/// pages before it evaluates those.
+/// Errors that valid SQL can cause are not corruption, because all members would then be corrupt at
+/// once. Those are a value that violates a constraint, a schema expression that fails, and a
+/// full-text index that does not match its content. SQLite checks all pages before it evaluates any
+/// of them.
 pub(crate) fn integrity(sql: &Connection) -> Result<(), Error> {
     without_check_constraints(sql, || run_integrity_check(sql, "PRAGMA integrity_check"))
 }
 
-/// For a file that gets the check of its [`integrity`] in a different step, or on a different member. Reads every page, but does
-/// not compare the indexes with their tables, which takes nearly all the time.
+/// A quick check, for a file whose full [`integrity`] check runs in a different step or on a
+/// different member. Reads every page, but does not compare the indexes with their tables, which
+/// takes nearly all the time.
 ///
 /// It also finds a function or a collation of the schema that this program lacks. It fails only if the whole check does.
 pub(crate) fn structure(sql: &Connection) -> Result<(), Error> {

@@ -1,4 +1,5 @@
-//! The part that the user writes.
+//! The [`Command`] trait, which the user implements. Its docs are the reference for which SQL a
+//! command may run.
 
 use raft_core::EntryMeta;
 use rusqlite::Connection;
@@ -44,17 +45,22 @@ use crate::error::Error;
 ///
 /// # SQL of a different release
 ///
-/// The SQL of a released command is fixed. If a release edits it together with the schema, a member may run it on the schema of
-/// a different release. So an error is no response if the program's migrations and the database's differ in the table, view, index,
-/// column or unique key that it is about. The member then waits for a program whose SQL fits. That includes an `INSERT` that omits a
-/// `NOT NULL` column which only the database has.
+/// Never edit the SQL of a released command. If a release edits it together with the schema, then
+/// during a rolling upgrade a member may run it on the schema of a different release. It would fail
+/// there and succeed on other members. So the member does not return the error, but waits for a
+/// program whose SQL fits. That happens if the error is about a table, view, index, column or
+/// unique key in which the program's migrations and the database's differ. It includes an `INSERT`
+/// that omits a `NOT NULL` column which only the database has.
 ///
-/// A typo fits neither schema, and SQL that has come with the command is the same on every member. Both are ordinary errors. To
-/// recognize such SQL, the crate misspells the missing name within the command, applies that, and undoes it.
+/// Two errors stay ordinary rejections, because they are the same on every member: a typo, which
+/// fits neither schema, and an error in SQL that is part of the command's own data. To recognize
+/// the second, the crate misspells the missing name within the command, applies that, and undoes
+/// it.
 ///
-/// The crate finds the error by SQLite's text in a rejection or a response. Without that text, it sees only that the last statement
-/// has not compiled, and only if the command is rejected or has changed no row. It cannot see edited SQL that succeeds, or a schema
-/// that commands have created. Only a verification finds those, after the rollout.
+/// The crate recognizes the error by SQLite's message in a rejection or a response. Without that
+/// message, it sees only that the last statement did not compile, and only if the command is
+/// rejected or has changed no row. It cannot detect edited SQL that succeeds, or a schema that
+/// commands have created. Only a verification finds those, after the rollout.
 ///
 /// # Repeated commands
 ///
@@ -67,8 +73,10 @@ pub trait Command: Serialize + DeserializeOwned + 'static {
     /// The result of a command that was not rejected.
     type Response: Serialize + DeserializeOwned;
 
-    /// The latest [version](Command::version) that this program knows. Keep it below 5,536: from there on, entries have stamp
-    /// format 1, whose migrations ignore `PRAGMA foreign_keys`. From 30,000 on, commands get no date, and the database no migrations.
+    /// The latest [version](Command::version) that this program knows. Keep it below 5,536, because
+    /// the crate uses the rest of the range for the format of its stamps. From 5,536 on, entries
+    /// have stamp format 1, whose migrations ignore `PRAGMA foreign_keys`. From 30,000 on, commands
+    /// get no date, and the database gets no migrations.
     const LATEST_VERSION: u16 = 0;
 
     /// Applies the command. `sql` is in a transaction, and a rejected command leaves no change behind.
@@ -92,8 +100,9 @@ pub trait Command: Serialize + DeserializeOwned + 'static {
         0
     }
 
-    /// Whether the command is not even proposed while a [migration](crate::Migrations) has failed. Return `false` for a
-    /// command that corrects the rows on which a migration fails. The migration is tried again afterwards.
+    /// Whether this command must wait for all [migrations](crate::Migrations), and so is not
+    /// proposed while one has failed. Default `true`. Return `false` for a command that corrects
+    /// the rows on which a migration fails. The migration is tried again afterwards.
     fn needs_migrations(&self) -> bool {
         true
     }

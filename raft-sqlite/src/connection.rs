@@ -1,4 +1,6 @@
-//! Opens connections.
+//! Opens SQLite connections with the library's settings. A connection for writes must give the same
+//! results on every member, so it gets deterministic replacements for SQLite's date, random and
+//! maths functions.
 
 use std::path::Path;
 
@@ -10,7 +12,8 @@ use crate::functions::{dates, impure, maths, random};
 use crate::options::Options;
 use crate::statements::pragma;
 
-/// The functions that a connection for writes has.
+/// The set of SQL functions on a connection for writes. It depends on whether its commands have a
+/// [stamp](crate::stamp).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
     /// Those of commands without a stamp. They must never change.

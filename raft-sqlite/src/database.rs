@@ -1,4 +1,6 @@
-//! The state machine.
+//! [`Database`], the state machine. It connects the node to the rest of the crate: `execution`
+//! applies commands, `open` owns the files, `staged` loads snapshots, and `proposer` prepares
+//! commands.
 
 use std::fmt;
 use std::io::Read;
@@ -35,7 +37,8 @@ const NO_NODE: &str = "no node proposes the migrations of this database: set `Op
 /// A service opens it through `raft_sqlite::group` or `raft_sqlite::groups`. For a node that you start yourself, pass
 /// it to [`Durable::open`](raft_core::typed::Durable::open).
 ///
-/// The node purges its log behind [placeholders](SnapshotView::placeholder), so the files are the node's only copy of the state.
+/// The node takes no snapshot of its own before it purges its log (see
+/// [`SnapshotView::placeholder`]), so the database files are the node's only copy of the state.
 ///
 /// # Transactions and snapshots
 ///
@@ -74,9 +77,10 @@ pub struct Database<C> {
     slot: Owner,
     reader: Reader,
     pub(crate) proposer: Arc<Proposer>,
-    /// Whether the proposer was asked for. A node does that before it applies a command.
+    /// Whether a node has asked for the proposer, which it does before it applies a command.
     has_node: AtomicBool,
-    /// Whether the node has the check of backups and imports. A machine that wraps this one may not pass it on.
+    /// Whether the node checks backups and imports before it restores them. A state machine that
+    /// wraps this one may not forward that check.
     is_tried_out: AtomicBool,
     /// Whether the file may keep its free pages, and no attempt to convert it has failed.
     may_need_compaction: bool,

@@ -1,4 +1,6 @@
-//! The content of a database, whatever its page layout. A different encoding needs a new `DigestView::version`.
+//! Hashes the content of a database, so that a verification can compare replicas. Page layouts
+//! differ between members, so it hashes the schema and the rows, and not the file. A different
+//! encoding needs a new `DigestView::version`.
 
 use raft_core::state_machine::StateHasher;
 use rusqlite::Connection;

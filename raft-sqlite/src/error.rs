@@ -1,4 +1,5 @@
-//! Tells the errors that are the same on every member from those of one node.
+//! Sorts errors by who is at fault. A bad request fails alike on every member, and becomes the
+//! response. A fault of this node must stop it instead, or the replicas would diverge.
 
 use std::fmt::Display;
 use std::path::Path;

@@ -1,8 +1,10 @@
-//! The functions, collations and modules that a program registers in `Options::on_connect`.
+//! Keeps results the same on members whose programs register different *extensions*: the functions,
+//! collations and modules of `Options::on_connect`.
 //!
-//! Releases differ in these, and a result must not depend on the member. So each entry lists those of its proposer. A member that
-//! has more runs the entry without them. A member that has fewer waits for an upgrade if the entry needs one. A name that the
-//! proposer does not know either, such as a typo, is then an ordinary error on every member, and in every later replay.
+//! Each entry lists the extensions of its proposer. A member that has more runs the entry without
+//! them. A member that has fewer waits for an upgrade if the entry needs one. A name that the
+//! proposer does not know either, such as a typo, is then an ordinary error on every member, and in
+//! every later replay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;

@@ -1,4 +1,9 @@
-//! The part of a database that its node asks before it proposes a command: for missing migrations, and for the stamp.
+//! Prepares commands on the node that proposes them.
+//!
+//! Before a command enters the log, the database must have this program's migrations, and the
+//! command needs a [stamp](crate::stamp). The node asks the [`Proposer`] for both. It remembers
+//! that the database is up to date, or why it cannot be migrated, so that most commands need no
+//! read.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -32,13 +37,14 @@ pub(crate) struct Proposer {
 
 #[derive(Default)]
 struct State {
-    /// Whether the database is known to have all migrations, or to lack them for the `obstacle`.
+    /// Whether the last survey is still valid: the database has all migrations, or `obstacle` says
+    /// why not.
     is_settled: bool,
     /// The reason why the database lacked a migration when it was last settled.
     obstacle: Option<Box<Obstacle>>,
     /// A migration of this program that has failed on the current data.
     failure: Option<Box<Failure>>,
-    /// Counts the resets, so that a read from before one settles nothing.
+    /// Counts the resets, so that a survey from before a reset is discarded.
     generation: u64,
     /// `None` without a service, and after the database is dropped.
     reporters: Option<Reporters>,
@@ -50,7 +56,8 @@ struct Obstacle {
     format: u16,
 }
 
-/// Show facts about a database in the status. `None` withdraws one.
+/// Callbacks that show a database's migration state in the service's status. `None` clears a
+/// report.
 pub(crate) struct Reporters {
     /// The reason why it cannot be migrated.
     pub(crate) failure: Box<dyn Fn(Option<String>) + Send + Sync>,
@@ -60,7 +67,7 @@ pub(crate) struct Reporters {
     pub(crate) success: Box<dyn Fn() + Send + Sync>,
 }
 
-/// The result of one read of the database.
+/// The migration state of the database, from one read.
 #[derive(Default)]
 struct Survey {
     /// The first script that the history lacks. The first format proposes it as it is, so a renumbered one has no SQL.
@@ -73,10 +80,12 @@ struct Survey {
     plan: Plan,
 }
 
-/// Gives the database of `node` its missing [`Migrations`](crate::Migrations), and waits until this replica has applied them.
+/// Applies the missing [`Migrations`](crate::Migrations) to the database of `node` through the log,
+/// and waits until this replica has them.
 ///
-/// Commands and `Query` do this by themselves. Call it after the read barrier if you read through a [`Reader`]. It returns at
-/// once if the database is known to be up to date. While commands get no stamp, it omits a
+/// Commands and `Query` do this by themselves. Call it after the read barrier if you read through a
+/// [`Reader`]. It returns at once if the database is known to be up to date. As long as commands
+/// get no [stamp](crate::Command#determinism), it does not record a
 /// [baseline](crate::Migrations::baseline).
 ///
 /// # Errors
@@ -203,7 +212,8 @@ impl Proposer {
         Ok(None)
     }
 
-    /// Returns the first missing migration instead, if it may succeed. The database may have further ones, from a newer program.
+    /// Records the result of a survey. If a missing migration may succeed, returns that instead.
+    /// The database may also have further migrations, from a newer program.
     fn settle(&self, survey: &Survey, generation: u64, format: u16) -> Option<Script> {
         let mut state = self.state.lock();
         if state.generation != generation {

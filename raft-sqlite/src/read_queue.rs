@@ -1,4 +1,4 @@
-//! Runs the reads of tasks on a bounded number of blocking threads.
+//! Runs the reads of async tasks on a bounded number of blocking threads.
 //!
 //! Waking a thread costs more than a point read, and so does a transaction. So one worker takes all waiting reads, and those that
 //! were queued together share a transaction. A further thread stands by, and becomes a worker if a read has waited too long.
@@ -69,7 +69,7 @@ enum Role {
     Standby,
 }
 
-/// A role that waits for its thread.
+/// A worker or standby that was requested, and whose thread has not started yet.
 struct Vacancy<T: 'static> {
     /// `None` once the thread has begun.
     queue: Option<Arc<ReadQueue<T>>>,

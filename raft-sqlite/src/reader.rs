@@ -1,4 +1,5 @@
-//! The handle for reads.
+//! [`Reader`], the public handle for reads. It queues each read for a blocking thread, which runs
+//! it on a pooled connection.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The table with the library's records: the applied index and the sessions.
+//! The table `_raft`, which holds the applied index and the sessions. It is written in the same
+//! transaction as the user's data, so the two always match after a crash.
 
 use raft_core::typed::Records;
 use rusqlite::Connection;

@@ -1,4 +1,5 @@
-//! Databases behind the handles of `raft-service`.
+//! The integration with `raft-service`: constructors for [`Group`] and [`Groups`] handles on
+//! SQLite, and the [`Query`] trait for reads.
 
 use std::sync::Arc;
 use std::time::Duration;

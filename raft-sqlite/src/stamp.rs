@@ -1,4 +1,8 @@
-//! The stamps of commands and the entries of migrations, as the log stores them. A test pins the format.
+//! The stored format of stamps and migration entries. A test pins it.
+//!
+//! A *stamp* is what the proposing node adds to a command so that all members get the same result:
+//! a date, a random seed, the last migration that it expects, and a description of its extensions.
+//! A *preparation* is an entry that carries migrations instead of a command.
 
 use raft_core::codec;
 use raft_core::internal::stamps::{Envelope, STAMP_VERSION};
@@ -15,7 +19,8 @@ pub(crate) struct CommandStamp {
     pub(crate) requirement: Requirement,
 }
 
-/// The schema that the proposer of a command expects. Members with different migrations thus give it the same result.
+/// The schema that the proposer of a command expects. With it, members with different migrations
+/// give the command the same result.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Requirement {
     /// The proposer has no migrations.
@@ -48,7 +53,8 @@ pub(crate) const FIRST_FORMAT: u16 = 1;
 /// An entry of this format describes the extensions of its proposer.
 pub(crate) const SECOND_FORMAT: u16 = 2;
 
-/// The latest format whose share fits into the versions of a program's commands. 0 means no stamps.
+/// The latest stamp format that fits beside a program's command versions, because both share one
+/// 16-bit version. 0 means no stamps.
 pub(crate) const fn latest_format(command_version: u16) -> u16 {
     if command_version <= u16::MAX - SECOND_FORMAT * STAMP_VERSION {
         SECOND_FORMAT

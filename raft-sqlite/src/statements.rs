@@ -1,4 +1,4 @@
-//! Runs the library's own statements.
+//! Helpers for the library's own SQL statements.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::LazyLock;

@@ -3,13 +3,13 @@
 use raft_core::units::ByteSize;
 use serde::{Deserialize, Serialize};
 
-/// How the store uses redb. Every field has a default, and an unknown one is an error.
+/// The settings of the redb store. Every field has a default, and an unknown one is an error.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedbConfig {
-    /// The largest amount of memory for cached pages. Default: 16 MiB. That holds the inner pages of a log
-    /// of about 1 GiB. Recent entries are in the node's own cache, and older ones in that of the system. A larger
-    /// cache makes a start slower, because every page passes through it.
+    /// The largest amount of memory for cached pages. Default: 16 MiB. That holds the inner pages
+    /// of a log of about 1 GiB. Recent entries are in the node's own cache, and older ones in the
+    /// page cache. A larger cache makes a start slower, because every page passes through it.
     pub cache: ByteSize,
 }
 

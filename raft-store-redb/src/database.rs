@@ -1,4 +1,6 @@
-//! The open database, which the log store, the stable store and the readers share.
+//! Presents an open redb file as a [`KeyedDatabase`], on which `raft-storage-common` builds the log
+//! store, the stable store and the readers. Opening verifies the whole file, and compares it with
+//! the watermark.
 
 use std::fmt;
 use std::ops::Range;
@@ -110,7 +112,7 @@ impl Database {
         Ok(commits.lock())
     }
 
-    /// Lets commits fail once the database is no longer the file at `path`.
+    /// Makes commits fail if the file at `path` is removed or replaced.
     pub(crate) fn watch(&self, path: &Path) -> Result<(), StoreError> {
         self.commits()?.watch(path)
     }

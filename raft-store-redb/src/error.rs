@@ -1,4 +1,5 @@
-//! Translates redb's errors into those of the contract.
+//! Translates redb's errors and panics into [`StoreError`]s. The difference that matters is
+//! corruption, which starts a repair, or any other failure, which stops the node.
 
 use std::any::Any;
 use std::io;
@@ -11,7 +12,7 @@ use raft_core::store::StoreError;
 pub(crate) enum Failure {
     /// redb's own error.
     Redb(Box<redb::Error>),
-    /// An error of the contract.
+    /// An error that needs no translation.
     Store(StoreError),
 }
 
@@ -45,7 +46,7 @@ from_redb!(
 );
 
 impl Failure {
-    /// The error of the contract.
+    /// Translates the failure.
     pub(crate) fn into_store_error(self, place: &str, operation: &'static str) -> StoreError {
         match self {
             Self::Store(error) => error,
@@ -56,9 +57,9 @@ impl Failure {
 
 /// Runs an access to the database. `place` is its file, `operation` names the access in errors.
 ///
-/// A panic of redb is reported as damage. No such panic is known any more; it would take a page that passes
-/// redb's check and ours and still breaks redb's assumptions. A panic leaves no state half changed: reading
-/// changes nothing, and a failed commit ends the use of the store.
+/// A panic of redb is reported as corruption. None is known: it would take a page that passes
+/// redb's check and ours, and still breaks redb's assumptions. A panic leaves no state half
+/// changed, because reading changes nothing, and a failed commit ends the use of the store.
 pub(crate) fn guarded<T>(
     place: &str,
     operation: &'static str,

@@ -1,4 +1,4 @@
-//! Joins the writes of adjacent pages.
+//! Coalesces the writes of adjacent pages.
 //!
 //! redb writes each page with a system call of its own, and in no particular order. The pages of appended entries are mostly
 //! adjacent, and a file system takes one large write much faster.
@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use redb::StorageBackend;
 
-/// Writes that have not reached the medium yet. They do not overlap.
+/// Buffered writes that have not reached the file yet. They do not overlap.
 #[derive(Debug, Default)]
 pub(crate) struct GatheredWrites {
     /// The place of each write in `bytes`, by its offset in the medium.
@@ -19,7 +19,7 @@ pub(crate) struct GatheredWrites {
     run: Vec<u8>,
 }
 
-/// The most that is held back.
+/// The most that is buffered.
 const BYTES_MAX: usize = 1 << 20;
 /// A larger write gains nothing from a copy.
 const WRITE_BYTES_MAX: usize = 32 << 10;

@@ -1,5 +1,10 @@
-//! [`LogStore`](raft_core::store::LogStore) and [`StableStore`](raft_core::store::StableStore) of raft-core
-//! on redb, a database in pure Rust: nothing to install, one file, one fsync for each commit.
+//! A Raft store on redb, a database in pure Rust: nothing to install, one file, and one fsync for
+//! each commit. It implements raft-core's [`LogStore`](raft_core::store::LogStore) and
+//! [`StableStore`](raft_core::store::StableStore).
+//!
+//! Use [`open`] for a node with one group, [`open_with`] to pass a [`RedbConfig`], and
+//! [`open_host`] for a host with many groups. [`rebuild`] replaces corrupt stores, and
+//! [`open_read_only`] and [`compact`] are for offline tools.
 //!
 //! ```no_run
 //! let stores = raft_store_redb::open("data/node-1")?;
@@ -32,10 +37,10 @@
 //! exist from the creation of the database on, so a missing one is corruption and never "not yet set". Keys
 //! contain the group, which is 0 for a lone node.
 //!
-//! Calls of the log store are kept in memory until the sync. The sync is one transaction with one
-//! `fdatasync` (redb's one-phase commit), which removes ranges, inserts entries, and records the log's
-//! bounds and the commit's number. A term and vote that come with entries join that transaction. Any other stable
-//! record is a transaction of its own.
+//! The log store buffers its writes in memory until `sync`, which is one transaction with one
+//! `fdatasync` (redb's one-phase commit), which removes ranges, inserts entries, and records the
+//! log's bounds and the commit's number. A term and vote that come with entries join that
+//! transaction. Any other stable record is a transaction of its own.
 //!
 //! # Many groups
 //!
@@ -73,9 +78,10 @@
 //!
 //! # Corruption
 //!
-//! redb has three gaps. It does not verify pages when it reads them, and may panic on one that was altered.
-//! It copies data from such a page and gives them new checksums. And if the pages of a commit do not match
-//! their checksums, it takes the commit for an unfinished one and undoes it. Therefore:
+//! redb alone does not protect against corruption, for three reasons. It does not verify pages when
+//! it reads them, and may panic on one that was altered. It copies data from such a page and gives
+//! it new checksums. And if the pages of a commit do not match their checksums, it mistakes the
+//! commit for an unfinished one and undoes it. Therefore:
 //!
 //! - every opening verifies the whole file (about a second per GiB);
 //! - a page that is read again later is compared with a checksum kept in memory;
@@ -85,10 +91,11 @@
 //! - a directory with a watermark or a snapshot but without a database is corrupt, and never gets a new
 //!   log.
 //!
-//! Corrupt stores do not open, and are left as they are. [`rebuild`] moves them aside and creates new
-//! stores, which record that the node is not a new one. A node that is started on them gets its data from
-//! the other members and is then a voter again. [`open_or_rebuild`] does so whenever it finds corruption. The
-//! source of [`raft_core::store::Rebuild`] lists the steps, and what a crash between them leaves.
+//! Corrupt stores do not open, and are left as they are. [`rebuild`] moves them aside and creates
+//! new stores, which record that the node has lost its state. A node that is started on them gets
+//! its data from the other members and is then a voter again. [`open_or_rebuild`] does so whenever
+//! it finds corruption. The source of [`raft_core::store::Rebuild`] lists the steps, and what a
+//! crash between them leaves.
 //!
 //! One gap remains. After a power failure, the watermark on the disk may not count the newest commits yet.
 //! If the disk has lost them although it had synced them, the loss is not noticed.
@@ -105,10 +112,11 @@
 //! and so does a host while its disk is full.
 //! The store takes memory for the cache, and 8 bytes for each page of the file.
 //!
-//! For 100 bytes of entries, 180 bytes are written, if the entries have 1 KiB and each commit has 64 of
-//! them. A single entry of 128 bytes costs 170 times its size, because every commit writes some pages of 4
-//! KiB. An entry of more than 4 KiB has a page of its own, whose size is a power of two, and that page is written once.
-//! `cargo test -p raft-test-backends --test redb written:: -- --nocapture` measures all three cases again.
+//! Write amplification is 1.8 if the entries have 1 KiB and each commit has 64 of them. For a
+//! single entry of 128 bytes it is 170, because every commit writes several pages of 4 KiB. An
+//! entry of more than 4 KiB has a page of its own, whose size is a power of two, and that page is
+//! written once. `cargo test -p raft-test-backends --test redb written:: -- --nocapture` measures
+//! all three cases again.
 
 mod config;
 mod database;

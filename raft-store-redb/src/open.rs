@@ -1,4 +1,4 @@
-//! Opens, rebuilds and compacts a data directory.
+//! The crate's public functions, which open, rebuild and compact a data directory.
 
 use std::fs::{self, File};
 use std::ops::Range;
@@ -75,8 +75,8 @@ pub fn open_host(
 /// `damaged-N` in the directory. The rebuild needs disk space for a copy of the intact logs, and memory for the largest of
 /// them. After a crash, the next opening completes it.
 ///
-/// Corruption that a replica finds later, such as in its snapshot, costs only that replica: the host
-/// [replaces](HostStore::may_repair) it.
+/// Corruption that a replica finds later, such as in its snapshot, affects only that replica: the
+/// host [replaces](HostStore::may_repair) it.
 ///
 /// # Errors
 /// As [`open_host`], and [`StoreError::KeepsFailing`] if the directory was rebuilt three times. The corrupt directory of a
@@ -89,10 +89,10 @@ pub fn open_host_or_rebuild(
     Redb(config).open_host_or_rebuild(directory.as_ref())
 }
 
-/// Opens the stores in `directory` for reading. No node may have them open, or can open them before the
-/// value is dropped. Several readers may open them at once.
+/// Opens the stores in `directory` for reading. The node must be stopped, and cannot start until
+/// the value is dropped. Several readers may open the stores at once.
 ///
-/// Verifies the whole database, like every opening, and shows what a start would find.
+/// Verifies the whole database, and shows what the node would find when it starts.
 ///
 /// # Errors
 /// [`StoreError::InUse`] if a node has the directory open, [`StoreError::Damaged`] if a file in it has
@@ -179,7 +179,8 @@ impl DatabaseFormat for Redb<'_> {
         layout: Layout,
     ) -> Result<Database, StoreError> {
         if layout == Layout::Host && !Pages::open(&paths.main)?.was_closed() {
-            // redb would take a corrupt last commit for a torn one, and overwrite it. That would cost every group.
+            // Verify without writing first. redb would mistake a corrupt last commit for a torn one
+            // and overwrite it, and then every group would need a repair.
             let (_, commits, bounds) =
                 database::open_checked(&paths.place(), overlay(paths)?, self.0, layout)?;
             let last = bounds.last;

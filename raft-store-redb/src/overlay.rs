@@ -1,4 +1,5 @@
-//! A file that is only read, with a layer in memory for the writes.
+//! Lets redb open a database without changing its file: reads come from the file, and writes go to
+//! a copy-on-write layer in memory. Offline tools need this.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -44,7 +45,7 @@ impl Overlay {
 }
 
 impl Image {
-    /// The bytes from `offset` on, of one block.
+    /// The current content of one block.
     fn read_block(&mut self, block: u64) -> io::Result<Vec<u8>> {
         if let Some(written) = self.written.get(&block) {
             return Ok(written.clone());

@@ -1,7 +1,8 @@
 //! Reads the B-trees of a corrupt database from its pages, in redb's file format 3.
 //!
-//! redb opens such a file either not at all, or without verifying it. But each page's checksum is in its parent, up to the
-//! commit slot. So a page whose whole path matches is part of that commit, whatever has happened to the other pages.
+//! redb either rejects such a file, or opens it without verifying it. But each page's checksum is
+//! in its parent, up to the commit slot. So a page whose whole path matches is part of that commit,
+//! whatever has happened to the other pages.
 //!
 //! ```text
 //! file    magic 9 | flags 1 | 6 bytes | header pages of a region 4 | data pages of a region 4 | ... | two slots, at 64

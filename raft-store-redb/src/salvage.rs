@@ -1,4 +1,5 @@
-//! Reads the records and the entries in a corrupt database, without redb.
+//! Salvages the records and entries of a corrupt database for a rebuild or a recovery. redb cannot
+//! be trusted with such a file, so this walks the B-trees through `pages`.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! A medium that notices every changed byte while the database is open, and reads and writes consecutive pages together.
+//! The storage backend between redb and its file. It detects a page that changes on disk while the
+//! database is open, which redb does not. It also reads ahead and coalesces writes.
 
 use std::io::{self, ErrorKind};
 use std::ops::Bound;
@@ -39,7 +40,8 @@ impl<B: StorageBackend> Verified<B> {
         }
     }
 
-    /// Forgets the bytes that were read ahead before it unlocks, so a read finds each write either waiting or in the medium.
+    /// Writes the buffered pages. It discards the read-ahead window before it unlocks, so a read
+    /// finds each write either in the buffer or in the file.
     fn flush(&self) -> io::Result<()> {
         let mut gathered = self.gathered.lock();
         self.ahead.change(|| gathered.flush(&self.medium))
@@ -179,8 +181,8 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
     }
 }
 
-/// The part of a medium that was read before redb has asked for it. The pages of a log mostly lie in the order of their
-/// entries, and a start goes through all of them.
+/// A read-ahead window. The pages of a log mostly lie in the order of their entries, and a start
+/// reads all of them.
 #[derive(Debug, Default)]
 struct ReadAhead {
     /// No thread waits for this lock, so a reader cannot delay a commit.

@@ -1,4 +1,4 @@
-//! The settings of the store, and the fixed options of RocksDB.
+//! The settings that a user can change, and the fixed RocksDB options that suit a Raft log.
 
 use raft_core::units::ByteSize;
 use rocksdb::{
@@ -7,11 +7,12 @@ use rocksdb::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The format version of the table files. RocksDB raises its default from time to time, and calls a newer version corrupt. So a
-/// node that was rolled back would give up its intact data.
+/// The format version of the table files. It is pinned because RocksDB raises its default from time
+/// to time, and an older RocksDB reports a newer format as corruption. A node that was rolled back
+/// would then discard its intact data.
 const TABLE_FORMAT: i32 = 7;
 
-/// How the store uses RocksDB. Every field has a default, and an unknown one is an error.
+/// The settings of the RocksDB store. Every field has a default, and an unknown one is an error.
 ///
 /// The store takes about one and a half times `write_buffer`, plus `block_cache`, of memory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +51,7 @@ impl RocksdbConfig {
     /// Options of the whole database.
     pub(crate) fn options(&self) -> Options {
         let mut options = Options::default();
-        // RocksDB shall report everything that it can notice.
+        // Report every inconsistency that RocksDB can detect.
         options.set_paranoid_checks(true);
         options.set_track_and_verify_wals_in_manifest(true);
         // No broken record is replayed: `verified` has cut off the torn end.

@@ -1,4 +1,6 @@
-//! The open database, which the log store, the stable store and the readers share.
+//! Presents an open RocksDB database as a [`KeyedDatabase`], on which `raft-storage-common` builds
+//! the log store, the stable store and the readers. It also handles write stalls, and drops the
+//! table files of purged entries.
 
 use std::fmt;
 use std::ops::Range;
@@ -134,8 +136,8 @@ impl Database {
         })
     }
 
-    /// Repeats `commit` while RocksDB refuses it because its background work is behind. RocksDB itself would
-    /// wait for that work indefinitely if the disk has filled up.
+    /// Retries `commit` during a write stall, when RocksDB's flushes or compactions are behind.
+    /// RocksDB's own wait would never end if the disk has filled up.
     #[expect(
         clippy::disallowed_methods,
         reason = "RocksDB does not tell when it has made room"
@@ -164,8 +166,9 @@ impl Database {
         Ok(failures.unwrap_or(0))
     }
 
-    /// Drops the table files that hold only purged entries, without reading them. This writes the list of
-    /// tables. If that fails, the state of the list is unknown, and the use of the store has ended.
+    /// Drops the table files that hold only purged entries, without reading them. This writes the
+    /// manifest. If that fails, the manifest's state is unknown, and the store cannot be used any
+    /// more.
     fn drop_tables(&self, key: GroupId, purged: LogIndex) -> Result<(), StoreError> {
         const OPERATION: &str = "drop purged tables";
         let mut commits = self.commits.lock();

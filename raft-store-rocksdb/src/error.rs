@@ -1,4 +1,5 @@
-//! Translates RocksDB's errors into those of the contract.
+//! Translates RocksDB's errors into [`StoreError`]s. The difference that matters is corruption,
+//! which starts a repair, or any other failure, which stops the node.
 
 use std::io::{self, ErrorKind};
 
@@ -9,9 +10,9 @@ use raft_core::store::StoreError;
 pub(crate) enum Failure {
     /// RocksDB's own error.
     Rocks(rocksdb::Error),
-    /// RocksDB could not write out a buffer or merge tables, and takes no more until it can.
+    /// A flush or a compaction has failed, and RocksDB accepts no writes until one succeeds.
     Background,
-    /// An error of the contract.
+    /// An error that needs no translation.
     Store(StoreError),
 }
 
@@ -28,7 +29,7 @@ impl From<rocksdb::Error> for Failure {
 }
 
 impl Failure {
-    /// The error of the contract.
+    /// Translates the failure.
     pub(crate) fn into_store_error(self, place: &str, operation: &'static str) -> StoreError {
         match self {
             Self::Store(error) => error,
@@ -52,7 +53,8 @@ pub(crate) fn guarded<T>(
 
 /// RocksDB distinguishes errors only partly by their kinds. The rest is in the text, which names the file.
 ///
-/// Corruption starts a repair, which gives up the node's data. So an error counts as corruption only if it tells of the files' contents.
+/// Corruption starts a repair, which discards the node's data. So an error counts as corruption
+/// only if it is about the contents of the files.
 fn translate(error: &rocksdb::Error, place: &str, operation: &'static str) -> StoreError {
     use rocksdb::ErrorKind as Kind;
     let text: &str = error.as_ref();

@@ -1,5 +1,10 @@
-//! [`LogStore`](raft_core::store::LogStore) and [`StableStore`](raft_core::store::StableStore) of raft-core
-//! on RocksDB, a log-structured database in C++. It is fast for many small writes, and takes long to build.
+//! A Raft store on RocksDB, a log-structured database in C++. It is fast for many small writes, and
+//! slow to build. It implements raft-core's [`LogStore`](raft_core::store::LogStore) and
+//! [`StableStore`](raft_core::store::StableStore).
+//!
+//! Use [`open`] for a node with one group, [`open_with`] to pass a [`RocksdbConfig`], and
+//! [`open_host`] for a host with many groups. [`rebuild`] replaces corrupt stores, and
+//! [`open_read_only`] and [`compact`] are for offline tools.
 //!
 //! ```no_run
 //! let stores = raft_store_rocksdb::open("data/node-1")?;
@@ -33,10 +38,10 @@
 //! exist from the creation of the database on, so a missing one is corruption and never "not yet set". Keys
 //! contain the group, which is 0 for a lone node.
 //!
-//! Calls of the log store are kept in memory until the sync. The sync is one atomic batch with one
-//! `fdatasync` of the write-ahead log: the marks that remove ranges, the new entries, the log's bounds and
-//! the commit's number. A term and vote that come with entries join that batch. Any other stable record is a batch of
-//! its own.
+//! The log store buffers its writes in memory until `sync`, which is one atomic batch with one
+//! `fdatasync` of the write-ahead log: the range tombstones, the new entries, the log's bounds and
+//! the commit's number. A term and vote that come with entries join that batch. Any other stable
+//! record is a batch of its own.
 //!
 //! # Many groups
 //!
@@ -143,9 +148,9 @@
 //! `cargo test -p raft-test-backends --test rocksdb --features rocksdb written:: -- --nocapture` measures the last two again, and fails
 //! above 150 and 350.
 //!
-//! Purged entries take room until their table is dropped or merged. A test appends and purges 4 MiB at a
-//! time with a buffer of 1 MiB, and the directory stays below 16 MiB indefinitely. [`compact`] gives the
-//! remaining space back.
+//! Purged entries take disk space until their table is dropped or merged. A test appends and purges
+//! 4 MiB at a time with a buffer of 1 MiB, and the directory stays below 16 MiB indefinitely.
+//! [`compact`] gives the remaining space back.
 //!
 //! # The end of the process
 //!

@@ -1,4 +1,4 @@
-//! Opens, rebuilds and compacts a data directory.
+//! The crate's public functions, which open, rebuild and compact a data directory.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -71,8 +71,8 @@ pub fn open_host(
 /// incarnation, and is repaired from its other members; without them it stays unavailable. RocksDB does not tell which groups a
 /// corrupt commit has changed. After a crash, the next opening completes the rebuild.
 ///
-/// Corruption that a replica finds later, such as in its snapshot, costs only that replica: the host
-/// [replaces](HostStore::may_repair) it.
+/// Corruption that a replica finds later, such as in its snapshot, affects only that replica: the
+/// host [replaces](HostStore::may_repair) it.
 ///
 /// # Errors
 /// As [`open_host`], and [`StoreError::KeepsFailing`] if the directory was rebuilt three times. The corrupt directory of a
@@ -85,8 +85,8 @@ pub fn open_host_or_rebuild(
     Rocksdb(config).open_host_or_rebuild(directory.as_ref())
 }
 
-/// Opens the stores in `directory` for reading. No node may have them open, or can open them before the
-/// value is dropped. Several readers may open them at once.
+/// Opens the stores in `directory` for reading. The node must be stopped, and cannot start until
+/// the value is dropped. Several readers may open the stores at once.
 ///
 /// RocksDB writes to a database whenever it opens one, and after a crash the torn end has to be cut off
 /// first. So this function copies the database into a temporary directory and opens the copy, which shows
@@ -147,9 +147,9 @@ pub fn salvage_host(
 
 raft_storage_common::rebuild_functions!(RocksdbConfig, Rocksdb);
 
-/// Shrinks the database of a lone node or a host in `directory`, which must not be open. Purged entries leave marks and parts of
-/// files, which RocksDB removes only when there are enough of them. Returns whether the database became
-/// smaller.
+/// Shrinks the database of a lone node or a host in `directory`, which must not be open. Purged
+/// entries leave tombstones and parts of files, which RocksDB removes only when there are enough of
+/// them. Returns whether the database became smaller.
 ///
 /// # Errors
 /// As [`open`].

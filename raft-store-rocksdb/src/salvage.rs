@@ -1,4 +1,5 @@
-//! Reads from the copy of a corrupt database.
+//! Salvages the records and entries of a corrupt database for a rebuild or a recovery. It opens a
+//! copy, because RocksDB changes the files that it opens.
 
 use std::path::Path;
 

@@ -19,8 +19,9 @@ pub(crate) const ENTRIES: &str = "entries";
 /// Name to small value with checksum, see [`raft_core::store::records`].
 pub(crate) const RECORDS: &str = "records";
 
-/// In a host, up to this many entries are removed one by one. After each new mark for a range, the next read sorts all such
-/// marks in the write buffer again, and many groups would make many of them.
+/// In a host, up to this many entries are deleted one by one. After each new range tombstone, the
+/// next read sorts all range tombstones in the write buffer again, and many groups would make many
+/// of them.
 const SINGLE_REMOVALS_MAX: u64 = 1_024;
 
 /// The key of an entry. It is big-endian, so that RocksDB's order of bytes is the order of the log.
@@ -152,7 +153,7 @@ impl<'a> WriteTransaction<'a> {
         self.put_record(&records::log_name(key), &log);
     }
 
-    /// Removes a range of entries by a single mark.
+    /// Removes a range of entries with a single range tombstone.
     fn remove_range(&mut self, key: GroupId, removed: Range<LogIndex>) {
         let from = entry_key(key, removed.start);
         let to = entry_key(key, removed.end);

@@ -1,14 +1,16 @@
-//! Verifies the write-ahead log and the list of tables, and cuts off torn ends, before RocksDB reads them.
+//! Verifies RocksDB's write-ahead log and manifest before RocksDB reads them, and cuts off torn
+//! ends.
 //!
-//! RocksDB's modes of replay either refuse a torn end, or take a flipped bit for a torn end and silently
-//! drop all later records. This module distinguishes the two. Each commit is one record, which is synced
-//! before the next is written, so a crash can tear only the last one. If an intact record follows anywhere
-//! after a broken one, the broken one had been acknowledged, and the log is damaged. Otherwise the broken
-//! end is cut off, and RocksDB replays the rest in its strictest mode.
+//! RocksDB's recovery modes either reject a torn end, or mistake a flipped bit for a torn end and
+//! silently drop all later records. This module distinguishes the two. Each commit is one record,
+//! which is synced before the next is written, so a crash can tear only the last one. If an intact
+//! record follows anywhere after a broken one, the broken one had been acknowledged, and the log is
+//! corrupt. Otherwise the broken end is cut off, and RocksDB replays the rest in its strictest
+//! mode.
 //!
-//! The list of tables (the manifest) has the same format and is treated alike, because RocksDB 11.8 never
-//! stops reading some manifests with a flipped bit. The watermark reveals records that are missing at its
-//! end.
+//! The manifest, which lists the tables, has the same format and is treated alike, because RocksDB
+//! 11.8 never stops reading some manifests with a flipped bit. The watermark reveals records that
+//! are missing at its end.
 //!
 //! ```text
 //!  a file is blocks of 32 KiB, a block is fragments and fewer than 7 bytes of padding

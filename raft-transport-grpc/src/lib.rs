@@ -1,4 +1,6 @@
-//! `Transport` of [`raft_core`] on gRPC, for nodes and hosts. It can share the port of your tonic or axum server.
+//! A [`Transport`](raft_core::transport::Transport) on gRPC, for nodes and hosts. It can share the
+//! port of your tonic or axum server: create a [`GrpcTransport`], and add its [`RaftService`] to
+//! that server.
 //!
 //! ```no_run
 //! use raft_transport_grpc::{GrpcTransport, RaftService, TlsConfig, TransportConfig};
@@ -24,11 +26,13 @@
 //! HTTP/2, then TLS, then TLS with the node's certificate, and remembers what has worked. It does not verify the port's
 //! certificate, because the peer proves its identity inside the call.
 //!
-//! **Your server.** Keep authentication, body limits and limits on a body's duration away from [`RaftService::PATH`]. A timeout
-//! for the response's headers does no harm. Turn on `TCP_NODELAY`, which tonic does by default and `axum::serve` does not.
-//! At most [`inbound_connections_max`](TransportConfig::inbound_connections_max) calls may be unauthenticated, each for
-//! [`handshake_timeout`](TransportConfig::handshake_timeout), and a further one ends the oldest. Callers are not counted by their
-//! IP address, which may be a proxy's. Limiting the connections is your server's job.
+//! **Your server.** Exempt [`RaftService::PATH`] from authentication, and from limits on a body's
+//! size and duration. A timeout for the response's headers does no harm. Turn on `TCP_NODELAY`,
+//! which tonic does by default and `axum::serve` does not. At most
+//! [`inbound_connections_max`](TransportConfig::inbound_connections_max) calls may be
+//! unauthenticated, each for [`handshake_timeout`](TransportConfig::handshake_timeout), and a
+//! further one ends the oldest. Callers are not counted by their IP address, which may be a
+//! proxy's. Limiting the connections is your server's job.
 //!
 //! **Load.** A mounted transport is only as prompt as your server, and late heartbeats cause elections. They wait behind busy
 //! handlers on the server's runtime. Behind a proxy that puts all calls on one connection, such as Traefik or Caddy, they also wait

@@ -1,4 +1,5 @@
-//! gRPC calls as the streams of a transport.
+//! Implements [`Streams`] with gRPC calls, which is all that the common stream transport needs from
+//! a network.
 
 use std::future::poll_fn;
 use std::io;

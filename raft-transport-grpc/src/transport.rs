@@ -1,4 +1,4 @@
-//! The transport that a node uses.
+//! [`GrpcTransport`], the crate's public type: the common stream transport on gRPC calls.
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};

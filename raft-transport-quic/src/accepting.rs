@@ -1,4 +1,5 @@
-//! Accepts incoming connections, and the streams on them.
+//! Accepts incoming QUIC connections within the limits, and hands their streams to the common
+//! transport. During a flood of handshakes it first validates each dialer's address.
 
 use std::io;
 use std::net::SocketAddr;
@@ -34,8 +35,9 @@ pub(crate) struct Accepting {
     pub(crate) half_open: Arc<AtomicUsize>,
 }
 
-/// If more handshakes are in progress, a dialer must first prove that it is reached at its address. So a
-/// flood with forged addresses gets no further, and an honest dialer loses one round trip.
+/// If more handshakes are in progress, a dialer must first validate its address with a Retry
+/// packet. So a flood with forged addresses gets no further, and an honest dialer loses one round
+/// trip.
 const HALF_OPEN_UNPROVEN_MAX: usize = 16;
 
 /// An incoming connection. If this node ends it, the other end is told the reason.

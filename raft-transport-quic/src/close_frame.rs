@@ -1,9 +1,9 @@
-//! Sends the packet that closes a connection at once, however much data waits.
+//! Sends `CONNECTION_CLOSE` at once, however much data is waiting.
 //!
-//! The QUIC stack treats this packet like data: it waits until the congestion control has room for it. But
-//! a closed connection gets no more acknowledgements, and so never any room. The other end would notice the
-//! end only by silence. According to the protocol, such a packet needs no room (RFC 9002 §2). So this
-//! module gives a connection that closes unlimited room.
+//! quinn treats this packet like data: it waits for room in the congestion window. But a closed
+//! connection gets no more acknowledgements, and so never any room. The other end would notice the
+//! close only by its idle timeout. The protocol exempts such a packet from congestion control (RFC
+//! 9002 §2), so this module gives a closing connection an unlimited window.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use quinn::congestion::{Controller, ControllerFactory, ControllerMetrics, CubicC
 use quinn::{Connection, VarInt};
 use quinn_proto::RttEstimator;
 
-/// Makes the congestion control that [`close`] can lift.
+/// Builds the congestion controller whose limit [`close`] can lift.
 #[derive(Debug)]
 pub(crate) struct UntilClosedFactory;
 

@@ -1,4 +1,5 @@
-//! Closes an endpoint.
+//! Closes an endpoint gracefully: tells all peers, then ends quinn's tasks so that the port is
+//! free.
 
 use std::future::Future;
 use std::time::Duration;

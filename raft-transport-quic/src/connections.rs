@@ -1,4 +1,5 @@
-//! The outgoing connections: one to each peer, for as long as a stream needs it.
+//! The outgoing connections. All lanes to a peer are streams of one connection, which is dialed on
+//! first use and closes with its last stream.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,7 +19,7 @@ use crate::endpoint::Settings;
 use crate::errors::explain;
 use crate::stream::{Lease, QuicStream};
 
-/// Dials.
+/// The outgoing connections, by peer and address.
 #[derive(Debug)]
 pub(crate) struct Connections {
     settings: Settings,
@@ -111,7 +112,8 @@ impl Connections {
     }
 }
 
-/// Connects to the first IP address behind `address` that answers as `name`. UDP tells nothing of an address where nobody listens.
+/// Connects to the first IP address behind `address` that answers as `name`. UDP gives no error for
+/// an address where nobody listens.
 async fn connect(
     endpoint: &Endpoint,
     client: &ClientConfig,

@@ -1,4 +1,4 @@
-//! The settings of QUIC.
+//! Derives quinn's settings from the transport's, and binds the UDP socket.
 
 use std::io;
 use std::net::UdpSocket;

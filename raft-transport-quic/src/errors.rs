@@ -1,4 +1,5 @@
-//! Explains the errors of connections, with reasons that both ends share.
+//! The QUIC close codes of this transport, and the translation of connection errors into reasons
+//! that the common transport counts and logs.
 
 use std::io;
 

@@ -1,4 +1,5 @@
-//! `Transport` of [`raft_core`] on QUIC ([`quinn`]), always with mutual TLS 1.3.
+//! A [`Transport`](raft_core::transport::Transport) on QUIC ([`quinn`]), always with mutual TLS
+//! 1.3. Start with [`QuicTransport::bind`].
 //!
 //! ```no_run
 //! use raft_transport_quic::{QuicTransport, TlsConfig, TransportConfig};
@@ -12,10 +13,10 @@
 //! [`raft_transport_stream::tls`] describes certificates: the names of nodes in them, how to issue them,
 //! and how to replace them while nodes run.
 //!
-//! **Connections.** A node has one UDP port. It makes one connection to each peer that it has messages for.
-//! The connection has a stream for control messages, one for entries and one for each snapshot, and urgent
-//! data is sent first. If a snapshot is given up, its stream is reset, and no more of it is sent. A lost
-//! packet delays only its own stream.
+//! **Connections.** A node has one UDP port. It makes one connection to each peer that it has
+//! messages for. The connection has a stream for control messages, one for entries and one for each
+//! snapshot, and urgent data is sent first. If a snapshot is cancelled, its stream is reset, and no
+//! more of it is sent. A lost packet delays only its own stream.
 //!
 //! **Changes of address.** A connection survives a change of its dialer's address or port, for instance
 //! after a router has lost its translation table.
@@ -35,12 +36,12 @@
 //! snapshot, and the snapshots of a node take at most that times
 //! [`snapshot_streams_max`](TransportConfig::snapshot_streams_max) in each direction.
 //!
-//! **Costs.** Without jumbo frames, QUIC takes two to three times the processor time of TLS over TCP, for each byte and for each
-//! message, and a round trip on a fast network takes half as long again. The reason is that the program
-//! makes the packets, and not the kernel or the network card. Choose QUIC for networks that lose packets,
-//! or where addresses change or are translated. Within a data centre TCP is faster. Large socket buffers
-//! matter: the transport asks for 4 MiB, of which Linux gives what `net.core.rmem_max` and `wmem_max`
-//! allow.
+//! **Costs.** Without jumbo frames, QUIC takes two to three times the processor time of TLS over
+//! TCP, for each byte and for each message, and a round trip on a fast network takes 50 % longer.
+//! The reason is that the program makes the packets, and not the kernel or the network card. Choose
+//! QUIC for networks that lose packets, or where addresses change or are translated. Within a data
+//! centre TCP is faster. Large socket buffers matter: the transport asks for 4 MiB, of which Linux
+//! gives what `net.core.rmem_max` and `wmem_max` allow.
 
 mod accepting;
 mod close_frame;

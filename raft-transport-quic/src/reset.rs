@@ -1,4 +1,8 @@
-//! Tells peers that a restarted node does not know their connections any more.
+//! Stateless resets that survive a restart.
+//!
+//! Peers do not know that a restarted node has lost its connections, and would wait for their idle
+//! timeout. A stateless reset tells them at once, but only if it is signed with the same key as
+//! before the restart. So that key is derived from the node's private key.
 
 use std::sync::Arc;
 
@@ -7,8 +11,8 @@ use quinn::{ConnectionId, ConnectionIdGenerator, EndpointConfig};
 use raft_transport_stream::tls::Credentials;
 use rustls::crypto::SecureRandom;
 
-/// The settings of an endpoint whose resets its peers recognise after a restart. The key for resets is
-/// derived from the node's private key, so that no other node can end its connections.
+/// The endpoint settings with that reset key. No other node has the key, so none can end this
+/// node's connections.
 pub(crate) fn endpoint_config(credentials: &Arc<Credentials>) -> EndpointConfig {
     let key = ResetKey {
         secret: credentials.secret("raft quic stateless reset"),

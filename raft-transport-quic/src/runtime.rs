@@ -1,4 +1,5 @@
-//! Keeps a list of the tasks of the QUIC stack, so that all of them can be ended and waited for.
+//! Tracks the tasks that quinn spawns. Any of them may hold the UDP socket, so the port is free
+//! only when all have been stopped and awaited.
 
 use std::future::Future;
 use std::io;
@@ -9,7 +10,7 @@ use std::time::Instant;
 use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, TokioRuntime};
 use raft_transport_stream::Tasks;
 
-/// Tokio, with a list of tasks. As long as a task of the stack exists, it may hold the socket.
+/// Tokio's runtime for quinn, which spawns into a [`Tasks`].
 #[derive(Debug)]
 pub(crate) struct ListedRuntime(pub(crate) Tasks);
 

@@ -1,4 +1,4 @@
-//! One QUIC stream as a byte stream.
+//! One QUIC stream as a byte stream, and the lease by which streams keep their connection open.
 
 use std::io;
 use std::pin::Pin;

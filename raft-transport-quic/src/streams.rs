@@ -1,4 +1,5 @@
-//! Makes QUIC streams, and closes everything at the end.
+//! Implements [`Streams`] with QUIC, which is all that the common stream transport needs from a
+//! network. It owns the endpoint from binding to closing.
 
 use std::future::Future;
 use std::io;

@@ -1,4 +1,4 @@
-//! The transport that a node uses.
+//! [`QuicTransport`], the crate's public type: the common stream transport on QUIC.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,4 +1,5 @@
-//! The reasons why a secure stream was refused. Both ends use the same names.
+//! The reasons why authentication fails. TCP, QUIC and gRPC report them in the same way, inside an
+//! [`io::Error`], so that both ends can count and log them under the same names.
 
 use std::error::Error;
 use std::fmt;
@@ -30,11 +31,11 @@ pub enum AuthFailure {
     Other,
 }
 
-/// A secure stream that was refused, as the inner error of an [`io::Error`].
+/// A failed TLS handshake, as the inner error of an [`io::Error`].
 #[derive(Debug)]
 pub(crate) struct HandshakeFailed {
     pub(crate) reason: AuthFailure,
-    /// Whether the other end has refused it.
+    /// Whether the other end has rejected this node, instead of the reverse.
     pub(crate) by_peer: bool,
     pub(crate) text: String,
 }
@@ -58,13 +59,14 @@ impl AuthFailure {
         }
     }
 
-    /// An error for a stream whose other end this node does not trust. [`Streams`](crate::Streams) return
-    /// it, so that it is counted.
+    /// The error for a stream whose other end this node rejects. Return it from
+    /// [`Streams`](crate::Streams), so that it is counted in
+    /// [`TransportStats::distrusted`](crate::TransportStats::distrusted).
     pub fn of_ours(self, text: &str) -> io::Error {
         self.error(false, text)
     }
 
-    /// An error for a stream whose other end does not trust this node.
+    /// The error for a stream whose other end rejects this node.
     pub fn of_theirs(self, text: &str) -> io::Error {
         self.error(true, text)
     }
@@ -82,12 +84,12 @@ impl AuthFailure {
 }
 
 impl HandshakeFailed {
-    /// The refusal in an error of a stream, if there is one.
+    /// The handshake failure inside a stream's error, if there is one.
     pub(crate) fn within(error: &io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref()
     }
 
-    /// The same refusal, in different words.
+    /// The same failure with a different text.
     #[cfg(feature = "tls")]
     pub(crate) fn with_text(&self, text: &str) -> io::Error {
         self.reason.error(self.by_peer, text)

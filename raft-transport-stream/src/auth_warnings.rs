@@ -1,4 +1,5 @@
-//! Limits the warnings of failed handshakes. A peer with wrong credentials retries several times a second, without end.
+//! Rate-limits the warnings about failed handshakes. A peer with wrong credentials retries several
+//! times a second, indefinitely.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use tokio::time::Instant;
 pub(crate) struct AuthWarnings(Mutex<BTreeMap<String, Instant>>);
 
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
-/// A reason may quote the caller's certificate.
+/// The most reasons that are tracked. A reason may quote the caller's certificate, so there can be
+/// any number.
 const REASONS_MAX: usize = 16;
 
 impl AuthWarnings {

@@ -11,18 +11,18 @@ use serde::{Deserialize, Serialize};
 #[non_exhaustive]
 #[doc(alias = "NetworkConfig")]
 pub struct TransportConfig {
-    /// The address at which others reach this node ([`host:port`](AddressForm::HostPort)). The node tells it to
-    /// every node that it dials, and the leader records it in the membership. So a node that moves needs no
-    /// other change.
+    /// The address at which other nodes reach this node ([`host:port`](AddressForm::HostPort)). The
+    /// node announces it to every node that it dials, and the leader records it in the membership.
+    /// So a node that moves needs no other change.
     ///
-    /// Default empty: the address in the membership counts. A node that lacks that address, or cannot reach
-    /// this node there, uses the one that this node seems to listen at.
+    /// Default empty: the address in the membership is used. A peer that lacks that address, or
+    /// cannot reach this node there, uses the address that this node appears to listen at.
     pub advertise: String,
     /// The timeout for making a connection, including the handshake of the network (TLS). Default 2 s:
     /// longer than the kernel waits before it retransmits a lost SYN.
     pub connect_timeout: HumanDuration,
-    /// The timeout for the handshake of an incoming connection, again for its hello, and for the offer that
-    /// begins a snapshot. Default 5 s.
+    /// The timeout for each step of an incoming connection: the network's handshake, the hello, and
+    /// the offer that begins a snapshot. Default 5 s.
     pub handshake_timeout: HumanDuration,
     /// The initial backoff after a failed connection attempt. It doubles up to [`backoff_max`](Self::backoff_max). Each
     /// delay has random jitter, so that a restarted node is not dialed by all others at once.
@@ -31,10 +31,10 @@ pub struct TransportConfig {
     /// The maximum backoff after a failed connection attempt. Default 500 ms: about an election timeout, so that a node
     /// that comes back is heard soon.
     pub backoff_max: HumanDuration,
-    /// A peer that has not answered for this long, although there are messages for it, is dialed again. So
-    /// after a failure of the network nothing waits for the kernel to retransmit. If the old
-    /// connection is answered before the new one is ready, it stays. If only one direction fails, it can take twice as
-    /// long to notice that. Default 500 ms.
+    /// The time after which a silent peer is dialed again, if there are messages for it. So after a
+    /// network failure nothing waits for the kernel to retransmit. If the old connection is
+    /// answered before the new one is ready, it stays. If only one direction fails, it can take
+    /// twice as long to notice. Default 500 ms.
     pub answer_timeout: HumanDuration,
     /// The interval between keepalives on an idle connection. Default 10 s.
     pub keepalive: HumanDuration,
@@ -65,8 +65,8 @@ pub struct TransportConfig {
     /// The largest number of incoming streams. Default 256: several for each member of the largest groups.
     /// Further ones are refused.
     pub inbound_connections_max: usize,
-    /// The largest number of incoming streams from one IP address. Default 128: half of all, so that one
-    /// machine that dials without end leaves room for the others. Further ones are refused.
+    /// The largest number of incoming streams from one IP address. Default 128: half of all, so
+    /// that one machine that dials in a loop leaves room for the others. Further ones are refused.
     pub inbound_connections_per_address_max: usize,
 }
 

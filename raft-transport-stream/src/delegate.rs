@@ -1,4 +1,5 @@
-//! Lets the transport of one kind of network act as its [`StreamTransport`](crate::StreamTransport).
+//! A macro with which the TCP, QUIC and gRPC transports forward every `Transport` method to their
+//! [`StreamTransport`](crate::StreamTransport).
 
 /// Implements `Transport` for a type whose field `shared` is a `StreamTransport`, and whose addresses are `host:port`.
 /// For the transports of this workspace.

@@ -1,16 +1,19 @@
-//! The common part of every [`Transport`](raft_core::transport::Transport) of [`raft_core`] over byte
-//! streams. TCP, TLS, QUIC and gRPC differ only in how they make a stream ([`Streams`]); everything above that is
-//! here.
+//! The common part of every [`Transport`](raft_core::transport::Transport) over byte streams. TCP,
+//! QUIC and gRPC differ only in how they make a stream; everything above that is here.
 //!
-//! **Streams.** A node dials its peers when it has something to send, and writes messages only to streams
-//! that it has dialed. Each peer gets one stream for control messages (heartbeats, votes, replies), one for
-//! entries, and one for each snapshot, so that large messages do not delay urgent ones. [`raft_core::wire`]
-//! encodes the messages.
+//! To use one of those, you need only the settings in [`TransportConfig`], the metrics in
+//! [`TransportStats`], and the module `tls`. To add a kind of network, implement [`Streams`], and
+//! pass it to [`StreamTransport::new`].
 //!
-//! **Handshake.** Both ends introduce themselves. A connection is refused if the other end belongs to
-//! a different cluster or group, is not the expected node, is not named by its certificate ([`PeerIdentity`]),
-//! or speaks a different protocol. The other end is told the reason, and both ends log it through `tracing` and
-//! count it ([`TransportStats`]).
+//! **Streams.** A node dials its peers when it has something to send, and writes messages only to
+//! streams that it has dialed. Each peer gets one stream for control messages (heartbeats, votes,
+//! replies), one for entries, and one for each snapshot, so that large messages do not delay urgent
+//! ones. These three kinds of traffic are called lanes. [`raft_core::wire`] encodes the messages.
+//!
+//! **Handshake.** Each end sends a hello with its identity. A connection is refused if the other
+//! end belongs to a different cluster or group, is not the expected node, is not named by its
+//! certificate ([`PeerIdentity`]), or speaks a different protocol. The other end is told the
+//! reason, and both ends log it through `tracing` and count it ([`TransportStats`]).
 //!
 //! **Hosts.** Two [hosts](raft_core::host::Host) use the same two streams for all their groups. Host messages are written
 //! before the waiting control messages. A stream between a host and a lone node belongs to that node's group, and so does
@@ -28,10 +31,11 @@
 //! leader records it in the membership. If a host name has several IP addresses, the first to answer is used.
 //! While DNS is slow or down, the name's last known addresses are used.
 //!
-//! **Duplicates.** Before a peer that states a new address is heard, its known address is probed, for up to
-//! [`connect_timeout`](TransportConfig::connect_timeout). If a different process answers there as the same
-//! node, the new one is a copy. It is rejected until that process has been silent for
-//! [`idle_timeout`](TransportConfig::idle_timeout), and the node is told both addresses.
+//! **Duplicates.** Before a peer that announces a new address is accepted, its known address is
+//! probed, for up to [`connect_timeout`](TransportConfig::connect_timeout). If a different process
+//! answers there as the same node, the new one is a duplicate. It is rejected until that process
+//! has been silent for [`idle_timeout`](TransportConfig::idle_timeout), and the node is told both
+//! addresses.
 //!
 //! **Dead connections.** A connection that is not answered although there are messages to send is replaced by a new
 //! one ([`TransportConfig::answer_timeout`]). So after a failure of the network nothing waits for the

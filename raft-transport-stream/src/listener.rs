@@ -1,4 +1,8 @@
-//! Accepts incoming connections, completes their handshakes, and reads from them.
+//! The receiving side: accepts connections, completes their handshakes, and delivers their messages
+//! to the node.
+//!
+//! Messages of a lane must arrive in order, so only the newest connection of each peer and lane is
+//! read. Each message is checked against the identity in its connection's hello.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +35,7 @@ use crate::streams::{Established, IncomingStream};
 pub(crate) struct IncomingStreams {
     context: Arc<Context>,
     permits: Arc<ConnectionLimit>,
-    /// Connections over the limit that are being told so.
+    /// Bounds the connections over the limit that are being sent a refusal.
     waiting_room: Arc<Semaphore>,
     /// The newest connection of each peer and lane. Dropping the sender ends the older one.
     current: Mutex<BTreeMap<(Caller, Lane), oneshot::Sender<()>>>,
@@ -149,8 +153,9 @@ impl IncomingStreams {
         );
         let served = async {
             if link.joins_hosts && hello.lane != Lane::Snapshot {
-                // A dialer gives up a new connection if the old one is answered after all. That one may hold the messages
-                // of many groups, so it stays until the new one is used.
+                // Wait for data before replacing the old connection. A dialer abandons a new
+                // connection if the old one is answered after all, and the old one may hold the
+                // messages of many groups.
                 link.input().await?;
             }
             let replaced = self.register(&link, &hello);
@@ -257,7 +262,8 @@ impl IncomingStreams {
                 biased;
                 () = &mut due => return self.see_off(link, hello).await.map(|()| None),
                 frame = link.next_frame() => frame?,
-                // On a slow link the dialer's keepalive waits behind its entries, and it would cut a connection that delivers.
+                // Ping unasked while data arrives. On a slow link the dialer's keepalive waits
+                // behind its entries, and it would cut a working connection.
                 () = &mut look, if hello.lane == Lane::Bulk => {
                     look.as_mut().reset(Instant::now() + config.keepalive.0);
                     if link.has_read_since_ping() {
@@ -279,13 +285,15 @@ impl IncomingStreams {
                 {
                     contact.heard().note(frame.kind());
                 }
-                // The runtime would let the task deliver about 100 messages for each turn of the host, which sends
-                // thousands. The size of one read bounds this loop.
+                // Bypass Tokio's cooperative budget. It would let this task deliver about 100
+                // messages per turn of the host, which sends thousands. The size of one read bounds
+                // this loop.
                 unconstrained(self.take(link, hello, &frame)).await?;
                 backlog += 1;
             }
 
-            // The dialer's request for a keepalive may be far behind, and it would replace a connection that works.
+            // Ping unasked. The dialer's own ping may be far back in the backlog, and it would
+            // replace a working connection.
             if backlog >= BACKLOG_FRAMES
                 && hello.lane == Lane::Control
                 && Instant::now() >= next_sign

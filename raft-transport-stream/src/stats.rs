@@ -1,4 +1,5 @@
-//! The counters of the transport.
+//! The transport's metrics: atomic counters that its tasks update, and the [`TransportStats`] copy
+//! that users read.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,15 +20,16 @@ pub struct TransportStats {
     pub outbound_open: u64,
     /// Successful handshakes of incoming connections.
     pub accepted: u64,
-    /// Incoming connections whose stream could not be made, for instance because of a missing certificate.
+    /// Incoming connections whose network handshake failed, for instance because of a missing
+    /// certificate.
     pub handshakes_failed: u64,
     /// Successful handshakes of outgoing connections. More than one for each peer and lane are
     /// reconnections.
     pub dialed: u64,
     /// Dials that failed.
     pub dials_failed: u64,
-    /// Outgoing connections that were closed only to be replaced, because one of the ends has read its
-    /// certificates again.
+    /// Outgoing connections that were closed only to be replaced, because one of the ends has
+    /// reloaded its certificates.
     pub renewed: u64,
     /// Messages written to a connection.
     pub messages_sent: u64,
@@ -144,7 +146,7 @@ impl Counters {
             .or_default() += 1;
     }
 
-    /// Counts an error of a stream if it is one of trust.
+    /// Counts a stream's error if it is an authentication failure.
     pub(crate) fn auth_failure(&self, error: &io::Error) {
         let Some(failed) = HandshakeFailed::within(error) else {
             return;

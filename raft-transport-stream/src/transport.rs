@@ -1,4 +1,7 @@
-//! The transport that a node uses.
+//! [`StreamTransport`]: implements `Transport` on any [`Streams`].
+//!
+//! Its methods never wait for the network. They put messages into the queue of a peer and lane, and
+//! start the tasks that dial, listen and send snapshots.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -330,7 +333,8 @@ impl Running {
             return routes.with_queue(context, (to, group), lane, put);
         }
         if !*knows_members && !to.address.is_empty() {
-            // Otherwise a copy that dials first would pass for the member, and the member be rejected.
+            // Otherwise a duplicate that dials first would be mistaken for the member, and the real
+            // member would be rejected.
             context.contacts.of(to.id).set_recorded(&to.address);
         }
 

@@ -1,4 +1,5 @@
-//! `Transport` of [`raft_core`] on TCP, with mutual TLS.
+//! A [`Transport`](raft_core::transport::Transport) on TCP, with mutual TLS. Start with
+//! [`TcpTransport`].
 //!
 //! ```no_run
 //! use raft_transport_tcp::{TcpTransport, TlsConfig, TransportConfig};

@@ -1,4 +1,5 @@
-//! TCP connections with TLS.
+//! Implements [`Streams`] with mutual TLS on TCP. A peer that dials in plain text is told that TLS
+//! is required, so that both nodes can log the reason.
 
 use std::io;
 use std::net::SocketAddr;

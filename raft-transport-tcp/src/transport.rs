@@ -1,4 +1,5 @@
-//! The transport that a node uses.
+//! [`TcpTransport`], the crate's public type: the common stream transport on TCP, with or without
+//! TLS.
 
 use std::io;
 use std::net::SocketAddr;

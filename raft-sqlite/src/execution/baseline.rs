@@ -1,4 +1,9 @@
-//! Decides which migrations a database has already, if commands or a different tool have created its tables.
+//! Adopts a database that has tables but no history of migrations, because commands or a different
+//! tool created them.
+//!
+//! Running the first migrations on it would fail or destroy data. So those are only recorded as
+//! applied: the ones in the other tool's table, or else the program's *baseline*. The claim is
+//! checked against the schema first.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +16,8 @@ use crate::migrations::tools::{self, Listed, Unknown};
 use crate::options::Options;
 use crate::schema::tables;
 
-/// Gives an imported file its history: the list of its tool, or else the baseline. Rejects a file whose schema contradicts that.
+/// Writes the history of an imported file, from its migration tool's table or else from the
+/// baseline. Rejects a file whose schema contradicts that history.
 pub(crate) fn record_import(sql: &Connection, options: &Options) -> Result<(), Error> {
     let scripts = options.migrations.scripts();
     if scripts.is_empty() || tables::is_empty(sql)? || history::exists(sql)? {
@@ -34,8 +40,9 @@ pub(crate) fn record_import(sql: &Connection, options: &Options) -> Result<(), E
     Ok(sql.execute_batch("COMMIT")?)
 }
 
-/// The numbers of the scripts whose effect a database has although its history may lack them. That happens if commands have created
-/// its tables, or if it was imported without a history, as by a program without migrations.
+/// The numbers of the scripts whose effect a database already has, although its history may lack
+/// them. That happens if commands have created its tables, or if a program without migrations has
+/// imported it.
 pub(super) fn to_adopt(
     sql: &Connection,
     options: &Options,
@@ -103,7 +110,9 @@ fn checked_baseline(sql: &Connection, options: &Options) -> Result<BTreeSet<i64>
     )))
 }
 
-/// The baseline may have changed since the database got its tables, and commands may have changed those since a tool has.
+/// The scripts to adopt for a database without a history. No source is certain: the baseline may
+/// have changed since the database got its tables, and commands may have changed them since a tool
+/// created them.
 fn without_history(
     sql: &Connection,
     options: &Options,
@@ -120,7 +129,7 @@ fn without_history(
     };
 
     match *fit::matching_counts(sql, options)? {
-        // A correct program gets here if its commands have dropped a table, so its statement counts.
+        // A correct program gets here if its commands have dropped a table, so trust its baseline.
         [] => {
             tracing::warn!(
                 file = sql.path(),
@@ -138,7 +147,8 @@ fn without_history(
     }
 }
 
-/// The first format records a baseline with an entry for each script, so it may have stopped halfway.
+/// Whether a baseline was only partly recorded. Stamp format 1 records it with one entry for each
+/// script, and may have stopped halfway.
 fn is_interrupted(sql: &Connection, options: &Options, history: &History) -> Result<bool, Error> {
     let declared = options.migrations.in_baseline();
     let recorded = leading(options, history.len());

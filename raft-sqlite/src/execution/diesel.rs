@@ -1,4 +1,5 @@
-//! `diesel_manage_updated_at(table)`, which Diesel gives to its migrations.
+//! Emulates `diesel_manage_updated_at(table)`. Diesel defines this SQL function for its migrations,
+//! so scripts written for Diesel would fail without it.
 
 use std::sync::mpsc::{self, Receiver};
 

@@ -1,4 +1,8 @@
-//! Asks the schema whether a script must run, if the history cannot tell.
+//! Decides from the schema whether a script must run, when the history is ambiguous.
+//!
+//! A script that resembles a recorded migration under a different number may be that one
+//! renumbered, or a new one. So it is tried on an empty copy of the schema, to see whether its
+//! effect is already there.
 
 use rusqlite::Connection;
 

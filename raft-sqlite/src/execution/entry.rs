@@ -1,4 +1,5 @@
-//! Applies one command.
+//! Applies one command. It first checks that the database has the migration that the command's
+//! stamp requires, and then runs the user's `apply` with the stamp's date and seed.
 
 use std::cell::Cell;
 
@@ -20,7 +21,8 @@ pub(super) struct Entry<C> {
     pub(super) command: C,
     pub(super) meta: EntryMeta,
     pub(super) stamp: Option<CommandStamp>,
-    /// The error with which the latest run has given up, even if `apply` has dropped it. Set only on the schema of a different release.
+    /// SQLite's last error in the latest run, even if `apply` has ignored it. Set only if the
+    /// database has the schema of a different release.
     pub(super) last_error: Cell<String>,
 }
 
@@ -67,7 +69,7 @@ pub(super) fn apply_command<C: Command>(
     })
 }
 
-/// Does what the proposing node would have arranged.
+/// For tests without a proposing node: invents the stamp, and applies the missing migrations.
 fn simulate<C: Command>(
     runner: &mut Runner,
     command: &C,

@@ -1,4 +1,5 @@
-//! Checks the claim that a database has the effect of some scripts, by running them on an empty database.
+//! Checks whether a database really has the effect of some scripts, before they are recorded
+//! without running. It runs them on an empty database, and compares the two schemas.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -41,12 +42,12 @@ pub(super) fn contradiction(
         .map(Difference::to_string))
 }
 
-/// Each number of leading scripts that gives the schema of the database.
+/// Each count of leading scripts that results in the database's schema.
 pub(super) fn matching_counts(sql: &Connection, options: &Options) -> Result<Vec<usize>, Error> {
     Ok(schemas_in_order(options)?.matches(&parts_of(sql)?))
 }
 
-/// Found once for all databases of the program.
+/// The schema after each script. Computed once for all databases of the program.
 fn schemas_in_order(options: &Options) -> Result<&Schemas, Error> {
     if let Some(schemas) = options.migrations.schemas.get() {
         return Ok(schemas);

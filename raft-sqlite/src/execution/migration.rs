@@ -1,4 +1,5 @@
-//! Applies migrations, and adds them to the history.
+//! Runs migration scripts in the current transaction, checks their foreign keys, and records them
+//! in the history. `plan` chooses which scripts run.
 
 use super::key_check::KeyCheck;
 use super::runner::Runner;
@@ -9,7 +10,7 @@ use crate::migrations::{Script, history};
 use crate::old_rules::first_format;
 use crate::stamp::Migration;
 
-/// Runs the scripts as if they were one, at the moment of the first.
+/// Runs the scripts as one, with the date and the seed of the first.
 pub(super) fn apply(runner: &mut Runner, migrations: &[Migration]) -> Result<(), Error> {
     let Some(first) = migrations.first() else {
         return Ok(());

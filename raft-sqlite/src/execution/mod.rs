@@ -1,4 +1,8 @@
-//! Applies batches of commands, and migrations.
+//! Applies committed entries to the database: batches of commands, and migrations.
+//!
+//! Every member must get the same result, whatever its release, its batch boundaries and its
+//! connection's history. `transaction` runs a batch, `runner` one command in it, and `plan` the
+//! migrations. `misfit` stops a member whose program does not fit the schema.
 
 pub(crate) mod baseline;
 mod deferred_keys;

@@ -1,4 +1,8 @@
-//! Chooses the migrations that a database lacks, and applies them together.
+//! Plans and applies the migrations that a database lacks.
+//!
+//! Members may run different releases, so they cannot each choose from their own scripts. The
+//! proposer makes a [`Plan`] with the full SQL, and puts it into the log. A plan takes effect only
+//! on the history that it was made for.
 
 use std::slice;
 
@@ -28,7 +32,8 @@ pub(super) enum Applied<'a> {
 
 type Step<'a> = Box<dyn Fn(&mut Runner) -> Result<(), Error> + 'a>;
 
-/// Finds the program's scripts in the database. A rejection says why it is unknown whether one must run.
+/// Matches the program's scripts with the database's history. A rejection says why it is unknown
+/// whether a script must run.
 pub(crate) fn compare<'a>(
     sql: &Connection,
     history: &History,

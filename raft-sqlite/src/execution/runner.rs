@@ -1,4 +1,8 @@
-//! Runs one command or migration in a savepoint, so that its result does not depend on the connection's past.
+//! Runs one command or migration in a savepoint.
+//!
+//! Members have different connections: one has just restarted, and a different one has cached
+//! statements and counters from earlier commands. The result must not depend on that. So the runner
+//! resets such state, runs the user's SQL under the guard, and checks its effects.
 
 use std::sync::Arc;
 
@@ -29,7 +33,8 @@ pub(crate) struct Runner {
     pub(crate) sql: Connection,
     pub(super) options: Options,
     pub(super) dialect: Dialect,
-    /// The extensions that the connection has lost, because the proposer of its entries lacks them.
+    /// The extensions that were removed from the connection, because the proposer of its entries
+    /// lacks them.
     pub(super) hidden: Vec<Extension>,
     pub(super) guard: Guard,
     /// The actions of the latest attempt.
@@ -73,7 +78,7 @@ impl Runner {
         })
     }
 
-    /// Only a new connection has the extensions again.
+    /// Removes these extensions from the connection. Only a new connection has them again.
     pub(super) fn hide(&mut self, extensions: Vec<Extension>) -> Result<(), Error> {
         if extensions.is_empty() {
             return Ok(());

@@ -1,4 +1,5 @@
-//! A database in memory and without rows, which shows what scripts do to a schema.
+//! An in-memory database without rows, on which scripts can be tried to see what they do to a
+//! schema.
 
 use std::path::Path;
 use std::slice;
@@ -73,7 +74,7 @@ impl Scratch {
     }
 }
 
-/// Found once for all databases of the program.
+/// What each script does to the schema. Computed once for all databases of the program.
 pub(super) fn timeline(options: &Options) -> Result<&Timeline, Error> {
     if let Some(timeline) = options.migrations.timeline.get() {
         return Ok(timeline);

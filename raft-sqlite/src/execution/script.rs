@@ -1,4 +1,8 @@
-//! Runs the statements of migration scripts.
+//! Runs a migration script statement by statement.
+//!
+//! Scripts from other tools switch foreign keys on and off, which SQLite ignores inside a
+//! transaction. So this module emulates `PRAGMA foreign_keys`. After each script it resets the
+//! settings and drops temporary objects, so that nothing stays on the connection.
 
 use rusqlite::config::DbConfig;
 use rusqlite::fallible_iterator::FallibleIterator as _;
@@ -33,7 +37,8 @@ enum Role {
     Other,
 }
 
-/// Tells the `key_check` of each statement, and leaves its verdict to the caller.
+/// Runs the scripts. It reports each statement to `key_check`, and the caller gets the verdict from
+/// that.
 pub(super) fn run(
     runner: &mut Runner,
     scripts: &[&str],

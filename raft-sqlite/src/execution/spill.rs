@@ -1,7 +1,9 @@
-//! Lets a migration keep its undo data and its sorts in files beside the database, because it may rewrite whole tables.
+//! Lets a migration keep its undo data and its sorts in files beside the database. It may rewrite
+//! whole tables, which would not fit in memory.
 //!
-//! SQLite has one directory for the temporary files of a process, and unlinks each of them at once. So that setting names the
-//! directory of any running migration, and is the application's again after the last one.
+//! SQLite has one temporary directory for the whole process, and unlinks each file there at once.
+//! So that setting names the directory of any running migration, and returns to the application's
+//! value after the last one.
 
 use std::path::Path;
 

@@ -1,4 +1,8 @@
-//! The transaction of one batch. It tells the errors that a command causes on every member from the faults of this node.
+//! The transaction of one batch of commands.
+//!
+//! A rejected command must not affect the others, even if SQLite rolls back the whole transaction;
+//! they are then run again. And valid SQL can fail like a corrupt file or a full disk, so such an
+//! error is examined before it stops the node.
 
 use raft_core::typed::Records;
 use rusqlite::ErrorCode;
@@ -10,7 +14,8 @@ use crate::{check, records};
 /// `W` applies one command or migration.
 pub(super) struct Transaction<'a, W> {
     runner: &'a mut Runner,
-    /// Runs again if SQLite rolls the whole transaction back, as after an interrupt or an `OR ROLLBACK`.
+    /// The work that has succeeded. It runs again if SQLite rolls back the whole transaction, as
+    /// after an interrupt or an `OR ROLLBACK`.
     accepted: Vec<W>,
     /// Whether the latest work is the last of those.
     has_accepted_latest: bool,

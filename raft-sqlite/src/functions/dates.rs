@@ -1,4 +1,5 @@
-//! The date functions. They replace `'now'` by the command's date, and leave the rest to a connection with SQLite's own.
+//! Deterministic date functions. They replace `'now'` by the date in the command's stamp, and
+//! delegate the rest to SQLite's own functions on a separate connection.
 
 use std::cell::RefCell;
 

@@ -1,4 +1,5 @@
-//! Replaces SQLite's functions that depend on the node by ones that fail. An authorizer would miss those in defaults.
+//! Disables SQLite's functions whose result depends on the node, by replacing them with functions
+//! that fail. An authorizer would miss their calls in column defaults.
 
 use std::sync::OnceLock;
 

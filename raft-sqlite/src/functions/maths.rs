@@ -1,4 +1,5 @@
-//! SQLite's maths functions. Its own ones call the system's C library, whose last digits differ between platforms.
+//! Deterministic maths functions, on the pure-Rust `libm`. SQLite's own call the system's C
+//! library, whose last digits differ between platforms.
 
 use std::f64::consts::PI;
 

@@ -1,4 +1,7 @@
-//! The date and the random numbers of the command that this thread applies.
+//! The date and the random seed of the command that this thread is applying.
+//!
+//! The proposer chooses both and stores them in the log, so that all members use the same. SQL
+//! functions cannot be given arguments of the library's, so they read them from a thread-local.
 
 use std::cell::RefCell;
 use std::time::{SystemTime, UNIX_EPOCH};

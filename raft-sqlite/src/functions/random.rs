@@ -1,4 +1,5 @@
-//! `random()` and `randomblob()`, from the command's seed.
+//! Deterministic `random()` and `randomblob()`. They draw from the seed in the command's stamp, so
+//! every member gets the same numbers.
 
 use rusqlite::Connection;
 

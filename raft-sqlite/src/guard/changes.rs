@@ -1,4 +1,5 @@
-//! Notes the tables that the statements of a migration may change, while SQLite prepares them.
+//! Notes which tables a migration's statements may change, while SQLite prepares them. The
+//! foreign-key check reads only those tables and their children.
 
 use std::collections::BTreeSet;
 

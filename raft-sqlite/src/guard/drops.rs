@@ -1,4 +1,5 @@
-//! Notices when `DROP TABLE` changes other tables through their foreign keys.
+//! Rejects a `DROP TABLE` that changes other tables through their foreign keys. A command that
+//! rebuilds a table would otherwise silently delete the rows that refer to it.
 //!
 //! SQLite has no hook for the end of a statement. But the authorizer names the tables that a `DROP` may write to. Until it names
 //! one of them for a later statement, each change of that table belongs to the `DROP`.

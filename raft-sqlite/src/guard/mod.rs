@@ -1,4 +1,8 @@
-//! Keeps the user's SQL from everything that would make the replicas differ.
+//! Rejects SQL that would make the replicas diverge.
+//!
+//! The guard installs SQLite's authorizer and hooks on a connection. While the user's SQL runs, it
+//! denies what `rules` forbids, and records what has happened for the checks that follow. The
+//! library's own SQL is not restricted.
 
 pub(crate) mod changes;
 mod drops;
@@ -27,7 +31,7 @@ use crate::schema::stored_dates::ChangedRows;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Guard(Arc<Mutex<Option<Observed>>>);
 
-/// The notable actions of the user's SQL. This exists only while that SQL runs.
+/// What the user's SQL has done so far. This exists only while that SQL runs.
 #[derive(Debug, Default)]
 pub(crate) struct Observed {
     origin: Origin,
@@ -49,7 +53,7 @@ pub(crate) struct Observed {
     denial: Option<&'static str>,
     /// The modules that must seem to be missing, in lower case.
     hidden_modules: Vec<String>,
-    /// The one that it has tried to read.
+    /// The hidden module that the SQL has tried to read.
     missing_module: Option<String>,
     /// The previous action has set a root page in the schema.
     is_moving_root: bool,

@@ -1,4 +1,5 @@
-//! Decides which SQL may run.
+//! The rules for which SQL may run. They depend on its [`Origin`], because a read, a command and a
+//! migration may each do different things.
 
 use rusqlite::hooks::{AuthAction, AuthContext, TransactionOperation};
 

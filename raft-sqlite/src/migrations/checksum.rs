@@ -1,9 +1,10 @@
-//! Identifies the text of a script.
+//! The checksum of a script's text, by which an edit or a renumbering is recognized.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// Follows the digits if a run without this sign has [misread](super::misreading) the same text.
+/// A suffix for a script that older releases have [misread](super::misreading). It shows that this
+/// run has read the script correctly.
 const CORRECTED: char = '+';
 
 /// A checksum as the log and the history store it. Two are equal if their texts are, whichever release has read those.

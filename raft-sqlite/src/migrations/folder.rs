@@ -1,4 +1,5 @@
-//! Reads the folders that migration tools write.
+//! Reads a folder of migration scripts, as Prisma, Drizzle, Diesel, sqlx, goose, dbmate or refinery
+//! writes it. It warns of files that look like migrations but would never run.
 
 use include_dir::{Dir, File};
 

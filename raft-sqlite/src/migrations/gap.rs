@@ -1,4 +1,6 @@
-//! The difference between the migrations of this program and those of a database.
+//! The difference between this program's migrations and a database's. If there is any, the database
+//! has the schema of a different release, and errors of commands need a closer look (see
+//! `execution::misfit`).
 
 use std::collections::BTreeSet;
 

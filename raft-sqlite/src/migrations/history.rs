@@ -1,4 +1,5 @@
-//! The table of the migrations that a database has. It is replicated, and part of backups.
+//! The *history*: the table `_raft_migrations`, which lists the migrations that a database has. It
+//! is replicated, and part of backups.
 
 use std::collections::BTreeMap;
 

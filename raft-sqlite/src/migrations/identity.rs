@@ -1,7 +1,9 @@
-//! Finds a program's scripts in the history of a database.
+//! Matches a program's scripts with the history of a database, although people edit, rename and
+//! renumber scripts. Running one twice or skipping one could lose data.
 //!
-//! A script with a recorded number is that migration if it also has its name or its text. With a new number, it may be a renumbered
-//! migration or a new one, so it is skipped or run only on facts, and fails otherwise. Only the proposer compares them, so these rules
+//! A script with a recorded number is that migration if it also has its name or its text. With a
+//! new number, it may be a renumbered migration or a new one. It is then skipped or run only if
+//! there is evidence, and fails otherwise. Only the proposer does this matching, so these rules
 //! affect no entry's result.
 
 use super::history::{History, Record};
@@ -9,14 +11,14 @@ use super::names::title_of;
 use super::script::Script;
 use crate::error::{Error, Rejection};
 
-/// The scripts that a history does not have as they are.
+/// How a program's scripts differ from a history.
 #[derive(Default)]
 pub(crate) struct Comparison<'a> {
     /// Those whose number the history lacks, in order.
     pub(crate) unrecorded: Vec<Unrecorded<'a>>,
     /// The first one that was applied with a different text.
     edited: Option<&'a Script>,
-    /// Those of which the database has run the wrong lines, with what it did.
+    /// Those of which an older release has run the wrong lines, with what it did.
     misread: Vec<(&'a Script, &'a str)>,
 }
 
@@ -43,7 +45,7 @@ pub(crate) enum Verdict {
     Skip,
 }
 
-/// Returns `None` if no fact decides.
+/// Decides a doubt. Returns `None` if there is no evidence either way.
 type Resolve<'a> = &'a dyn Fn(&Doubt<'_>) -> Result<Option<Verdict>, Error>;
 
 struct Sides<'a> {
@@ -199,7 +201,8 @@ impl Sides<'_> {
         }
     }
 
-    /// Whether a different script stands between the `former` place of `script` and its current one.
+    /// Whether a different script lies between the `former` position of `script` and its current
+    /// one, and so may have undone it.
     fn may_be_undone(&self, script: &Script, former: &Record) -> bool {
         let scripts = || self.scripts.iter().filter(|it| !it.is_blank());
         let is_withdrawn = |record: &Record| !scripts().any(|it| is_version_of(it, record));

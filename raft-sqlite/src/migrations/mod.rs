@@ -1,4 +1,5 @@
-//! The numbered scripts that create and change a schema.
+//! [`Migrations`], the numbered scripts that create and change a schema. The modules here read
+//! scripts and compare them with a database's history; `execution` runs them.
 
 mod checksum;
 mod folder;
@@ -73,20 +74,23 @@ use crate::schema::tables;
 ///
 /// After such a failure no script runs, and the former program still serves. An empty script never fails.
 ///
-/// A migration that was recorded without a name fits any name. So a different text under its number counts as an edit, unless
-/// the former text has moved to a different number.
+/// A migration that was recorded without a name matches any name. So a different text under its
+/// number counts as an edit, unless the former text has moved to a different number.
 ///
 /// # Sections
 ///
-/// A marker is a comment on a line of its own, outside literals and block comments. Only whole words count, in any case.
+/// Some tools keep the up and down directions in one file, separated by markers. A marker is a
+/// comment on a line of its own, outside literals and block comments. Only whole words count, in
+/// any case.
 ///
 /// | a down section begins at | and ends at |
 /// |---|---|
 /// | `-- migrate:down`, `-- +goose Down` or `-- +migrate Down`, with any options | the same marker with `up` |
 /// | `-- Down` or `-- Down Migration`, if the script begins with `-- Up`. Comments, pragmas and `BEGIN` may precede that | the end |
 ///
-/// A script fails if a comment could be either a marker or a sentence, and statements follow it. It also fails if it has a NUL
-/// character outside its down sections. These comments need a further fact:
+/// A script fails if a comment could be either a marker or a sentence, and statements follow it,
+/// because a wrong guess could lose data. It also fails if it has a NUL character outside its down
+/// sections. These comments are ambiguous:
 ///
 /// | comment | result |
 /// |---|---|
@@ -136,7 +140,7 @@ use crate::schema::tables;
 pub struct Migrations {
     /// Ordered by number. All databases of a host share them.
     scripts: Arc<Vec<Script>>,
-    /// The last one that `apply` used to run.
+    /// The number of the last script that `apply` used to run.
     formerly_in_apply: Option<i64>,
     /// Found when the first database is adopted.
     pub(crate) schemas: Arc<OnceLock<Schemas>>,
@@ -146,7 +150,7 @@ pub struct Migrations {
     verdicts: BTreeMap<(i64, i64), Verdict>,
     /// The arguments of `accept_failure`.
     accepted_failures: BTreeSet<(i64, String)>,
-    /// Those about the folder that are not logged yet.
+    /// The warnings about the folder that are not logged yet.
     warnings: Arc<Mutex<Vec<String>>>,
 }
 
@@ -232,22 +236,29 @@ impl Migrations {
         })
     }
 
-    /// Declares that existing databases have the effect of the migrations through `number` already, because commands or a
-    /// different tool have created their tables. Such a database only records them, once. An empty one runs them. A database that
-    /// has a history ignores the baseline, so you may change the number for a later import, and it cannot serve to squash migrations.
+    /// Declares that existing databases already have the effect of the migrations through `number`,
+    /// because commands or a different tool have created their tables. Such a database records
+    /// those migrations once, without running them. An empty database runs them. A database that
+    /// has a history ignores the baseline, so you may change the number for a later import, but
+    /// cannot use it to squash migrations.
     ///
-    /// An import gets its history from the leader's program, before it reaches the log. If the file has the table of a
-    /// [known tool](crate::migrations!) that lists any of these scripts, that list counts instead of the baseline, and a script in a gap
-    /// of it runs. The import is rejected if the list has a migration that the program lacks.
+    /// An imported file gets its history from the leader's program, before it reaches the log. If
+    /// the file has the table of a [known tool](crate::migrations!) that lists any of these
+    /// scripts, that list is used instead of the baseline, and a script that it skips runs. The
+    /// import is rejected if the list has a migration that the program lacks.
     ///
-    /// It is also rejected if its tables and columns are not those of the recorded scripts; any that no script creates do not matter.
-    /// Indexes, triggers and views count only where tables and columns cannot tell two baselines apart. No comparison shows a script that
-    /// changes only rows or constraints.
+    /// The import is also rejected if its tables and columns differ from what the recorded scripts
+    /// create. Those that no script creates are ignored. Indexes, triggers and views are compared
+    /// only where tables and columns cannot tell two baselines apart. The comparison cannot detect
+    /// a script that changes only rows or constraints.
     ///
-    /// Any other database with tables gets its history at its first request, so keep the number until then. If its schema is exactly
-    /// that of one different number, it takes that. If several different numbers fit, it is unavailable until the baseline is one of them.
+    /// Any other database with tables gets its history at its first request, so keep the number
+    /// until then. If its schema matches exactly one different number, that number is used. If
+    /// several different numbers match, the database is unavailable until the baseline is one of
+    /// them.
     ///
-    /// While commands get no stamp, they continue only if every migration belongs to the baseline.
+    /// As long as commands get no [stamp](crate::Command#determinism), as when a member is too old
+    /// for stamps, they run only if every migration belongs to the baseline.
     #[must_use]
     pub fn baseline(mut self, number: i64) -> Self {
         for script in Arc::make_mut(&mut self.scripts) {
@@ -284,8 +295,10 @@ impl Migrations {
         self
     }
 
-    /// Lets a member continue that [waits because its SQL does not fit](crate::Command#sql-of-a-different-release). Its message
-    /// has the arguments: the number of the database's last migration, and the part of the schema. Such an error then is the response.
+    /// Lets a member continue that [waits because its SQL does not fit the
+    /// schema](crate::Command#sql-of-a-different-release). The SQL error then becomes the command's
+    /// response. Copy both arguments from the member's message: the number of the database's last
+    /// migration, and the part of the schema.
     ///
     /// Call it only if the entry has failed on every member, as after a release that has forgotten a migration. If a member has applied
     /// the entry, this one loses that write. Keep the call for as long as a log may have the entry.

@@ -1,4 +1,5 @@
-//! Splits the name of a script's file or folder into its number and its title.
+//! Splits the name of a script's file or folder into its number and its title, in the naming
+//! schemes of the supported tools.
 
 pub(super) fn number_of(name: &str) -> Option<i64> {
     const TIMESTAMP_DIGITS: usize = 14;

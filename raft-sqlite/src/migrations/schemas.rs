@@ -1,4 +1,5 @@
-//! The schema after each migration, with which a database is compared before it records migrations without running them.
+//! The schema after each migration. Before a database adopts migrations without running them, it is
+//! compared with these.
 //!
 //! Real databases have further tables and indexes, and other spellings. So only the names that some migration creates count.
 
@@ -9,7 +10,8 @@ use rusqlite::Connection;
 
 use crate::error::Error;
 
-/// The schemas of an empty database after 0, 1 and more migrations. A count is such a number of migrations.
+/// The schemas of an empty database after 0, 1 and more migrations. Here, a *count* is such a
+/// number of migrations.
 #[derive(Debug, Default)]
 pub(crate) struct Schemas {
     /// For each part, the counts at which it appears and disappears in turn.
@@ -20,7 +22,7 @@ pub(crate) struct Schemas {
     pub(crate) count_max: usize,
 }
 
-/// Its name is in lower case.
+/// A table, a column or a different object of a schema. Its name is in lower case.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Part {
     Table(String),
@@ -32,7 +34,7 @@ pub(crate) enum Part {
     },
 }
 
-/// A fact that contradicts the count of a database.
+/// A way in which a database differs from the schema at its claimed count.
 pub(crate) enum Difference<'a> {
     Lacks(&'a Part),
     /// A migration within the count drops the part.

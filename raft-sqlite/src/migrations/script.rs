@@ -1,4 +1,5 @@
-//! One migration.
+//! One migration script: its number, name, checksum and SQL. The log stores it whole, so that a
+//! member with an older program can apply it too.
 
 use std::fmt;
 
@@ -58,7 +59,7 @@ impl Script {
             && self.checksum.is_corrected() == other.checksum.is_corrected()
     }
 
-    /// Whether it only keeps its number in use.
+    /// Whether it is empty, and only reserves its number.
     pub(super) fn is_blank(&self) -> bool {
         self.sql.trim().is_empty()
     }

@@ -1,4 +1,9 @@
-//! Reads the scripts that keep both directions in one file, as those of goose, dbmate and sql-migrate do.
+//! Extracts the up section from a script that has both directions in one file, as those of goose,
+//! dbmate and sql-migrate do.
+//!
+//! Running a down section would destroy data, and skipping real statements would lose them. So a
+//! comment that may or may not be a marker makes the script fail, unless the rest of the script
+//! settles it.
 
 use crate::schema::calls;
 
@@ -38,7 +43,7 @@ enum Kind {
     Prose,
 }
 
-/// The facts that decide what the next marker means.
+/// The parser's state, which decides what the next marker means.
 #[derive(Default)]
 struct Reading {
     /// Whether no statement of the script can undo a different one.
@@ -52,8 +57,9 @@ struct Reading {
 }
 
 impl Reading {
-    /// Follows a marker between the up sections so far and the `rest` of the script. Returns `false` if no fact decides
-    /// whether it begins a section, because either guess could lose data.
+    /// Processes a marker between the up sections so far (`sql`) and the `rest` of the script.
+    /// Returns `false` if it is unclear whether the marker begins a section, because either guess
+    /// could lose data.
     fn follow(&mut self, marker: Marker, sql: &str, rest: &str) -> bool {
         let may_begin_down = || !self.only_adds && !has_down_marker(rest);
 

@@ -1,4 +1,5 @@
-//! The scripts that establish and end each fact about a schema.
+//! Records which script creates and which removes each [`Fact`] of a schema, such as a column. With
+//! it, an error about that column can be traced to a migration.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,8 @@ use crate::schema::facts::Fact;
 pub(crate) struct Timeline {
     /// For each fact, the numbers of the scripts after which it begins and ceases to hold, in turn.
     changes: BTreeMap<Fact, Vec<i64>>,
-    /// The first script that fails there. Nothing is known about it and the later ones.
+    /// The first script that fails on an empty database. Nothing is known about it and the later
+    /// ones.
     pub(crate) unknown_from: Option<i64>,
 }
 

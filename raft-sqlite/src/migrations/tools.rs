@@ -1,4 +1,5 @@
-//! Reads the history that a different migration tool has kept in a database.
+//! Reads the table in which a different migration tool, such as Prisma or Diesel, has listed its
+//! applied migrations. An imported database then does not run those again.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The rules of migrations in entries of stamp format 1.
+//! The rules for migrations in entries of stamp format 1. Logs may still hold such entries, and
+//! their results must not change.
 
 use rusqlite::{Connection, OptionalExtension as _};
 

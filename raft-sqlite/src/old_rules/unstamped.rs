@@ -1,4 +1,5 @@
-//! The rules of commands without a stamp.
+//! The rules for commands without a stamp. Logs may still hold such entries, and their results must
+//! not change.
 
 use rusqlite::Connection;
 use rusqlite::hooks::{AuthAction, AuthContext};

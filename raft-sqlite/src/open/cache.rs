@@ -1,8 +1,11 @@
-//! The records of a host's idle databases in one file, so that a start need not open them.
+//! Lets a host start without opening thousands of idle databases. One file caches the applied index
+//! and the sessions of each.
 //!
-//! An entry counts only while the database, its WAL and its directory have the entry's stamps. So nothing here must be
-//! durable or current: after a crash, a rollback of the program or the loss of this file, a start only opens more databases.
-//! But a stamp can survive a power failure without the file's content, so the database must be durable before it gets an entry.
+//! An entry is valid only while the metadata of the database, its WAL and its directory match the
+//! entry's [`Stamp`]s. So the cache need not be durable or current: after a crash, a rollback of
+//! the program or the loss of this file, a start only opens more databases. But metadata can
+//! survive a power failure without the file's content, so a database must be durable before it gets
+//! an entry.
 //!
 //! ```text
 //! file:   | "raft-sqlite cache 2\n" | frame | frame | ..

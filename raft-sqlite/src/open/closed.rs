@@ -1,8 +1,9 @@
-//! The facts that a host remembers of a closed database.
+//! Closes an idle database of a host, and checks on reopening that it is still the same.
 //!
-//! The node continues from the position that it has in memory. So it would not notice by itself that a file was removed
-//! or replaced while no descriptor held it. Only the position in the database can tell that: a different process that
-//! merely reads it may checkpoint it, which changes all of its files.
+//! The node continues from the applied index that it has in memory. So it would not notice that the
+//! file was removed or replaced while it was closed. File metadata cannot show that either, because
+//! a process that only reads the database may checkpoint it. So the applied index in the database
+//! is compared with the remembered one.
 
 use std::fs::File;
 

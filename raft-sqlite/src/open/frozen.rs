@@ -1,4 +1,5 @@
-//! A frozen state, which is written as a database file without a temporary copy.
+//! Streams a consistent state of the database as a database file, for a snapshot or a backup,
+//! without a temporary copy.
 //!
 //! Like any reader of SQLite, it takes a page from the latest frame of the WAL that has not been checkpointed, and otherwise
 //! from the main file. Its read transaction keeps SQLite from overwriting either. The layout is that of section 4 of

@@ -1,4 +1,5 @@
-//! A counting semaphore for threads.
+//! A blocking counting semaphore. The set of open databases uses it to limit concurrent reads and
+//! copies.
 
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
-//! The parts that the databases of a host share: a lock, the set of open ones, the cache, and a thread that closes idle ones.
+//! What the databases of one host share: a directory lock, the set of open databases, the start
+//! cache, and a thread that closes idle databases.
 //!
-//! They exist while a database uses them. They are found by their directory, because a host may have several
-//! [`Databases`](crate::Databases) there, with different types of commands.
+//! These exist as long as a database uses them. They are looked up by their directory, because a
+//! host may have several [`Databases`](crate::Databases) there, with different types of commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -39,7 +40,7 @@ pub(super) struct Host {
     running: Mutex<BTreeSet<GroupId>>,
 }
 
-/// The exclusive right to the files of one group.
+/// Exclusive access to the files of one group.
 pub(super) struct Claim {
     pub(super) host: Arc<Host>,
     group: GroupId,

@@ -1,4 +1,8 @@
 //! A bounded pool of connections for reads.
+//!
+//! Overlapping reads keep SQLite from reusing its WAL, and a restore replaces the file under them.
+//! So the pool can pause, wait for running reads or interrupt them, and discard the connections to
+//! an old file.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,7 +67,7 @@ struct Pooled {
     schema_version: i64,
 }
 
-/// A place in the pool, which a panic gives back too.
+/// A running read's slot in the pool. It is released on drop, and so also after a panic.
 struct Place {
     pool: Arc<Pool>,
     read: u64,

@@ -1,4 +1,4 @@
-//! The bounded set of a host's open databases.
+//! Keeps a host's open databases within its limit of file descriptors, however many groups it has.
 //!
 //! Each use of a database takes a [`Lease`], which reserves its file descriptors. To make room, the thread that needs it
 //! closes the least recently used database without a lease. Reads and copies may take long, so only a limited number of

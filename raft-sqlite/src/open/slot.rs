@@ -1,4 +1,6 @@
-//! One database, which is opened whenever it is used.
+//! One database, open or closed. Every use goes through its [`Slot`], which takes a lease from the
+//! host and reopens the files if necessary. So the rest of the crate need not know that a host
+//! closes idle databases.
 
 use std::fs::{self, File};
 use std::ops::Deref;
@@ -301,7 +303,8 @@ impl Slot {
         link.cache(&entry)
     }
 
-    /// Until the node relies on the files, it can make them again from its log. So a start needs no fsync.
+    /// Fsyncs the directories, once. Until the node relies on the files, it can recreate them from
+    /// its log, so a start needs no fsync.
     fn fsync_names(&self) -> Result<(), Error> {
         if self.has_durable_names.load(Ordering::Relaxed) {
             return Ok(());

@@ -1,4 +1,5 @@
-//! Tells from its metadata that a file or a directory has not changed. A different stamp proves nothing.
+//! A fingerprint of a file's metadata, by which the cache tells that the file has not changed. A
+//! different fingerprint proves nothing. It is unrelated to the stamp of a command.
 
 use std::fs;
 use std::io::{self, ErrorKind};

@@ -1,4 +1,5 @@
-//! The one connection that writes: its durability, and the size of its WAL.
+//! The one connection that writes. It commits without an fsync, because the Raft log has the
+//! commands, and fsyncs when the node asks. It also keeps SQLite's WAL from growing without bound.
 
 use std::fs::{self, File};
 use std::ops::Range;
@@ -134,7 +135,8 @@ impl Writer {
         })
     }
 
-    /// SQLite reuses its WAL only at a moment without readers, which overlapping reads never leave.
+    /// Empties the WAL if it exceeds its limit, and pauses reads for that. SQLite reuses its WAL
+    /// only at a moment without readers, which overlapping reads never leave.
     pub(crate) fn limit_wal(
         &mut self,
         files: &Files,

@@ -1,4 +1,5 @@
-//! Finds the function calls in the SQL of a schema, which SQLite has no pragma for.
+//! A small SQL tokenizer that finds the function calls in a schema's definitions. SQLite has no
+//! pragma that lists them.
 
 use std::iter;
 

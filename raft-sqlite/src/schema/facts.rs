@@ -1,4 +1,6 @@
-//! The facts about a schema on which a statement may rely.
+//! Describes a schema as a set of [`Fact`]s, such as "this column exists" or "these columns are
+//! unique". A statement relies on such facts, so comparing them shows whether a migration can
+//! explain an error.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,7 +9,7 @@ use rusqlite::Connection;
 
 use crate::error::Error;
 
-/// Its names are in lower case.
+/// One property of a schema. Its names are in lower case.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Fact {
     pub(crate) kind: Kind,

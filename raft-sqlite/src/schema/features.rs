@@ -1,4 +1,5 @@
-//! The parts of a schema for which commands need further checks.
+//! Detects the schema features that need extra checks after each command: FTS5, deferred foreign
+//! keys and `AUTOINCREMENT`. A database without them skips those checks.
 
 use std::collections::BTreeSet;
 

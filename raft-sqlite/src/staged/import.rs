@@ -1,4 +1,6 @@
-//! Rejects the import of a database to which commands could not write.
+//! Rejects the import of a database to which commands could not write, for example because a
+//! trigger calls a missing function. Otherwise the import would succeed, and every later write to
+//! that table would fail.
 
 use rusqlite::Connection;
 

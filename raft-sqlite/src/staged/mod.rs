@@ -1,7 +1,9 @@
-//! Loads a snapshot, a backup or an imported file beside the database.
+//! Loads a snapshot, a backup or an imported file into a scratch file beside the database. It is
+//! checked there, so a bad file never replaces the state.
 //!
-//! The whole integrity check runs once: in the trial of a backup or an import, and at the sender of a snapshot. A checksum protects
-//! the bytes from there on, so the other steps check only the structure.
+//! The full integrity check runs once: when a backup or an import is tried out, and at the sender
+//! of a snapshot. A checksum protects the bytes from there on, so the other steps check only the
+//! structure.
 
 pub(crate) mod compact;
 mod import;

@@ -1,4 +1,4 @@
-//! Connects the bodies of a call to the streams of `h2`.
+//! Adapts the send and receive streams of `h2` to HTTP bodies, with flow control.
 
 use std::future::poll_fn;
 use std::pin::Pin;

@@ -1,7 +1,9 @@
-//! One gRPC call as a byte stream, at either end.
+//! One gRPC call as a byte stream, at either end. This lets the common stream transport run through
+//! gRPC servers and proxies.
 //!
-//! The request names the dialer in [`NODE`], and the response names the listener's run in [`INSTANCE`]. Both bodies are
-//! uncompressed gRPC messages, whose bytes together are a TLS stream. The boundaries of messages mean nothing.
+//! The request names the dialer in [`NODE`], and the response identifies the listener's current run
+//! in [`INSTANCE`]. Both bodies are uncompressed gRPC messages, whose bytes together are a TLS
+//! stream. Message boundaries mean nothing.
 
 pub(crate) mod http2;
 mod reader;

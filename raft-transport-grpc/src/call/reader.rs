@@ -1,4 +1,5 @@
-//! Reads the bytes of the messages in an HTTP body.
+//! The read half of a call: strips the gRPC framing from an HTTP body, and yields a plain byte
+//! stream.
 
 use std::io;
 use std::pin::Pin;

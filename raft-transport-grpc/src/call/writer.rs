@@ -1,4 +1,5 @@
-//! Turns written bytes into the messages of an HTTP body.
+//! The write half of a call: wraps written bytes in gRPC messages, and queues them for an HTTP
+//! body. The queue is bounded, which gives the writer backpressure.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;

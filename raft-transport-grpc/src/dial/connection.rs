@@ -1,4 +1,5 @@
-//! An HTTP/2 connection that carries one call.
+//! An outgoing HTTP/2 connection that carries one call. Each lane has its own, so that flow control
+//! on one cannot block a different one.
 
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -25,7 +26,7 @@ pub(super) struct Call {
     pub(super) response: Received,
     pub(super) instance: HeaderValue,
     pub(super) local: Option<SocketAddr>,
-    /// Becomes true when the call should be ended, because the server waits for that.
+    /// Becomes true when the call should end, because the server has sent GOAWAY and is waiting.
     pub(super) retired: watch::Receiver<bool>,
 }
 
@@ -40,7 +41,7 @@ pub(super) enum Failure {
 const WINDOW_BYTES: u32 = 1 << 20;
 /// How long a call goes on after a GOAWAY. A server that stops needs Raft to finish its clients' requests.
 const DRAIN: Duration = Duration::from_secs(1);
-/// The time that a retired call gets to end in order.
+/// The time that a retired call gets to end gracefully.
 const RETIRE_WITHIN: Duration = Duration::from_secs(2);
 
 impl Call {

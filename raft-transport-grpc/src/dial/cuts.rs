@@ -1,4 +1,7 @@
-//! Notices that calls to an address keep being cut although the node there runs.
+//! Detects a proxy or middleware that keeps cutting calls, for example by a time limit.
+//!
+//! A cut call is dialed again at once, so the operator would never learn of it. This counts the
+//! cuts while the same peer process keeps answering, and asks for one warning.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Makes calls to peers.
+//! Dials peers: makes a gRPC call, and the mTLS handshake inside it. For each address it remembers
+//! which kind of outer TLS has worked.
 
 mod connection;
 mod cuts;

@@ -1,4 +1,5 @@
-//! The TLS that a server or proxy may require around a call. Nothing relies on it, because mutual TLS runs inside the call.
+//! The TLS that a server or proxy may require around a call. Security does not rely on it, because
+//! mutual TLS runs inside the call.
 
 use std::io;
 use std::sync::Arc;

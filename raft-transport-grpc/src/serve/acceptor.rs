@@ -1,4 +1,5 @@
-//! Authenticates incoming calls. Only those of peers count against the transport's limit of streams.
+//! Authenticates incoming calls with the mTLS handshake inside them. Only the calls of peers count
+//! against the transport's limit of streams, so that other clients of the port cannot use it up.
 
 use std::future::ready;
 use std::hash::{BuildHasher, RandomState};

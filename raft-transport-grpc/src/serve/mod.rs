@@ -1,4 +1,6 @@
-//! Answers the calls of peers, and keeps strangers from using up their room.
+//! The listening side. `service` receives calls from an HTTP/2 server, which is the application's
+//! or the one in `server`. `acceptor` authenticates them, and `waiting_room` bounds those that have
+//! not authenticated yet.
 
 mod acceptor;
 mod server;

@@ -1,4 +1,5 @@
-//! The HTTP/2 server of a transport that has a port of its own.
+//! The HTTP/2 server of a transport that has a port of its own. A connection stays open only while
+//! it has a place in the waiting room, or carries an authenticated peer's call.
 
 use std::future::poll_fn;
 use std::io;
@@ -24,7 +25,7 @@ use super::waiting_room::WaitingRoom;
 use crate::call::http2::{HEADER_BYTES_MAX, Received, send_data};
 use crate::call::{BoxError, CallBody, LINGER};
 
-/// Keeps a connection while it has a place in the waiting room, or carries a peer's call.
+/// The listening socket, and its unauthenticated connections.
 #[derive(Debug)]
 pub(crate) struct Server {
     pub(crate) tcp: PlainStreams,
@@ -52,7 +53,8 @@ type Sending = Pin<Box<dyn Future<Output = Result<(), h2::Error>> + Send>>;
 
 /// The unread bytes of one call: as many as Linux lets a TCP connection have in flight.
 const CALL_WINDOW_BYTES: u32 = 4 << 20;
-/// The window of a peer's connection, on which a proxy may put several calls. A stranger's has 64 KiB.
+/// The window of a peer's connection, on which a proxy may put several calls. An unauthenticated
+/// connection has 64 KiB.
 const CONNECTION_WINDOW_BYTES: u32 = 16 * CALL_WINDOW_BYTES;
 /// More than one write of TLS.
 const FRAME_BYTES_MAX: u32 = 128 << 10;

@@ -1,4 +1,5 @@
-//! The service that an HTTP/2 server mounts.
+//! The gRPC service that an application's HTTP/2 server mounts. It outlives any one transport, so
+//! that the node can restart while the server runs.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};

@@ -1,4 +1,4 @@
-//! Bounds the callers that have not proved their identity yet, in number and in time.
+//! Bounds the number of callers that have not authenticated yet, and the time that they may take.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,8 +8,8 @@ use raft_transport_stream::TransportConfig;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-/// When it is full, the oldest caller leaves. A peer needs its place only for a handshake, so strangers cannot keep it
-/// out by staying.
+/// When it is full, the oldest caller is evicted. A peer needs its place only for a handshake, so
+/// idle clients cannot keep it out.
 #[derive(Debug)]
 pub(super) struct WaitingRoom {
     places: Mutex<VecDeque<oneshot::Sender<()>>>,

@@ -1,4 +1,7 @@
-//! Connects to a peer at any of its known addresses, and despite lost packets.
+//! Dials a peer and completes the handshake.
+//!
+//! The address in the membership may be out of date, because a peer can move while this node is
+//! away. So if that address fails or hangs, the peer's other known address is tried too.
 
 use std::io;
 
@@ -17,12 +20,13 @@ use crate::streams::retry::HEDGE_AFTER;
 /// A stream, and the address at which it was made.
 type Reached = (Established, String);
 
-/// The one who dials.
+/// On whose behalf a connection is dialed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Origin {
     /// The identity in the hello.
     pub(crate) local: Identity,
-    /// In a host: the group whose lone node may be looked for at the address in its own hello.
+    /// For a host: the group whose lone node is wanted. If that node has announced an address, it
+    /// may be dialed there.
     pub(crate) seeks: Option<GroupId>,
 }
 
@@ -157,7 +161,8 @@ impl Context {
                 tracing::debug!(node = %self.local.node, %peer, ?lane, "connected");
                 Ok(link)
             }
-            // The group at a different address tells nothing about the address that was asked for.
+            // Report a plain refusal. The group found at a fallback address says nothing about the
+            // address that was asked for.
             Err(error @ LinkError::OtherGroup(_)) if is_detour => Err(LinkError::refused(
                 RefusalReason::WrongGroup,
                 &error.to_string(),

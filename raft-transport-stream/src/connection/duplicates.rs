@@ -1,8 +1,9 @@
-//! Tells a member that has moved from a copy of a member that still runs.
+//! Tells a member that has moved from a duplicate of a member that still runs, such as a cloned VM.
 //!
-//! A copy has the member's identity and certificate, and an old state of its disk. If the group counted it, an
-//! acknowledged write could exist only on the copy, and be lost with it. So a process that states a new address
-//! is heard only if no different process answers at the member's known address.
+//! A duplicate has the member's identity and certificate, and an old copy of its disk. If the group
+//! counted it, an acknowledged write could exist only on the duplicate, and be lost with it. So a
+//! process that announces a new address is accepted only if no different process answers at the
+//! member's known address.
 
 use raft_core::transport::AddressProbe;
 use raft_core::wire::{Hello, Lane, RefusalReason};
@@ -17,8 +18,9 @@ impl Context {
     /// Checks the address that a dialer states.
     ///
     /// # Errors
-    /// The refusal if the member answers at its known address. The dialer stays rejected until the member has
-    /// been silent for `idle_timeout`, so that a copy does not take the place of a member that restarts.
+    /// A refusal if the member answers at its known address. The dialer stays rejected until the
+    /// member has been silent for `idle_timeout`, so that a duplicate does not replace a member
+    /// that is only restarting.
     pub(crate) async fn check_claim(
         &self,
         link: &mut Connection<'_>,
@@ -43,7 +45,7 @@ impl Context {
                 None => continue,
                 // One process can have both addresses, for example behind a NAT.
                 Some(answer) if answer.is_stated && answer.address == claimed => return Ok(()),
-                // A process that tells no address may be that one too.
+                // A process that announces no address may be the same one too.
                 Some(answer) if answer.address.is_empty() => return Ok(()),
                 Some(_) => {}
             }

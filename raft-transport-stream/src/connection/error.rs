@@ -1,4 +1,5 @@
-//! The reasons why a connection ends.
+//! The reasons why a connection ends. The sender decides by them whether to dial again at once or
+//! back off, and what to log.
 
 use std::io;
 
@@ -43,8 +44,8 @@ pub(crate) enum LinkError {
     Snapshot(String),
 }
 
-/// The inner error of an [`io::Error`] if a proxy may have ended the stream, which does not show that the peer is
-/// unreachable. The next dial does. For the transports of this workspace.
+/// The inner error of an [`io::Error`] for a stream that a proxy may have ended. It does not prove
+/// that the peer is unreachable; only the next dial can. For the transports of this workspace.
 #[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 #[error("the call was cut: {0}")]
@@ -86,7 +87,7 @@ impl LinkError {
         }
     }
 
-    /// The text that either end gives if their recovery epochs differ.
+    /// The refusal's text, if the two ends are in different recovery epochs.
     pub(crate) fn other_epoch(&self) -> Option<&str> {
         match self {
             Self::Refused(refusal) | Self::RefusedByPeer(refusal) => {
@@ -105,7 +106,7 @@ impl LinkError {
         }
     }
 
-    /// Whether the other end has stopped in order, and said so.
+    /// Whether the other end has announced a graceful stop.
     pub(crate) fn is_stop(&self) -> bool {
         match self {
             Self::RefusedByPeer(refusal) => refusal.reason == RefusalReason::Stopped,
@@ -136,7 +137,7 @@ impl LinkError {
         }
     }
 
-    /// Whether the network has delivered nothing for too long, in contrast to an end that somebody has chosen.
+    /// Whether the connection has timed out, instead of being closed by either end.
     pub(crate) fn is_timeout(&self) -> bool {
         match self {
             Self::Io(error) => error.kind() == io::ErrorKind::TimedOut,

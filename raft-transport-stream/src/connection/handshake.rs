@@ -1,4 +1,8 @@
-//! The exchange of hellos over a connection.
+//! The Raft handshake, after that of the network.
+//!
+//! A wrong or reused address must not let two clusters, groups or recovery epochs exchange
+//! messages. So each end sends a hello with its identity, and checks the other's against its own
+//! and against the certificate.
 
 use std::time::Duration;
 
@@ -85,7 +89,7 @@ pub(crate) async fn accept(
         .unwrap_or_else(|_| Err(timed_out(within)))
 }
 
-/// The answer of the replica whose group the dialer names.
+/// This node's hello in reply, from the replica of the group that the dialer names.
 pub(crate) fn answer_in_group(context: &Context, hello: &Hello) -> Result<Hello, LinkError> {
     let Some((local, inbox)) = context.replica(hello.from.group) else {
         // A wrong cluster or node is the more useful reason.

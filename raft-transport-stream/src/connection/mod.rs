@@ -1,4 +1,8 @@
-//! One connection: reads and writes frames, with deadlines.
+//! One connection to a peer: reads and writes frames with timeouts, and tells the other end why it
+//! closes.
+//!
+//! `dial` and `handshake` set a connection up, and `duplicates` guards against two processes with
+//! one identity.
 
 mod dial;
 mod duplicates;
@@ -40,7 +44,7 @@ pub(crate) struct Connection<'a> {
     pub(crate) local: Identity,
     /// Whether both ends are hosts. Otherwise the connection serves only the group of `local`.
     pub(crate) joins_hosts: bool,
-    /// Whether it was made at a different address than the one that was asked for.
+    /// Whether it was made at a fallback address, instead of the one that was asked for.
     pub(crate) is_detour: bool,
     read: BytesMut,
     limits: FrameLimits,
@@ -50,15 +54,15 @@ pub(crate) struct Connection<'a> {
     pub(crate) progress: Progress,
 }
 
-/// The state by which [`Progress::idle`] sees whether a connection is alive. Clones belong to the same
-/// connection.
+/// Counts the reads of a connection, so that [`Progress::idle`] can detect a dead one. Clones
+/// belong to the same connection.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Progress(Arc<Moves>);
 
 #[derive(Debug, Default)]
 struct Moves {
     reads: AtomicU64,
-    /// That number at the last [`Connection::ping`].
+    /// The value of `reads` at the last [`Connection::ping`].
     reads_at_ping: AtomicU64,
     /// Whether this node keeps the other end waiting.
     busy: AtomicBool,
@@ -227,7 +231,8 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Tells the other end why the connection ends, if it is responsible or this node stops, and counts refusals.
+    /// Ends the connection after `error`. Tells the other end why, if it is at fault or this node
+    /// stops, and counts refusals.
     pub(crate) async fn conclude(&mut self, error: &LinkError) {
         let context = self.context;
         if let Some(text) = error.other_epoch()

@@ -1,5 +1,8 @@
-//! Facts about each peer that outlast its connections: its addresses, how often it has dialed,
-//! and the problems that were logged.
+//! What this node remembers about each peer between connections.
+//!
+//! All lanes to a peer share one [`Contact`]. It holds the addresses to try, wakes a lane from its
+//! backoff when the peer dials in, marks stale connections, and keeps an outage from being logged
+//! repeatedly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -47,13 +50,13 @@ pub(crate) struct Dispute {
 pub(crate) struct Heard {
     /// The arrival of the last message, if there was one.
     pub(crate) message: Option<Instant>,
-    /// The arrival of the last request for a sign of life, if there was one.
+    /// The arrival of the last ping, if there was one.
     pub(crate) question: Option<Instant>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Known {
-    /// The address that the peer has stated in its last hello. Empty if it has stated none.
+    /// The address in the peer's last hello. Empty if there was none.
     address: String,
     /// Whether that address is from the peer's settings, and was accepted under the current `recorded` one.
     is_accepted: bool,
@@ -187,7 +190,8 @@ impl Contact {
         known.other_than(address).unwrap_or_default().to_owned()
     }
 
-    /// The addresses at which the peer must not answer, if a process that states `claimed` is to be accepted.
+    /// The peer's known addresses, which must be silent before a process that announces `claimed`
+    /// is accepted. Empty if `claimed` is one of them.
     pub(crate) fn rivals_of(&self, claimed: &str) -> Vec<String> {
         let known = self.known.borrow();
         let accepted = known.is_accepted.then_some(&known.address);
@@ -251,8 +255,8 @@ impl Contact {
 }
 
 impl Known {
-    /// The address in the peer's last hello, unless that is `address`. Before any hello, which is newer, the
-    /// address in the configuration.
+    /// The fallback address, unless it equals `address`: the one in the peer's last hello, or
+    /// before any hello the one in the configuration.
     fn other_than(&self, address: &str) -> Option<&str> {
         let mut known = [&self.address, &self.configured].into_iter();
         let newest = known.find(|other| !other.is_empty())?;

@@ -1,4 +1,5 @@
-//! Limits the number and the rate of concurrent snapshots.
+//! Limits the number and the total rate of concurrent snapshot transfers, so that they leave
+//! bandwidth for heartbeats and entries.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +19,7 @@ pub(crate) struct SnapshotStreams {
     pub(crate) pace: Pace,
 }
 
-/// Lets a number of bytes pass per second. Streams that ask at the same time take turns.
+/// A rate limiter in bytes per second. Streams that ask at the same time take turns.
 #[derive(Debug)]
 pub(crate) struct Pace {
     /// [`NO_LIMIT`] if any number may pass.

@@ -1,4 +1,8 @@
-//! Lets a small snapshot use a connection that has just carried one to the same host.
+//! Reuses connections for small snapshots between hosts.
+//!
+//! A host may send thousands of small snapshots to one peer, and a handshake for each would cost
+//! more than the snapshot. So a task that has sent one offers its connection here, and the next
+//! snapshot is handed to that task.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +14,8 @@ use raft_core::membership::Peer;
 use raft_core::transport::{Inbox, OutboundSnapshot};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-/// The sender and the receiver of a snapshot, and what the outcome has to name.
+/// The sender and the receiver of a snapshot, and the term and entry under which its outcome is
+/// reported.
 pub(crate) struct Transfer {
     /// The sending replica.
     pub(crate) local: Identity,
@@ -21,7 +26,7 @@ pub(crate) struct Transfer {
     pub(crate) last: LogId,
 }
 
-/// A snapshot whose turn has come.
+/// A snapshot that has its permit to be sent.
 pub(crate) struct Job {
     pub(crate) transfer: Transfer,
     pub(crate) snapshot: OutboundSnapshot,

@@ -1,5 +1,5 @@
-//! Resolves host names for the transports, the admin API and forwarding, so that a cluster outlasts its name servers.
-//! It may change in any release.
+//! A DNS cache for the transports, the admin API and forwarding, so that a cluster survives an
+//! outage of its name servers. It may change in any release.
 //!
 //! Each dial begins a lookup, unless one of that name is in flight. The lookup outlives the dial, so even an answer that
 //! takes longer than any dial serves a later one. While lookups are late or fail, dials use the last answer. That address

@@ -1,4 +1,5 @@
-//! One host name: its last answer, and its lookup in flight.
+//! The cache entry of one host name: its last answer, and its lookup in flight. Dials share that
+//! lookup, and fall back to the last answer if it is late.
 
 use std::fmt;
 use std::io;
@@ -48,8 +49,8 @@ pub struct Lookup {
     outcome: Option<io::Result<Vec<SocketAddr>>>,
 }
 
-/// The age of a lookup from which dials use the last answer. A name server that works is quicker, and most of a dial's
-/// time is left.
+/// The age of a lookup after which dials use the last answer. A healthy name server is quicker, and
+/// most of the dial's timeout is still left.
 pub(super) const LATE_AFTER: Duration = Duration::from_millis(250);
 /// The interval between lookups while a dial hangs. It bounds the time until a moved pod is found.
 pub(super) const ASK_AGAIN_EVERY: Duration = Duration::from_secs(1);
@@ -116,8 +117,8 @@ impl Name {
         state.failure.is_some() || state.is_late()
     }
 
-    /// The part that DNS may have in a failed dial, with the remedy. `None` if DNS works, or if the dial's error is that of
-    /// the lookup.
+    /// Explains how DNS may have caused a failed dial, with the remedy. `None` if DNS works, or if
+    /// the dial's error is the lookup's own.
     pub(super) fn trouble(&self) -> Option<String> {
         let (host, state) = (&self.host, self.state.borrow());
         if state.addresses.is_empty() {

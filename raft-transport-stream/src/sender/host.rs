@@ -1,4 +1,8 @@
-//! The part of a lane that only a host needs, because the other end may be a host or a lone node.
+//! How a host dials a peer that may be a host or a lone node.
+//!
+//! A host accepts one connection for all groups, but a lone node accepts only a hello that names
+//! its own group. The dialer cannot know which it will find. So it guesses a group, learns the
+//! right one from a refusal, and drops the messages that a lone node cannot take.
 
 use raft_core::id::{GroupId, NodeId, RecoveryEpoch};
 use raft_core::wire::Lane;
@@ -10,7 +14,8 @@ use crate::sender::queue::{Batch, Found, Queue};
 
 /// A hello names this group if the host knows none that the other end may have.
 const NO_GROUP: GroupId = GroupId::new(u64::MAX);
-/// The pause before a lone node of a foreign group is dialed again, as a multiple of `backoff_max`. It logs each refusal.
+/// The pause before dialing a lone node again whose group this host lacks, as a multiple of
+/// `backoff_max`. It is long because that node logs each refusal.
 const REST_BACKOFFS: u32 = 10;
 
 /// Connects a lane of a host. If a lone node rejects the group in the hello, dials once more with that node's group.

@@ -1,5 +1,8 @@
-//! One lane to one peer: connects when there is something to send, writes the waiting messages, and
-//! reconnects.
+//! The sending side: one task for each peer and lane. It connects when there is something to send,
+//! writes the queued messages in batches, and reconnects with backoff.
+//!
+//! Raft tolerates lost messages, so nothing is sent twice. After a failure the queue is dropped,
+//! and the node is told that the peer is unreachable.
 
 mod host;
 pub(crate) mod queue;
@@ -39,7 +42,7 @@ pub(crate) struct Sender {
 
 /// The size up to which messages are encoded before they are written.
 const WRITE_BYTES: usize = 1 << 20;
-/// The number of signs of life after which an unused connection is closed.
+/// The number of keepalive intervals after which an unused connection is closed.
 const UNUSED_TICKS_MAX: u32 = 60;
 
 impl Sender {
@@ -102,8 +105,9 @@ impl Sender {
         }
     }
 
-    /// Records a failure. Only the control lane watches for silence, so it does that for all lanes: the peer's machine may
-    /// be gone, and their connections would show that only after `write_timeout` or `idle_timeout`.
+    /// Records a failure. Only the control lane watches for silence, so it does that for all lanes.
+    /// If the peer's machine is gone, the others would notice only after `write_timeout` or
+    /// `idle_timeout`.
     fn note_loss(&mut self) {
         if self.lane == Lane::Control && self.lost_at.is_none() {
             self.lost_at = Some(Instant::now());
@@ -121,12 +125,13 @@ impl Sender {
         let mut began = Instant::now();
         let mut link = self.dial(address).await?;
         if let Some(lost_at) = lost_at.take() {
-            // Not before now, because an old connection that works is of use while no new one can be made.
+            // Only now mark the other lanes' connections as stale. An old connection that works is
+            // useful while no new one can be made.
             self.contact.was_silent_since(lost_at);
         }
 
         let _open = counters.outbound_open.raise();
-        // It outlasts a cut, or a proxy's time limit would keep an unused lane connected.
+        // The count survives a cut, or a proxy's time limit would keep an unused lane connected.
         let mut unused_ticks = 0;
 
         loop {
@@ -184,8 +189,9 @@ impl Sender {
         dialed.inspect_err(|_| self.context.counters.dials_failed.add(1))
     }
 
-    /// Replaces a call that a proxy may have cut. The node hears of it only if this dial fails or hangs, because a follower
-    /// campaigns at once when its leader is unreachable (rule 405). Raft notices lost messages by itself.
+    /// Replaces a call that a proxy may have cut. The node hears of it only if this dial fails or
+    /// hangs, because a follower campaigns at once when its leader is unreachable. Raft notices
+    /// lost messages by itself.
     async fn dial_after_cut(&self, address: &Address) -> Result<Connection<'_>, LinkError> {
         let mut dial = Box::pin(self.dial(address));
         if let Ok(dialed) = timeout(self.context.config.answer_timeout.0, &mut dial).await {
@@ -283,7 +289,8 @@ impl Sender {
         }
     }
 
-    /// Waits until a connection that was just made is known to be unanswered.
+    /// Waits until the current connection is found stale. Meanwhile logs that the peer is back, if
+    /// an outage was logged.
     async fn stale(&self) {
         let made = Instant::now();
         let reached = async {
@@ -384,7 +391,7 @@ impl Sender {
     }
 }
 
-/// After its hello, a receiver of messages sends only signs of life.
+/// After its hello, a receiver of messages sends only pings.
 fn expect_ping(frame: &Frame) -> Result<(), LinkError> {
     match frame.kind() {
         FrameKind::Ping => Ok(()),

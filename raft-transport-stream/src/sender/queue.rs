@@ -1,4 +1,5 @@
-//! The queue of messages for one peer on one lane.
+//! The queue of messages for one peer on one lane. The node must never wait for the network, so the
+//! queue is bounded in messages and bytes, and drops what does not fit.
 
 use std::collections::VecDeque;
 
@@ -8,7 +9,7 @@ use raft_core::id::{GroupId, RecoveryEpoch};
 use raft_core::message::Message;
 use tokio::sync::Notify;
 
-/// Passes messages from the node, which never waits, to the task that writes them. Bounded.
+/// Passes messages from the node to the task that writes them.
 #[derive(Debug)]
 pub(crate) struct Queue {
     state: Mutex<State>,
@@ -31,7 +32,7 @@ pub(crate) struct Batch {
     pub(crate) of_groups: Vec<(RecoveryEpoch, Message)>,
 }
 
-/// The other end, as the last handshake of a host has shown it.
+/// What a host has found at the other end in its last handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
     Nothing,

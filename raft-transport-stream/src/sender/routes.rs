@@ -1,4 +1,6 @@
-//! The lanes of a host, by node and address.
+//! The outgoing lanes of a host. One node ID may have several addresses, because the lone nodes of
+//! different groups listen separately. So lanes are kept by node and address, created on first use,
+//! and removed when idle.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

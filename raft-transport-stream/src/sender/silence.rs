@@ -1,4 +1,8 @@
-//! Replaces a connection whose other end has fallen silent.
+//! Detects a dead connection quickly, and replaces it.
+//!
+//! After a network failure, TCP retransmits with exponential backoff, so a connection can stay
+//! stuck long after the network is back. A new connection does not wait for that. So the sender
+//! pings while it has messages to send, and dials again if no answer comes.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -9,23 +13,22 @@ use tokio::time::{Instant, sleep_until};
 use crate::connection::{Connection, LinkError};
 use crate::context::contacts::Contact;
 
-/// Asks for signs of life while there are messages to send, and makes a new connection if none comes.
+/// Decides when to ping, and dials a replacement if a ping is not answered.
 ///
-/// When the network has failed, the system repeats lost packets after pauses that double with every
-/// attempt. A new connection does not wait for that. The old one may be answered first, for instance
-/// because the other end was only busy. Then the new one is given up before it has sent anything, and
-/// nothing is lost.
+/// The old connection may be answered first, for instance because the other end was only busy. Then
+/// the new one is abandoned before it has sent anything, and nothing is lost.
 ///
-/// Two nodes that hear each other's messages ask nothing, so an idle group sends little but heartbeats. If one
-/// direction fails, its receiver hears nothing and begins to ask. Those questions make the sender ask, too.
+/// Two nodes that receive each other's messages do not ping, so an idle group sends little but
+/// heartbeats. If one direction fails, its receiver hears nothing and begins to ping. Those pings
+/// make the sender ping, too.
 pub(crate) struct Silence<'a> {
     contact: &'a Contact,
     within: Duration,
-    /// The time of the oldest question without an answer.
+    /// The time of the oldest unanswered ping.
     asked: Option<Instant>,
-    /// Whether something was written since the last question.
+    /// Whether something was written since the last ping.
     is_due: bool,
-    /// No question is asked before this time, because the other end has just answered one.
+    /// No ping is sent before this time, because the other end has just answered one.
     next: Instant,
     successor: Option<Dial<'a>>,
 }
@@ -34,7 +37,7 @@ pub(crate) struct Silence<'a> {
 pub(crate) type Dial<'a> =
     Pin<Box<dyn Future<Output = Result<Connection<'a>, LinkError>> + Send + 'a>>;
 
-/// A connection that is answered, and the time since which the old one is not.
+/// A new, working connection, and the time since which the old one has been silent.
 pub(crate) type Successor<'a> = (Connection<'a>, Instant);
 
 impl<'a> Silence<'a> {
@@ -51,14 +54,14 @@ impl<'a> Silence<'a> {
         }
     }
 
-    /// Called before a write. Adds a question if it is time for one.
+    /// Called before a write. Adds a ping if one is due.
     pub(crate) fn ask(&mut self, link: &mut Connection<'_>, group: GroupId) {
         if self.asks_now() {
             link.out.put_ping(group);
         }
     }
 
-    /// Records a write, and decides whether a question goes with it.
+    /// Records a write, and decides whether a ping goes with it.
     fn asks_now(&mut self) -> bool {
         let now = Instant::now();
         let asks = self.asked.is_none() && now >= self.next_question();
@@ -70,10 +73,10 @@ impl<'a> Silence<'a> {
         asks
     }
 
-    /// The earliest time for another question.
+    /// The earliest time for the next ping.
     fn next_question(&self) -> Instant {
         let heard = *self.contact.heard();
-        // An earlier question may be the peer's reaction to ours. To react to that would never end.
+        // An earlier ping may be the peer's reaction to ours. Reacting to that would never end.
         let peer_asks = heard.question >= Some(self.next);
         match heard.message {
             Some(message) if !peer_asks => self.next.max(message + self.within / 2),
@@ -81,7 +84,7 @@ impl<'a> Silence<'a> {
         }
     }
 
-    /// Called when the other end has shown a sign of life.
+    /// Ends the silence, because the other end has answered.
     pub(crate) fn is_broken(&mut self) {
         self.asked = None;
         self.successor = None;
@@ -92,8 +95,9 @@ impl<'a> Silence<'a> {
         self.successor.is_some()
     }
 
-    /// Waits until the silence requires something. Returns the connection that replaces this one, or `None`
-    /// if a question is due. The future may be dropped while it waits, and the function called again.
+    /// Waits until the silence requires something. Returns the connection that replaces this one,
+    /// or `None` if a ping is due. The future may be dropped while it waits, and the function
+    /// called again.
     pub(crate) async fn step(
         &mut self,
         dial: impl FnOnce() -> Dial<'a>,
@@ -102,7 +106,8 @@ impl<'a> Silence<'a> {
             if !self.is_due {
                 return std::future::pending().await;
             }
-            // A question that goes with the next message, such as a heartbeat, costs no write of its own.
+            // A ping that goes with the next message, such as a heartbeat, costs no write of its
+            // own.
             sleep_until(self.next_question() + self.within / 2).await;
             return Ok(None);
         };

@@ -1,4 +1,6 @@
-//! Receives a snapshot: reads it from the connection, and writes it on a separate thread.
+//! Receives a snapshot. It answers the offer with the bytes that it already has, so that a broken
+//! transfer resumes. A blocking thread writes the chunks, while the connection's task reports
+//! progress to the sender.
 
 use std::io;
 use std::sync::Arc;
@@ -101,11 +103,12 @@ pub(crate) async fn receive_whole(
     }
 }
 
-/// The permission to receive one more snapshot.
+/// Takes a permit to receive one more snapshot.
 async fn turn(context: &Context) -> Result<SemaphorePermit<'_>, LinkError> {
     let (turns, config) = (&context.snapshots.incoming, &context.config);
     let turn = match context.is_host {
-        // Several hosts may have thousands of snapshots for this one, so it is normal that all turns are taken.
+        // Wait for a permit. Several hosts may have thousands of snapshots for this one, so it is
+        // normal that all are taken.
         true => timeout(config.handshake_timeout.0, turns.acquire())
             .await
             .ok()

@@ -1,4 +1,8 @@
-//! Sends a snapshot: reads it on a separate thread, and writes it to a connection of its own.
+//! Sends a snapshot (InstallSnapshot) on a connection of its own.
+//!
+//! The sender offers the snapshot, and the receiver answers with the part that it already has. A
+//! blocking thread reads the rest, which is sent in chunks within the rate limit. Between hosts, a
+//! small snapshot is one frame on a reused connection.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -252,8 +256,9 @@ async fn stream(
     sent
 }
 
-/// Waits until the peer answers only connections that are newer than this one, as when its pod has moved. A snapshot may
-/// itself have silenced the control lane of a slow link, so a transfer that the receiver still confirms goes on.
+/// Waits until the peer answers only connections that are newer than this one, as when its pod has
+/// moved. On a slow link the snapshot itself may have silenced the control lane, so a transfer
+/// continues as long as the receiver confirms progress.
 async fn stale(context: &Context, peer: NodeId, progress: Progress) {
     let contact = context.contacts.of(peer);
     let grace = context.config.answer_timeout.0.saturating_mul(2);
@@ -316,7 +321,7 @@ impl Sending<'_, '_> {
         }
     }
 
-    /// The size of a chunk at the present rate.
+    /// The size of a chunk at the current rate.
     fn chunk_bytes(&self) -> u32 {
         let rate = self.context.snapshots.pace.rate();
         self.context.config.paced_chunk_bytes(rate)

@@ -1,4 +1,5 @@
-//! Limits the number of incoming connections, in total and for each address.
+//! Limits the number of incoming connections, in total and for each IP address, so that one machine
+//! cannot lock out the other peers.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

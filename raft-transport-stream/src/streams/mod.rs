@@ -1,4 +1,5 @@
-//! The interface between the common part of all transports and one kind of network.
+//! [`Streams`], the trait that one kind of network implements, and the helpers that implementations
+//! share.
 
 pub(crate) mod connection_limit;
 pub(crate) mod renewal;
@@ -21,10 +22,11 @@ use crate::stats::TransportStats;
 use crate::streams::renewal::CredentialExpiry;
 use crate::streams::tasks::Tasks;
 
-/// Makes byte streams. A new kind of network needs only this.
+/// A source of byte streams to and from peers. To add a kind of network, implement this, and pass
+/// it to [`StreamTransport::new`](crate::StreamTransport::new).
 ///
-/// **Contract.** A stream delivers bytes in order and unaltered, or fails. Streams do not block each other:
-/// if one is full, the others must stay free, or separate lanes are useless.
+/// **Contract.** A stream delivers bytes in order and unaltered, or fails. Streams must not block
+/// each other, or a large transfer would delay heartbeats.
 ///
 /// **Thread.** `start` is called once, on the node's runtime. The futures may be dropped at any time.
 pub trait Streams: fmt::Debug + Send + Sync + 'static {
@@ -32,14 +34,15 @@ pub trait Streams: fmt::Debug + Send + Sync + 'static {
     /// only the cluster and the node of `local` have a meaning.
     ///
     /// # Errors
-    /// Those of the system, and an error if the streams cannot belong to this node.
+    /// An I/O error, or an error if the streams cannot belong to this node, for instance because
+    /// its certificate names a different one.
     fn start(&self, local: Identity, tasks: &Tasks) -> io::Result<()>;
 
     /// Opens a stream for one lane to `peer`, which is reached at `address`.
     fn dial<'a>(&'a self, peer: NodeId, address: &'a str, lane: Lane) -> Pending<'a, Established>;
 
-    /// Tells that the open streams to `peer` are not answered. Streams that are dialed from now on must not
-    /// share a connection with them.
+    /// Called when the open streams to `peer` have gone silent. Streams that are dialed afterwards
+    /// must not share a connection with them. The default does nothing.
     fn abandon(&self, _peer: NodeId) {}
 
     /// Waits for the next incoming stream. After an error this is called again, a moment later.
@@ -54,20 +57,20 @@ pub trait Streams: fmt::Debug + Send + Sync + 'static {
         Box::pin(std::future::ready(()))
     }
 
-    /// Adds the numbers that only this kind of network has.
+    /// Adds the metrics that only this kind of network has.
     fn count(&self, _stats: &mut TransportStats) {}
 
     /// The address at which it listens, in the form that other nodes dial.
     fn local_address(&self) -> String;
 
-    /// The address at which this node is reached by a peer on a stream with this local end.
+    /// The address to announce to a peer, on a stream whose local end is `local`.
     fn advertised(&self, local: Option<SocketAddr>) -> String;
 }
 
-/// A future value, or an error of the system.
+/// A boxed future of an I/O result.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
 
-/// Bytes in both directions.
+/// A bidirectional byte stream.
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
@@ -76,26 +79,27 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
 pub struct IncomingStream {
     /// The remote address, for log messages.
     pub from: String,
-    /// The IP address that it comes from. Its streams are counted by it.
+    /// The remote IP address, for the limit of connections per address.
     pub address: Option<IpAddr>,
     /// Completes the network's own handshake, such as that of TLS, before bytes can pass. A separate task
     /// polls it, and drops it if the handshake takes too long.
     pub established: Pending<'static, Established>,
 }
 
-/// A stream that is ready for bytes.
+/// A stream whose network handshake is complete.
 pub struct Established {
     /// The stream.
     pub stream: Box<dyn ByteStream>,
     /// The address of the local end, if the network has one.
     pub local: Option<SocketAddr>,
-    /// The identity that the other end has proved.
+    /// The authenticated identity of the other end.
     pub proof: PeerIdentity,
-    /// Tells when the other end has to prove its identity again.
+    /// Signals when the stream must be replaced, so that the other end authenticates again.
     pub renewals: CredentialExpiry,
 }
 
-/// The identity that the other end of a stream has proved before it has introduced itself.
+/// What the network's handshake has proved about the other end of a stream. The identity in its
+/// hello is checked against this.
 #[derive(Clone)]
 pub enum PeerIdentity {
     /// No authentication: every peer is taken for the node that it claims to be.

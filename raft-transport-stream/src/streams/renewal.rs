@@ -1,4 +1,5 @@
-//! Tells when a stream has to be replaced because certificates have changed or expired.
+//! Signals when a stream must be replaced because certificates have changed or expired. TLS checks
+//! them only in the handshake, so an open stream would otherwise outlive a revocation.
 
 use std::future::pending;
 use std::time::{Duration, UNIX_EPOCH};
@@ -8,8 +9,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::streams::retry::jittered;
 
-/// Tells the holder of a stream that certificates, CAs or revocations were read again since the
-/// stream was made, or that a certificate of the other end has expired. The stream is then replaced, so that withdrawn trust ends.
+/// Signals that a stream must be replaced: certificates, CAs or revocation lists were reloaded
+/// since it was made, or a certificate of the other end has expired. The new handshake ends any
+/// trust that was withdrawn.
 ///
 /// A clone is in the same state as the original: if the original is due, so is the clone.
 #[derive(Clone, Debug)]
@@ -22,8 +24,8 @@ pub struct CredentialExpiry {
     retired: Option<watch::Receiver<bool>>,
 }
 
-/// A moment by two clocks, of which the first to reach it counts. The wall clock may be set back, and the monotonic
-/// one stands still while the machine is suspended.
+/// A deadline on two clocks, of which the first to reach it counts. The wall clock may be set back,
+/// and the monotonic one stands still while the machine is suspended.
 #[derive(Clone, Copy, Debug)]
 struct Expiry {
     unix_time: Duration,
@@ -33,11 +35,11 @@ struct Expiry {
 /// The interval at which the wall clock is compared with an expiry.
 const CLOCK_CHECK: Duration = Duration::from_secs(60);
 
-/// The time that the other end may take to notice.
+/// The grace period in which the other end can replace a stream that is due.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
 
 impl CredentialExpiry {
-    /// For streams whose trust never changes.
+    /// Never signals. For streams without credentials that can change.
     pub fn never() -> Self {
         Self {
             generation: None,
@@ -47,8 +49,8 @@ impl CredentialExpiry {
         }
     }
 
-    /// For a stream that is about to be made: it is due within `within` after a change of `generation`.
-    /// Create this before you use any certificate of that generation.
+    /// Signals at a random time up to `within` after `generation` changes. Create it before the
+    /// stream's handshake uses any certificate of the current generation.
     pub fn after(generation: watch::Receiver<u64>, within: Duration) -> Self {
         Self {
             generation: Some(generation),

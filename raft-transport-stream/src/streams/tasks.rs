@@ -1,4 +1,5 @@
-//! Keeps a list of all tasks of a transport, so that all of them can be ended.
+//! Tracks the tasks of a transport, so that a stop can abort all of them and wait until their
+//! sockets are closed.
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -1,4 +1,5 @@
-//! The sockets and the TLS handshake that the transports on TCP and gRPC share. They may change in any release.
+//! The sockets and the TLS handshake that the TCP and gRPC transports share. They may change in any
+//! release.
 
 #[cfg(feature = "tls")]
 mod handshake;

@@ -1,4 +1,4 @@
-//! TCP connections without encryption.
+//! [`Streams`] on plain TCP. The TLS and gRPC transports use it for their listening socket too.
 
 use std::io;
 use std::net::SocketAddr;
@@ -41,7 +41,7 @@ impl PlainStreams {
         };
         let listener = std::net::TcpListener::bind(listen).map_err(cannot)?;
         listener.set_nonblocking(true).map_err(cannot)?;
-        // A system that refuses keeps the former backlog.
+        // If this fails, the listener keeps its backlog.
         let _ = SockRef::from(&listener).listen(BACKLOG);
 
         Ok(Self {

@@ -1,4 +1,4 @@
-//! A TLS stream whose errors are explained.
+//! Wraps a TLS stream so that its errors carry an [`AuthFailure`](crate::AuthFailure).
 
 use std::io;
 use std::pin::Pin;
@@ -10,8 +10,8 @@ use tokio_rustls::TlsStream;
 use crate::streams::ByteStream;
 use crate::tls::explain;
 
-/// The dialer's handshake ends before the listener has checked the dialer's certificate. So a refusal
-/// arrives with the first read.
+/// In TLS 1.3 the dialer's handshake ends before the listener has checked the dialer's certificate.
+/// So a rejection arrives with the first read.
 #[derive(Debug)]
 pub(crate) struct SecureStream<S>(pub(crate) TlsStream<S>);
 

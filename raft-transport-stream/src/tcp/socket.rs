@@ -1,4 +1,5 @@
-//! The options of sockets.
+//! Sets the TCP options of every connection: no Nagle delay, and timeouts that detect a vanished
+//! machine.
 
 use std::io;
 use std::time::Duration;
@@ -47,9 +48,9 @@ impl SocketOptions {
         Ok(stream)
     }
 
-    /// Sends small packets at once, and notices when the other machine is gone: by signs of life on an idle
-    /// connection, and otherwise by unacknowledged data, which the system would repeat for a quarter of an
-    /// hour.
+    /// Sets `TCP_NODELAY`, and the timeouts that detect a vanished machine: keepalives on an idle
+    /// connection, and `TCP_USER_TIMEOUT` for unacknowledged data, which the kernel would
+    /// retransmit for a quarter of an hour.
     ///
     /// # Errors
     /// Those of the system.

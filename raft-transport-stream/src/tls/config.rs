@@ -19,10 +19,12 @@ use super::secret::SecretText;
 #[non_exhaustive]
 #[doc(alias = "mTLS")]
 pub struct TlsConfig {
-    /// This node's certificate, followed by its intermediate certificates, if any. Empty if the secret gives it.
+    /// This node's certificate, followed by its intermediate certificates, if any. Empty if it is
+    /// derived from the secret.
     #[serde(skip_serializing_if = "is_unset")]
     pub certificate: PathBuf,
-    /// The private key of the certificate (PKCS#8, PKCS#1 or SEC1). Empty if the secret gives it.
+    /// The private key of the certificate (PKCS#8, PKCS#1 or SEC1). Empty if it is derived from the
+    /// secret.
     #[serde(skip_serializing_if = "is_unset")]
     pub key: PathBuf,
     /// The certificates of the trusted CAs. To rotate the CA, list the old and the new one
@@ -36,9 +38,9 @@ pub struct TlsConfig {
     pub secret_file: Option<PathBuf>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) secret: Option<SecretText>,
-    /// Certificate revocation lists (CRLs), signed by their CAs. Default none. A CA without
-    /// a list has revoked nothing. Every list counts, also after its date, and revoking an intermediate CA revokes
-    /// everything below it.
+    /// Certificate revocation lists (CRLs), signed by their CAs. Default none. A CA without a list
+    /// has revoked nothing. A list applies even after it has expired, and revoking an intermediate
+    /// CA revokes everything below it.
     #[doc(alias = "crl")]
     pub revocations: Option<PathBuf>,
     /// The names of nodes in certificates. Default `node-{node}.{cluster}.raft.internal`.
@@ -102,8 +104,9 @@ impl TlsConfig {
     /// A line that begins with `#` is a comment, unless it is the only line. The path of an existing file and an unexpanded
     /// placeholder, such as `${NAME}`, are rejected unless a real secret stands beside them.
     ///
-    /// During a rotation the file has a secret on each line. A node trusts all of them, and proves the first. So take three
-    /// steps, each on all nodes: append the new secret, move it to the front, and remove the old one.
+    /// During a rotation the file has a secret on each line. A node trusts all of them, and
+    /// authenticates with the first. So take three steps, each on all nodes: append the new secret,
+    /// move it to the front, and remove the old one.
     #[doc(alias = "psk", alias = "pre-shared key")]
     pub fn from_secret_file(path: impl Into<PathBuf>) -> Self {
         Self {

@@ -1,4 +1,7 @@
-//! A node's certificate and the authorities that it trusts, which can be replaced while it runs.
+//! A node's certificate and the CAs that it trusts, with hot reloading.
+//!
+//! A bad file must not take a running node out of its cluster. So new files are verified as a peer
+//! would verify them, and replace the current ones only if they pass.
 
 use std::io;
 use std::ops::Range;
@@ -27,8 +30,9 @@ use crate::streams::PeerIdentity;
 use crate::streams::renewal::CredentialExpiry;
 use crate::streams::tasks::Tasks;
 
-/// The certificates for handshakes. Handshakes that begin after a [reload](Self::reload) use the new files.
-/// Streams from before it are [due](CredentialExpiry) soon after.
+/// A node's current certificate, key and trusted CAs. Handshakes that begin after a
+/// [reload](Self::reload) use the new files, and older streams are [replaced](CredentialExpiry)
+/// soon after.
 #[derive(Debug)]
 pub struct Credentials {
     config: TlsConfig,
@@ -53,7 +57,7 @@ impl Credentials {
     /// Reads the files. They need not pass [`Self::verify`], because an HTTPS server may have its certificate from a
     /// different CA than its clients. If they do pass, every reload must pass too.
     ///
-    /// With a secret, the certificate is that of an operator until the credentials are [given to a node](Self::issue_to).
+    /// With a secret, the certificate is an operator's until [`Self::issue_to`] names a node.
     ///
     /// # Errors
     /// [`TlsError`], which names the file that cannot be used.
@@ -91,8 +95,8 @@ impl Credentials {
         Ok(())
     }
 
-    /// Lets the secret issue the certificate of this node. A transport and the admin API call this themselves. It has no
-    /// effect on a certificate from a file, or after the first call.
+    /// Derives this node's certificate from the secret. A transport and the admin API call this
+    /// themselves. It has no effect on a certificate from a file, or after the first call.
     pub fn issue_to(&self, node: NodeId, cluster: ClusterId) {
         if !self.config.issues_certificate() || self.owner.get().is_some() {
             return;
@@ -167,8 +171,8 @@ impl Credentials {
         self.reload_as(&mut stamps, Stamps::of(&self.config))
     }
 
-    /// The reason why the last [reload](Self::reload) has rejected the files, for people. `None` if the files are in use.
-    /// Never blocks.
+    /// Why the last [reload](Self::reload) has rejected the files, as a message for operators.
+    /// `None` if the files are in use. Never blocks.
     pub fn rejection(&self) -> Option<String> {
         self.rejection.load().as_deref().cloned()
     }
@@ -212,7 +216,8 @@ impl Credentials {
         }
     }
 
-    /// A failed renewal must not delay a revocation. Returns whether the lists were replaced.
+    /// Applies new revocation lists although the other files were rejected, because a failed
+    /// renewal must not delay a revocation. Returns whether the lists were replaced.
     fn reload_revocations(&self) -> bool {
         let (config, current) = (&self.config, &self.current().files);
         let read = authorities(&config.authorities, config.revocations.as_deref());
@@ -246,12 +251,13 @@ impl Credentials {
         })
     }
 
-    /// The certificates for new handshakes. Call [`Self::renewals`] first.
+    /// The TLS settings for new handshakes. Call [`Self::renewals`] first, so that no reload is
+    /// missed.
     pub fn current(&self) -> Arc<Material> {
         self.current.load_full()
     }
 
-    /// Tells when a stream has to be replaced whose handshake is about to begin.
+    /// The signal for replacing a stream. Call it before the stream's handshake begins.
     pub fn renewals(&self) -> CredentialExpiry {
         CredentialExpiry::after(self.reloads(), self.config.renew_within.0)
     }
@@ -283,7 +289,8 @@ impl Credentials {
         }))
     }
 
-    /// A key for one purpose that only this node has. It stays the same after a restart.
+    /// Derives a key for one `purpose` from this node's private key. It stays the same after a
+    /// restart.
     pub fn secret(&self, purpose: &str) -> Vec<u8> {
         self.mac(purpose.as_bytes(), self.current().files.key.secret_der())
     }
@@ -301,8 +308,8 @@ impl Credentials {
     /// The time for which this node's certificate is valid, in seconds since the Unix epoch. `None` if it cannot be read,
     /// or comes from a secret and so never expires.
     ///
-    /// If an intermediate or the root CA expires first, the period ends then. It keeps its length, so that a warning
-    /// in its last part comes as early for a CA as for the node's own certificate.
+    /// If an intermediate or the root CA expires first, the period ends then. Its length stays the
+    /// same, so that an expiry warning comes as early for a CA as for the node's own certificate.
     pub fn validity(&self) -> Option<Range<u64>> {
         self.current().validity.clone()
     }
@@ -316,7 +323,7 @@ impl Credentials {
         self.provider.secure_random
     }
 
-    /// Adds the numbers of reloads.
+    /// Adds the reload counters to `stats`.
     pub fn count(&self, stats: &mut TransportStats) {
         stats.reloads = self.reloads.load(Ordering::Relaxed);
         stats.reloads_failed = self.reloads_failed.load(Ordering::Relaxed);

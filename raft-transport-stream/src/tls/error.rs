@@ -87,8 +87,9 @@ pub(super) fn unusable(path: &Path) -> impl FnOnce(rustls::Error) -> TlsError {
     move |source| TlsError::Unusable { path, source }
 }
 
-/// The path of a file that cannot be read, for an error. A key or a secret of at least `characters_min` may have been given in
-/// its place. Only a part that exists, or is too short, cannot be one.
+/// The path of an unreadable file, as an error may show it. A user may have put a key or a secret
+/// of at least `characters_min` where a path belongs. So the part of the path that does not exist
+/// is hidden, unless it is too short to be one.
 pub(super) fn shown_path(path: &Path, characters_min: usize) -> PathBuf {
     let existing = path.ancestors().find(|part| part.exists());
     let existing = existing.unwrap_or(Path::new(""));

@@ -1,4 +1,5 @@
-//! Turns errors of TLS into texts for people, and into reasons that both ends share.
+//! Maps rustls errors and TLS alerts to an [`AuthFailure`], which both ends count under the same
+//! name, and to advice for the operator.
 
 use std::io;
 use std::path::Path;

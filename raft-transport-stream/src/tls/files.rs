@@ -1,4 +1,5 @@
-//! Reads the files and the secret, and notices their changes.
+//! Reads the PEM files and the secret into certificates and keys, and detects when they change. A
+//! block in the wrong file is an error, because an ignored revocation list would go unnoticed.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -52,7 +53,8 @@ const LIST: &str = "certificate revocation list";
 const KEY: &str = "private key";
 
 impl Files {
-    /// Without an `owner`, a secret gives the certificate of a holder that is not a node.
+    /// Reads all files. Without an `owner`, a secret yields an operator's certificate instead of a
+    /// node's.
     pub(super) fn read(config: &TlsConfig, owner: Option<Owner>) -> Result<Self, TlsError> {
         let issuers = issuers(config)?;
         let (chain, key) = match issue(config, &issuers, owner) {

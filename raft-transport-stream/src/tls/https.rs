@@ -1,4 +1,5 @@
-//! HTTPS with the same files. A server asks its clients for a certificate, and does not require one.
+//! The TLS settings for HTTPS, from the same files as the Raft transport. A server asks its clients
+//! for a certificate but does not require one, because a client may send a token instead.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use super::material::{HTTP, client, provider};
 use super::names::{NamePattern, NodeName, names_in};
 use super::trust::{Trust, is_only_misnamed};
 
-/// The proven names of a client.
+/// The identity in the verified certificate of an HTTPS client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClientCertificate {

@@ -1,4 +1,6 @@
-//! The CA that follows from a cluster's secret, and the certificates that it issues.
+//! Derives a CA and its certificates from a cluster's secret, so that a cluster gets mTLS without
+//! any certificate files. Every key comes from the secret by HKDF, so all nodes compute the same
+//! CA.
 //!
 //! Nodes of different releases must derive the same CA, so this is a format: see `docs/internals/compatibility.md`.
 
@@ -13,7 +15,7 @@ use super::x509::{self, Subject};
 #[derive(Clone)]
 pub(super) struct Issuer(Prk);
 
-/// The name in the certificate of a holder that is not a node.
+/// The name in the certificate of a secret holder that is not a node, such as `raftctl`.
 pub(super) const HOLDER: &str = "secret-holder.raft.internal";
 
 const SALT: &[u8] = b"raft cluster secret 1";

@@ -1,4 +1,5 @@
-//! The TLS settings that result from the files, for dialing and for listening.
+//! Builds the rustls client and server settings from one version of the files. A reload swaps the
+//! whole [`Material`], so a handshake never mixes two versions.
 
 use std::fmt;
 use std::ops::Range;
@@ -23,7 +24,7 @@ use super::trust::{Role, Trust, issuers_expiry, validity};
 /// The protocol that follows the handshake of HTTPS.
 pub(super) const HTTP: &[u8] = b"http/1.1";
 
-/// One state of the files, ready for handshakes.
+/// The rustls settings from one version of the certificate files.
 pub struct Material {
     /// For dialing.
     pub client: Arc<ClientConfig>,

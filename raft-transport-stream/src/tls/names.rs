@@ -1,4 +1,5 @@
-//! The names of nodes in certificates.
+//! Maps node and cluster IDs to the DNS names in certificates, and back. That is how a certificate
+//! is tied to one node.
 
 use std::fmt;
 use std::str::FromStr;
@@ -73,7 +74,7 @@ impl NamePattern {
             }
         }
         let node = node?;
-        // Each node has one name, so `node-01` is none.
+        // Each node has exactly one name, so `node-01` is not valid.
         let exact = self.name(node, cluster.unwrap_or(ClusterId::new(0)));
         (exact == name).then_some(NodeName { node, cluster })
     }

@@ -1,4 +1,5 @@
-//! Tells when the other end of an open connection is no longer trusted.
+//! Detects when the other end of an open connection is no longer trusted, because its certificate
+//! has expired or was revoked. TLS itself checks that only during the handshake.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,15 +1,18 @@
-//! Finds the credentials that were loaded from one configuration.
+//! Lets a [`TlsConfig`](super::TlsConfig) reload all credentials that were loaded from it or from
+//! its clones. A transport loads its own credentials, and `Transport` gives no access to them, so
+//! each registers itself here.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-/// The credentials from a configuration and from its clones. A transport loads its own, and `Transport` gives no access to them.
+/// The credentials that were loaded from a configuration and from its clones.
 #[derive(Clone, Default)]
 pub(super) struct Readers(Arc<Mutex<Vec<Weak<dyn Reader>>>>);
 
-/// Keeps the configuration from depending on the credentials, which contain it.
+/// Credentials that can be reloaded. The trait keeps the configuration from depending on the
+/// credentials, which contain it.
 pub(super) trait Reader: Send + Sync {
     /// Reads the files again if one has changed, and logs the result. May block.
     fn read_again(&self);

@@ -1,4 +1,6 @@
-//! The text of a cluster's secret, and the rules for it.
+//! Parses and checks a cluster's secret. Anybody who can guess it can act as any node, so short
+//! secrets, placeholders and file paths are rejected. No error or `Debug` output contains the
+//! secret.
 
 use std::fmt;
 use std::fs::File;
@@ -17,7 +19,8 @@ use super::secret_lines;
 #[serde(transparent)]
 pub(super) struct SecretText(pub(super) String);
 
-/// Anybody who reaches a port gets a certificate against which to test guesses. This is 128 bits in hexadecimal digits.
+/// The minimum length of a secret: 128 bits in hexadecimal digits. Anybody who reaches a port gets
+/// a certificate against which to test guesses offline.
 pub(super) const CHARACTERS_MIN: usize = 32;
 /// Room for dozens of secrets. It ends the reading of a device or of a wrong file.
 const BYTES_MAX: usize = 4096;

@@ -1,4 +1,5 @@
-//! Restates failed handshakes for an operator who has a secret, and has never seen a certificate.
+//! Rewords handshake failures for a cluster that uses a secret. Its operator has never seen a
+//! certificate, so "unknown CA" is useless, and becomes "wrong secret" with a remedy.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,8 @@
-//! Reads a text with secrets or with tokens. It has one on each line, and several during a rotation.
+//! Parses a text with secrets or tokens: one on each line, and several during a rotation.
+//!
+//! An unexpanded placeholder such as `${TOKEN}`, a comment or a file's path would be a credential
+//! that anybody can guess. So this module also recognizes those, without mistaking a random secret
+//! for one.
 
 use std::path::Path;
 
@@ -72,7 +76,8 @@ fn trimmed(line: &str) -> &str {
 }
 
 impl Line<'_> {
-    /// Why anybody can know this text, and what was probably meant. `None` if it may be real. This asks the file system.
+    /// Why this line is not secret, and what was probably meant. `None` if it may be a real secret.
+    /// This accesses the file system.
     pub fn fault(&self) -> Option<&'static str> {
         let path = Path::new(self.unquoted());
         // A bare word may be a token and the name of a file by chance.

@@ -1,4 +1,5 @@
-//! Verifies a certificate before it is written to its file.
+//! Lets a tool such as `raftctl certs` verify a certificate before it writes the file, so that it
+//! never issues one that nodes would reject.
 
 use std::path::Path;
 use std::sync::Arc;

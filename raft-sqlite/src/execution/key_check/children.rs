@@ -1,4 +1,8 @@
-//! Finds the child tables whose violations change only through statements that the guard sees, and whose count cannot fail.
+//! Finds the tables whose foreign-key check can be deferred until a statement affects them.
+//!
+//! That is safe only if every write to the table and its parents is visible to the guard, and if
+//! counting its violations cannot fail. Tables that involve FTS5, virtual columns or a missing
+//! parent do not qualify, and are always checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 

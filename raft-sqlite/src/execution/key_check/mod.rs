@@ -1,8 +1,10 @@
-//! Checks that a migration adds no violation of a foreign key, without reading the tables that it cannot affect.
+//! Checks that a migration adds no foreign-key violation, without reading the tables that it cannot
+//! affect.
 //!
-//! The verdict must be that of counting the violations of all tables before and after the scripts, because other members and
-//! stored entries have that verdict. A child table keeps its violations until a statement affects it or one of its parents. So its
-//! first count can wait for that statement, and without such a statement both counts are equal, and needless.
+//! The verdict must equal that of counting the violations of all tables before and after the
+//! scripts, because other members and stored entries have that verdict. But a child table's
+//! violations change only when a statement affects it or one of its parents. So its first count can
+//! wait for such a statement, and without one neither count is needed.
 
 mod children;
 #[cfg(test)]
@@ -23,7 +25,7 @@ use crate::guard::changes::{Changes, Index};
 
 pub(super) struct KeyCheck {
     guard: Guard,
-    /// Those of the tables that are not in `unaffected`.
+    /// The violations before the migration, of the tables that are not in `unaffected`.
     before: Violations,
     /// The tables that have the same violations as at the beginning, and have not been counted.
     unaffected: Children,
@@ -33,7 +35,7 @@ pub(super) struct KeyCheck {
 #[derive(Clone, Copy)]
 pub(super) enum Reach {
     NoTable,
-    /// Those that the guard has seen during its preparation, and their children.
+    /// The tables that the guard saw while the statement was prepared, and their children.
     ObservedTables,
     AnyTable,
 }

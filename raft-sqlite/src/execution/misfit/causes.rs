@@ -1,4 +1,5 @@
-//! Traces an error to a migration that only the program has, or only the database.
+//! Traces a schema error, such as "no such column", to a migration that only the program has, or
+//! only the database. If there is none, the error does not come from a difference between releases.
 
 use rusqlite::Connection;
 
@@ -14,12 +15,12 @@ use crate::schema::facts::{self, Fact};
 /// A fact in which the two schemas differ.
 pub(super) struct Cause {
     pub(super) fact: Fact,
-    /// Continues the words "the database".
+    /// The end of a sentence that begins with "the database".
     pub(super) description: String,
 }
 
-/// The differences that may have caused the complaint. A typo has none, because it does not fit the program's schema either.
-/// The scripts that the proposer `had` too do not count.
+/// The schema differences that may have caused the complaint. A typo has none, because it does not
+/// fit the program's schema either. Scripts that the proposer `had` too are ignored.
 pub(super) fn find(
     gap: &Gap,
     sql: &Connection,
@@ -82,7 +83,8 @@ pub(super) fn find(
 }
 
 impl Cause {
-    /// For a script that fails on an empty database, or follows one. It may create any name that it contains.
+    /// The fallback if the script's effect is unknown, because it or an earlier one fails on an
+    /// empty database. It is assumed to create any name that it contains.
     fn in_text_of(script: &Script, complaint: &Complaint<'_>) -> Option<Self> {
         let names = calls::tokens(&script.sql).map(|(_, it)| it.trim_matches(['"', '`', '[', ']']));
         let name = names

@@ -1,4 +1,5 @@
-//! Finds SQLite's errors about a schema in the result of a command. They have no codes.
+//! Recognizes SQLite's schema errors, such as "no such table", in the result of a command. They
+//! have no error codes, so this matches their text.
 
 use std::fmt::Display;
 
@@ -7,7 +8,7 @@ use serde::Serialize;
 
 use crate::schema::facts::{Fact, Kind};
 
-/// One such error.
+/// One schema error.
 pub(super) struct Complaint<'a> {
     pattern: &'static Pattern,
     /// The text that contains it.
@@ -45,7 +46,8 @@ const PATTERNS: [Pattern; 16] = [
 
 const NOT_NULL: &str = "NOT NULL constraint failed: ";
 
-/// All that may tell of an error. A command may put one into its response, whose encoding contains strings as they are.
+/// All text of a result that may contain an error. A command may put one into its response, whose
+/// encoding contains strings verbatim.
 pub(super) fn text_of(result: &Result<impl Serialize, impl Display>, last_error: &str) -> String {
     let text = match result {
         Ok(response) => {

@@ -1,7 +1,9 @@
-//! Lets a member wait if the SQL of its program does not fit the schema of a different release.
+//! Stops a member whose SQL does not fit the schema of a different release (a *misfit*).
 //!
-//! A release may have edited the SQL of a command together with the schema. The members with the other release then apply the entry,
-//! so the error is no response. That needs three facts, and without one of them the error is the same on every member:
+//! A release may have edited the SQL of a command together with the schema. During a rolling
+//! upgrade, the command then fails on some members and succeeds on others. Returning that error
+//! would make the replicas diverge, so the member waits for a suitable program instead. It does so
+//! only if all three conditions hold; otherwise the error is the same on every member:
 //!
 //! | fact | module |
 //! |---|---|
@@ -52,7 +54,8 @@ pub(super) fn check<C: Command, W: Fn(&mut Runner) -> Result<C::Response, Error>
     Ok(())
 }
 
-/// Those that the program has not accepted.
+/// The causes of the complaint, except those that the program has accepted with
+/// `Migrations::accept_failure`.
 fn open_causes<C: Command>(
     runner: &Runner,
     gap: &Gap,
@@ -94,7 +97,8 @@ fn is_of_program<C: Command>(
     Ok(!probes::comes_from_command(entry, word, probe)?)
 }
 
-/// SQLite does not reveal the text of the statement, so the command and the error stand for it.
+/// The error that makes this member wait. SQLite does not reveal the failed statement, so the
+/// message names the command and the error instead.
 fn wait<C: Command>(
     entry: &Entry<C>,
     complaint: &Complaint<'_>,

@@ -1,4 +1,7 @@
-//! Finds out about a statement by running its command once more, because SQLite does not reveal the text of one that has failed.
+//! Experiments that tell where a failed statement came from.
+//!
+//! SQLite does not reveal the text of a failed statement. So each probe changes the command or the
+//! schema slightly, runs the command again, compares the error, and rolls back.
 
 use raft_core::codec;
 
@@ -10,14 +13,15 @@ use crate::execution::runner::Runner;
 use crate::schema::facts::Fact;
 use crate::schema::tables::quote;
 
-/// Each probe repeats the batch.
+/// The most occurrences of a word that are probed, because each probe repeats the batch.
 const PLACES_MAX: usize = 16;
 
 /// Runs some work on the state from before the command, and undoes it. Returns the text of its result.
 pub(super) type Probe<'a> = dyn FnMut(&dyn Fn(&mut Runner) -> String) -> Result<String, Error> + 'a;
 
-/// Whether the statement has `word` from the command, so that it is the same on every member. A misspelling there then reaches SQLite,
-/// whereas one in a value or in the name of a field does not.
+/// Whether `word` in the statement comes from the command's own data, so that it is the same on
+/// every member. The probe misspells it there, and sees whether SQLite reports the misspelling. It
+/// does not if the word is only a value or a field name.
 pub(super) fn comes_from_command<C: Command>(
     entry: &Entry<C>,
     word: &str,
@@ -71,7 +75,8 @@ fn text_of_run<C: Command>(runner: &mut Runner, command: &C, entry: &Entry<C>) -
     complaints::text_of(&result, &entry.last_error.take())
 }
 
-/// Whole words come first. The others count too, because the bytes of the next field may look like a letter.
+/// The positions of `word` in `bytes`, whole words first. The others count too, because the bytes
+/// of the next field may look like a letter.
 fn places_of(word: &str, bytes: &[u8]) -> Vec<usize> {
     let mut places: Vec<_> = bytes
         .windows(word.len().max(1))
