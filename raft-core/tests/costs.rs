@@ -1,8 +1,8 @@
 //! The costs of a write in the core, on hosts and in the codec: steps, messages, writes to the disk, allocations, and
 //! instructions.
 //!
-//! Times depend on the machine. These counts do not, so tests can hold them. A cost that rises by more than 5 % fails.
-//! If the rise is worth it, change the table, and say why in the commit.
+//! Times depend on the machine. These counts do not, so tests can pin them. A cost that rises by
+//! more than 5 % fails. If the rise is worth it, change the table, and say why in the commit.
 //!
 //! Instructions are counted by Valgrind. They depend on the compiler, so they are compared only if it has the version of
 //! the table.
@@ -375,7 +375,8 @@ fn write_batches(size: usize) {
     (0..COUNTED_BATCHES).for_each(|_| group.propose(size));
 }
 
-/// Leader after leader probes a follower's log, which searches where they agree. Then it replaces its last 64 entries.
+/// Each new leader probes a follower's log to find where the two agree, and then replaces the
+/// follower's last 64 entries.
 fn replace() {
     let mut group = Group::new(FEW_BYTES);
     group.propose(64);

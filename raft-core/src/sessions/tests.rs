@@ -144,7 +144,7 @@ fn restored(bytes: &[u8]) -> Result<Sessions<Counter>, StateMachineError> {
     Ok(machine)
 }
 
-/// The sessions in a backup of another group may have names that this log has yet to give.
+/// The sessions in a backup of another group may have IDs that this log has yet to assign.
 #[test]
 fn a_session_beyond_the_end_of_a_restored_state_is_ended() {
     let mut table = Table::default();

@@ -1,4 +1,5 @@
-//! The formats, byte by byte. A difference here is a change of format: it needs a new version.
+//! Pins the stored and sent formats, byte by byte. A difference here is a change of format, which
+//! needs a new version.
 //!
 //! `REGENERATE=1 cargo test -p raft-core --test it golden::` writes the files again.
 

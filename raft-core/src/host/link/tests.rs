@@ -1,4 +1,4 @@
-//! Runs two links through random faults, and fixes the bytes of a heartbeat.
+//! Runs the two ends of a link through random faults, and pins the encoding of a heartbeat.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -250,7 +250,8 @@ async fn a_retry_needs_the_same_command_or_the_same_request_also_after_a_snapsho
     assert_eq!(group.0.lock().0.machine().0, ["a"]);
 }
 
-/// A released replica takes a lookup for an expired request, and must keep the same state.
+/// A replica that does not know lookups takes one for an expired request, and must end with the
+/// same state.
 #[test]
 fn a_lookup_changes_nothing() {
     let origin = Origin::of_hash(u64::MAX);
@@ -313,8 +314,8 @@ fn requests_of_a_released_client_get_the_released_replies_and_the_released_snaps
     assert_eq!(snapshot[20..snapshot.len() - 4], record.concat());
 }
 
-/// The released rule, for a log in which nothing expires: a request is admitted if its name is new, and there
-/// are fewer sessions and names than its limit.
+/// The rule by which stored entries replay, for a log in which nothing expires: a request is
+/// admitted if its name is new, and there are fewer sessions and names than its limit.
 #[tokio::test]
 async fn a_released_replica_admits_the_same_requests_of_a_new_client() {
     let group = Group::new();

@@ -1,4 +1,5 @@
-//! The input is the record of group 7 in a host's catalog, without its checksum. The tools read it, and a host starts on it.
+//! Fuzzes the catalog. The input is the record of group 7 in a host's catalog, without its
+//! checksum. The tools read it, and a host starts on it.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The input is consecutive entry records: commands, memberships and parts of restores. Or it is
-//! one record of format 1.
+//! Fuzzes the decoding of entries. The input is consecutive entry records: commands, memberships
+//! and parts of restores. Or it is one record of format 1.
 
 use bytes::Bytes;
 use raft_core::entry::{Entry, LogOutline, Payload};

@@ -1,4 +1,5 @@
-//! The parts that all fuzz bodies share, including that of `raft-store-wal`.
+//! Helpers that all fuzz targets share, including that of `raft-store-wal`. The function that a
+//! target runs on each input is its *body*.
 //!
 //! A mutated input hardly ever matches its checksums, so each body repairs them before the parser sees it.
 

@@ -1,4 +1,5 @@
-//! The input is the heartbeats that host 2 sends to host 1. That leads group 1, and group 2 waits for its first election.
+//! Fuzzes the link between hosts. The input is the heartbeats that host 2 sends to host 1. Host 1
+//! leads group 1, and group 2 waits for its first election.
 //!
 //! ```text
 //! for each heartbeat: | hundredths of a second since the one before (1) | length (2) | bytes |

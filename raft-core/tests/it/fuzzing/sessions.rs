@@ -1,4 +1,5 @@
-//! The input is a snapshot with a session table, and the requests that are applied after it.
+//! Fuzzes sessions. The input is a snapshot with a session table, and the requests that are applied
+//! after it.
 //!
 //! ```text
 //! | length (2) | snapshot | for each request: microseconds since the one before (1), length (1), bytes |

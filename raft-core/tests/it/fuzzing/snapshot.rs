@@ -1,5 +1,6 @@
-//! The input is a snapshot file, a backup, a checkpoint, or the files of a partly received snapshot. Its first
-//! byte says which. After any other first byte comes a snapshot file whose checksums are not repaired.
+//! Fuzzes the snapshot formats. The input is a snapshot file, a backup, a checkpoint, or the files
+//! of a partly received snapshot. Its first byte says which. After any other first byte comes a
+//! snapshot file whose checksums are not repaired.
 
 use std::fs::{self, File};
 use std::io::{BufRead, Read, Write};

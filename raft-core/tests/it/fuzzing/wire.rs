@@ -1,4 +1,5 @@
-//! The input is the bytes of a connection: handshake, messages and snapshot streams.
+//! Fuzzes the wire format. The input is the bytes of a connection: handshake, messages and snapshot
+//! streams.
 
 use bytes::{Buf, BytesMut};
 use raft_core::wire::{

@@ -1,4 +1,4 @@
-//! Hosts that state their own addresses.
+//! Hosts that advertise their own addresses, for example after a move.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The scheduled comparisons of many groups share a hundredth of a host's time.
+//! The scheduled verifications of all groups together take at most 1 % of a host's time.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The ways in which a replica comes to exist, and those in which it does not.
+//! When a host creates a replica, and when it must not.
 
 use std::io::Read;
 

@@ -1,4 +1,5 @@
-//! One id names one group, with one label and one bootstrap.
+//! Two groups that were created with the same ID never mix: replicas work together only with the
+//! same label and bootstrap ID.
 
 use raft_core::consensus::TransferTarget;
 use raft_core::host::{Finding, GroupError, GroupState};

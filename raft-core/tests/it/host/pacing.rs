@@ -1,4 +1,5 @@
-//! Events that concern many groups at once.
+//! A host paces the work of events that hit many groups at once, such as the failure or the return
+//! of a different host.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

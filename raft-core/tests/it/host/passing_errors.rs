@@ -1,4 +1,4 @@
-//! Errors and crashes that must leave nothing behind.
+//! Transient errors and crashes on a host, which must leave nothing behind.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};

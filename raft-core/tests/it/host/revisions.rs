@@ -1,4 +1,5 @@
-//! Heartbeats and notices of the link's revision 0, from host 2 to host 1.
+//! A host rejects the heartbeats and notices of a host that is too old (revision 0 of the link).
+//! Host 2 sends them to host 1.
 
 use std::time::Duration;
 

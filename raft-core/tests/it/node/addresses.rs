@@ -50,7 +50,8 @@ async fn an_initial_membership_is_checked_only_before_it_is_stored() {
     }
 }
 
-/// A stopped group of three with five lines, of which node 1 goes on after a recovery. Returns its epoch.
+/// A stopped group of three with five lines, of which node 1 continues after a recovery. Returns
+/// its epoch.
 async fn recovered() -> (Cluster, RecoveryEpoch) {
     let (mut cluster, _) = Cluster::with_lines(3, 0..5).await;
     cluster.all_have(5).await;

@@ -1,4 +1,5 @@
-//! A new build of the program gives old commands no new result unnoticed.
+//! A new build of the program may give old commands different results. That must never go
+//! unnoticed.
 
 use std::collections::BTreeMap;
 use std::io::Read;

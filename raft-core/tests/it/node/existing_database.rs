@@ -1,4 +1,5 @@
-//! Databases that are older than their replica, or outlast it.
+//! A user's database that is older than its replica, outlives it, or is shared by two replicas by
+//! mistake.
 
 use std::time::Duration;
 

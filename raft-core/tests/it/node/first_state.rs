@@ -1,4 +1,4 @@
-//! Groups in memory whose members each make a different initial state.
+//! Groups whose state is in memory, and whose members each compute a different initial state.
 
 use std::io::Read;
 use std::sync::Arc;

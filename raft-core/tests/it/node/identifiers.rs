@@ -1,4 +1,4 @@
-//! No log index and no session of a backup is handed out again after a restore.
+//! After a restore, the group never reuses a log index or a session ID that the backup contains.
 
 use std::io::Cursor;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Leader tasks, checks and barriers on the leader, and what a node tells about its contacts.
+//! Tasks that run only on the leader, its checks and barriers, and what a node reports about its
+//! contact with its peers.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! More commands than the state machine can apply. The paused clock waits for its thread only on Linux.
+//! Backpressure when callers propose more commands than the state machine can apply. The paused
+//! clock waits for the machine's thread only on Linux.
 #![cfg(target_os = "linux")]
 
 use std::sync::Arc;

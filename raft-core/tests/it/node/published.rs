@@ -1,4 +1,5 @@
-//! Reads that the caller's thread answers.
+//! Reads that are answered on the caller's thread, from the state that the event loop has
+//! published.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};

@@ -1,4 +1,4 @@
-//! A group is compared without anybody asking, unless it is idle.
+//! The members' states are compared on a schedule, without any request, unless the group is idle.
 
 use std::time::Duration;
 

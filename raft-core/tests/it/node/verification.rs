@@ -1,4 +1,5 @@
-//! Members compare their states, and keep one that is corrupt, or has diverged and cannot be healed, from spreading.
+//! Members compare their states. A state that is corrupt, or has diverged and cannot be replaced,
+//! must not spread to other members.
 
 use std::io::Read;
 use std::sync::atomic::{AtomicUsize, Ordering};

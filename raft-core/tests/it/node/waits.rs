@@ -1,4 +1,4 @@
-//! A wait needs no traffic, and ends with its caller.
+//! A call that waits for a condition needs no traffic, and ends when its caller leaves.
 
 use std::io::{self, Cursor, Read};
 use std::sync::{Arc, mpsc};

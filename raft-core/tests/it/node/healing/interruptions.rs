@@ -1,4 +1,4 @@
-//! A healing outlasts the loss of either of its ends.
+//! The replacement of a diverged state survives the failure of its sender or its receiver.
 
 use raft_core::node::ReadMode;
 use raft_test_support::{cluster_test, id, succeeds};

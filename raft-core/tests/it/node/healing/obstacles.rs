@@ -1,4 +1,5 @@
-//! Nothing is replaced without a copy, during a rollout, or while a voter that was not heard could complete a majority.
+//! When a diverged state must not be replaced: without a copy of it, during a rolling upgrade, or
+//! while a voter that was not heard could complete a majority.
 
 use std::time::Duration;
 

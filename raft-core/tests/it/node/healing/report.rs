@@ -1,4 +1,5 @@
-//! Healing hides a bug, so every member reports it until a dismissal or a new build.
+//! Replacing a diverged state would hide the bug that caused it. So every member reports it until
+//! an operator dismisses the report, or a new build runs.
 
 use std::time::Duration;
 

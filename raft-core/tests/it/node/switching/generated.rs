@@ -1,5 +1,7 @@
-//! Random databases, and random steps of an operator who never gives a row up. Every row that has existed must be served, or still
-//! be in a database or a copy. A group must begin if its databases allow that, and otherwise must not.
+//! A randomized test of moving existing databases to this library: random databases, and random
+//! steps of an operator who never discards a row. Every row that has existed must be served, or
+//! still be in a database or a copy. A group must start if its databases allow that, and otherwise
+//! must not.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

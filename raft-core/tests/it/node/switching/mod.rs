@@ -1,4 +1,5 @@
-//! The switch of a program to this library: groups that begin on databases which have rows already.
+//! A program adopts this library although it has data already: its groups start on databases that
+//! have rows.
 
 mod generated;
 mod site;
