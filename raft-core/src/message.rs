@@ -38,8 +38,8 @@ pub struct Message {
 pub struct Round(pub u64);
 
 impl Round {
-    /// Marks a heartbeat that is derived from the heartbeat between two hosts, and was not sent by
-    /// the group's leader itself. Real rounds begin with 1.
+    /// Marks a heartbeat that has travelled inside the heartbeat between two hosts, and needs no
+    /// reply. A leader's real rounds begin with 1.
     pub(crate) const RELAYED: Self = Self(0);
 }
 
