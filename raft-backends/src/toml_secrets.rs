@@ -1,4 +1,5 @@
-//! Finds the parts of a TOML document that no error may quote.
+//! Finds the parts of a TOML document that no error may quote. Errors end up in logs, and serde's
+//! messages quote the offending key or value, which may be a password or a token.
 
 use toml::Spanned;
 use toml::de::DeValue;
@@ -29,7 +30,8 @@ impl Secrets {
         self.positions.iter().copied()
     }
 
-    /// This goes by content, because serde reports an error in a flattened section at the position of its parent.
+    /// Removes the secrets from an error message. It searches by content, because serde reports an
+    /// error in a flattened section at the position of its parent.
     pub(crate) fn remove_from(&self, mut message: String) -> String {
         for key in &self.keys {
             message = message.replace(&format!("unknown field `{key}`"), "unknown field");

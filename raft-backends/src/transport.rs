@@ -1,4 +1,5 @@
-//! The reasons why a transport cannot be bound.
+//! The reasons why a transport cannot be bound, and the checks of its certificate that run before
+//! it is.
 
 use std::io;
 use std::path::PathBuf;

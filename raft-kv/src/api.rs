@@ -1,4 +1,5 @@
-//! The answers of the HTTP API of `kv`, for servers and clients.
+//! The HTTP API of `kv`: its routes, and the request and response types that servers and clients
+//! share.
 //!
 //! | request | effect |
 //! |---|---|
@@ -34,13 +35,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::kv::{Condition, Freshness};
 
-/// This header of each answer has the latest recovery of the cluster that the node has taken part in. Changes
-/// that a node of an earlier epoch acknowledges are not in the current cluster.
+/// The response header with the node's recovery epoch. Changes that a node of an earlier epoch
+/// acknowledges are not in the current cluster.
 pub const EPOCH: &str = "raft-epoch";
-/// This header of each answer has the node's role.
+/// The response header with the node's role.
 pub const ROLE: &str = "raft-role";
 
-/// Changes that were made.
+/// The response to a successful write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changed {
     /// The index of the entry that made them.
@@ -67,14 +68,15 @@ pub struct ReadOptions {
     pub watch: Option<u64>,
 }
 
-/// Keys in their order.
+/// One page of a listing, in key order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page {
     /// The keys and their values.
     pub entries: Vec<PageEntry>,
     /// If there are more keys, the value of `after` for the next page.
     pub next: Option<String>,
-    /// The last entry that this page contains. To follow a list, `watch` from the index of its first page.
+    /// The last log entry that this page reflects. To follow a listing, `watch` from the index of
+    /// its first page.
     pub index: u64,
 }
 
@@ -145,15 +147,15 @@ pub struct DigestReport {
     pub digest: String,
 }
 
-/// The entry of a command and its response, or the reason why there is none. `POST /commands` answers with one
-/// for each command, encoded by [`raft_core::codec`].
+/// The result of one command: its log entry and its response, or an error. `POST /commands` returns
+/// one for each command, encoded by [`raft_core::codec`].
 pub type CommandAnswer = Result<(LogId, Bytes), Problem>;
 
 /// The body of `POST /commands`: each command after its length (4 bytes, little-endian).
 pub fn join_commands<'a>(commands: impl Iterator<Item = &'a Bytes>) -> Bytes {
     let mut body = BytesMut::new();
     for command in commands {
-        // A server refuses much shorter ones.
+        // Saturate: a server rejects much shorter commands anyway.
         body.put_u32_le(u32::try_from(command.len()).unwrap_or(u32::MAX));
         body.put_slice(command);
     }

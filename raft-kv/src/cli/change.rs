@@ -1,4 +1,5 @@
-//! `kv put`, `kv get`, `kv del` and `kv cas`.
+//! The commands for one key: `kv put`, `kv get`, `kv del` and `kv cas`. Their exit code tells a
+//! failed write from one with an unknown outcome.
 
 use std::io::{IsTerminal as _, Read as _, Write as _};
 use std::process::ExitCode;
@@ -68,7 +69,7 @@ impl Cas {
             let version = self.expected.if_version;
             return Ok(version.map_or(Condition::Absent, Condition::ChangedBy));
         };
-        // A key is the first of those that begin with it.
+        // A key is the first result of a listing with itself as the prefix.
         let first = ReadOptions {
             prefix: self.key.clone(),
             limit: Some(1),

@@ -1,4 +1,5 @@
-//! The command line of `kv`.
+//! The entry point of `kv`: parses the command line, builds a runtime that suits the command, and
+//! dispatches it.
 
 mod change;
 mod list;

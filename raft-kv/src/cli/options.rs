@@ -1,4 +1,4 @@
-//! The command line of `kv`.
+//! The subcommands and options of `kv`. The doc comments here are its `--help` text.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! The options by which a command finds the servers.
+//! The options by which a command finds the servers and authenticates: a node's configuration file,
+//! or a list of addresses.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -38,7 +39,7 @@ struct Source {
 }
 
 impl ServersOptions {
-    /// The URL of each server, and the proof for them.
+    /// The URL of each server, and the credentials for them.
     fn servers(&self) -> Result<(Vec<String>, ClientProof), Failure> {
         if let Some(path) = &self.source.config {
             let (config, _) = ServiceConfig::read::<NoSettings>(path, "kv")?;

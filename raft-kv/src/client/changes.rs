@@ -1,11 +1,12 @@
-//! Makes each change once. The client repeats requests that were not answered, and its session makes sure
-//! that a repetition changes nothing.
+//! Retries writes so that each is applied exactly once.
 //!
-//! Without a session, a repetition could undo the changes of others: the first attempt is carried out and
-//! its answer is lost, another client writes the same key, and the second attempt overwrites that value.
+//! A plain retry could undo the writes of others: the first attempt is applied and its response is
+//! lost, a different client writes the same key, and the second attempt overwrites that value. So
+//! the cluster must recognize a retry.
 //!
-//! Most clients are a command line with a single change. So the first change is a named request, in one
-//! entry. A client that makes more changes then opens one session for all others.
+//! Most clients are a command line with a single write, for which opening a session would be
+//! wasteful. So the first write is a named request, which takes one log entry. A client that writes
+//! more then opens one session for all further writes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -80,7 +81,7 @@ impl Changes {
         }
     }
 
-    /// Has a command executed as a named request.
+    /// Executes a command as a named request.
     async fn execute_first(
         &self,
         command: &Bytes,
@@ -127,13 +128,13 @@ impl Changes {
     }
 }
 
-/// The group's time, from the best server.
+/// The group's time, from the leader or else from any server that forwards writes.
 async fn time(sender: &Sender, deadline: Instant) -> ClusterTime {
     loop {
         let server = sender.servers().best().await;
         match server.status(deadline).await {
             Ok(report) => return ClusterTime::from_micros(report.time),
-            // The change itself will be refused, or not be sent any more.
+            // Any time will do: the write itself will be rejected, or not be sent.
             Err(error) if error.is_refused() || Instant::now() >= deadline => {
                 return ClusterTime::ZERO;
             }
@@ -145,5 +146,5 @@ async fn time(sender: &Sender, deadline: Instant) -> ClusterTime {
     }
 }
 
-/// The servers remember a change for this much longer than its client repeats it.
+/// How much longer the servers remember a write than its client retries it.
 const REMEMBERED_LONGER: Duration = Duration::from_secs(5);

@@ -1,4 +1,5 @@
-//! A client of the whole cluster.
+//! [`Client`], the public client of a whole cluster. Writes go to the leader through a session, and
+//! reads to any server that can answer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,8 @@ use super::watch::Watch;
 use crate::api::{Changed, DigestReport, Page, ReadOptions};
 use crate::kv::{Change, Freshness};
 
-/// Sends each request to a server that can carry it out. Share it in an `Arc` among any number of tasks.
+/// A client that finds a suitable server for each request, and retries. Share it in an `Arc` among
+/// any number of tasks.
 #[derive(Debug)]
 pub struct Client {
     servers: Arc<Servers>,
@@ -52,8 +54,8 @@ impl Client {
         }
     }
 
-    /// Sets a key, once. Repeats the request, also across changes of the leader, until it is answered or
-    /// `within` has passed. A session makes sure that a repetition changes nothing.
+    /// Sets a key, exactly once. Retries the request, also across leader changes, until it is
+    /// answered or `within` has passed. A session makes the retries idempotent.
     ///
     /// # Errors
     /// [`ClientError`]. It says whether the change may have been made.
@@ -94,8 +96,8 @@ impl Client {
         self.changes.close(within).await;
     }
 
-    /// The value of a key, at least as new as every change acknowledged before. Any server may answer; the
-    /// next one is asked if one cannot.
+    /// Reads a key linearizably: the value reflects every write that was acknowledged before. Any
+    /// server may answer, and the next one is asked if one cannot.
     ///
     /// # Errors
     /// [`ClientError::NotDone`] if no server could in time.
@@ -148,8 +150,7 @@ impl Client {
         Watch::new(Arc::clone(&self.servers), prefix, after)
     }
 
-    /// The first keys after `after`, as this server has them. At least as new as every change acknowledged
-    /// before.
+    /// The first keys after `after`, read linearizably from one server.
     ///
     /// # Errors
     /// [`ClientError::NotDone`] if it could not answer in time.

@@ -1,4 +1,5 @@
-//! The errors of a client.
+//! The errors of a client. Each tells whether the request may have been executed, which decides
+//! whether a retry is safe.
 
 use std::time::Duration;
 

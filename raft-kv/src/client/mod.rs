@@ -1,5 +1,5 @@
-//! The client of the key-value store. [`Client`] finds the leader and repeats unanswered requests without making
-//! a change twice. Its errors tell whether a change may have been made.
+//! The client of the key-value store. [`Client`] finds the leader, and retries unanswered requests
+//! without applying a write twice. Its errors tell whether a write may have been applied.
 
 mod changes;
 mod cluster;

@@ -1,5 +1,5 @@
-//! Sends the commands of all tasks to the best server. Those that wait while requests are on their way go
-//! together in the next one.
+//! Batches the commands of all tasks into few HTTP requests to the leader. Only a few requests are
+//! in flight, and the commands that wait meanwhile go together in the next one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,8 @@ use super::server::Server;
 use super::servers::Servers;
 use crate::api::{CommandAnswer, join_commands};
 
-/// Makes one attempt for each command.
+/// The proposer of the client's session. It makes one attempt for each command; the session
+/// retries.
 #[derive(Clone, Debug)]
 pub(super) struct Sender(Arc<Shared>);
 
@@ -68,7 +69,8 @@ impl Sender {
         &self.0.servers
     }
 
-    /// The first commands that wait. `None` if the command `own` does not wait any more.
+    /// Takes the next batch of waiting commands. `None` if a different task has already taken the
+    /// command `own`.
     fn take(&self, own: u64) -> Option<Vec<Command>> {
         let mut waiting = self.0.waiting.lock();
         waiting.get(&own)?;

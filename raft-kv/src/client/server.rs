@@ -1,4 +1,8 @@
-//! One server as a client sees it.
+//! Sends single HTTP requests to one server, without retries.
+//!
+//! After a recovery, servers of the old cluster may still be running and acknowledge writes that
+//! count for nothing. So a response from an earlier recovery epoch than the latest one seen is an
+//! error.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,7 +30,7 @@ pub(super) struct Server {
     channel: Channel,
 }
 
-/// The parts that all [`Server`]s of a client share: the connections, the proof of the client's rights, and the
+/// What all [`Server`]s of a client share: the connections, the client's credentials, and the
 /// latest recovery epoch that any server has reported.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Channel {

@@ -1,4 +1,5 @@
-//! The servers of a cluster, and the one that makes changes best: the leader.
+//! Finds the leader among a cluster's servers, and remembers it. If only a follower answers, writes
+//! go there for a short time, because it forwards them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,12 +21,12 @@ pub(super) struct Servers {
     channel: Channel,
 }
 
-/// The server that gets the changes.
+/// The server to which writes are sent.
 #[derive(Clone, Debug)]
 struct Best {
     server: Arc<Server>,
-    /// Another server passes changes on to the leader. It is used until this time, and then the leader is
-    /// searched again.
+    /// `None` for the leader. A follower is used until this time, and then the search for the
+    /// leader is repeated.
     until: Option<Instant>,
 }
 
@@ -56,7 +57,7 @@ impl Servers {
         Arc::new(Server::new(address, self.channel.clone()))
     }
 
-    /// The server that makes changes best. If it is not known, one caller searches and the others wait for the
+    /// The server for writes. If it is not known, one caller searches and the others wait for the
     /// result.
     pub(super) async fn best(&self) -> Arc<Server> {
         let mut best = self.best.lock().await;
@@ -100,8 +101,9 @@ impl Servers {
         *self.trouble.lock() = reason;
     }
 
-    /// Asks all servers at once for the leader. Two servers may both lead, one of them in the cluster as it was
-    /// before a recovery. So the others get a moment to answer too.
+    /// Asks all servers at once for the leader. Two may both claim to lead, one of them in the
+    /// cluster as it was before a recovery. So after the first claim the others get a moment to
+    /// answer too.
     async fn search(&self) -> Option<Best> {
         let deadline = Instant::now() + SEARCH_WITHIN;
         let mut answers = JoinSet::new();
@@ -148,7 +150,8 @@ impl Servers {
             self.note(trouble);
         }
         if refusals == self.all.len() {
-            // A client without rights never finds a leader. Any server refuses its request at once, with the reason.
+            // A client without permission never finds a leader. Use any server, which rejects the
+            // request at once with the reason.
             let server = Arc::clone(self.all.first()?);
             let until = Some(Instant::now() + FOLLOWER_FOR);
             return Some(Best { server, until });

@@ -1,4 +1,5 @@
-//! A session that is open when it is needed.
+//! A client session that opens on first use, and again after it has expired. So an idle client
+//! costs the cluster nothing.
 
 use std::sync::Arc;
 use std::time::Duration;

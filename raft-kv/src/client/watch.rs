@@ -1,4 +1,5 @@
-//! Follows the changes of keys, at one server after the other.
+//! The client side of a watch. It reads the stream of changes from one server, and after a failure
+//! resumes at the next server from the last entry that it has received.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The steps of the demonstration.
+//! The steps of `kv demo`: start three nodes, write while the leader is killed and restarted, and
+//! read everything back from each node.
 
 use std::path::Path;
 use std::sync::Arc;

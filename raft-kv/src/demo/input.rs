@@ -1,4 +1,5 @@
-//! The input: real records, repeated under new keys.
+//! The data that the demo writes: the lines of a file, or the packages in `Cargo.lock`. They are
+//! repeated under new keys until there are enough entries.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! `kv demo`: runs three nodes as three processes, streams a real file in, kills the leader half way, and
-//! checks everything. `kv demo machines` is another demonstration.
+//! `kv demo`: runs three nodes as three processes, writes a real file's lines, kills the leader
+//! half way, and verifies the result. `kv demo machines` replaces and loses whole machines instead.
 
 mod course;
 mod input;

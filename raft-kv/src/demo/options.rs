@@ -1,4 +1,4 @@
-//! The options of the demonstration.
+//! The options of `kv demo`. The doc comments here are its `--help` text.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! The directory with the data of the demonstration.
+//! The demo's data directory: a temporary one that is removed after success, or one that the user
+//! has named.
 
 use std::path::{Path, PathBuf};
 

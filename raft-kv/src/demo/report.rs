@@ -1,4 +1,4 @@
-//! The table at the end.
+//! The demo's final verdict, and its table of throughput, latency and outage.
 
 use std::fmt;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Streams the entries in with many writers, and measures the time.
+//! The demo's write load: many concurrent writers. It measures throughput, latency and the outage
+//! after the leader is killed, and signals when it is time to kill and to restart it.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};

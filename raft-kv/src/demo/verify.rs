@@ -1,4 +1,4 @@
-//! Reads everything back from one node, and compares it.
+//! Reads all keys back from one node, and compares them with the demo's input.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

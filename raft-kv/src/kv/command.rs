@@ -1,4 +1,4 @@
-//! The changes that clients may request, as bytes in the log.
+//! The commands of the key-value store and their responses, with their encoding in the log.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_core::codec;
@@ -33,8 +33,8 @@ pub enum Condition {
 
 /// Changes that are made together, in order. If a condition is not met, none of them is made.
 ///
-/// If a command were applied again later, it would undo other changes made meanwhile. So a client that repeats
-/// it needs a session.
+/// Applying a command a second time would undo the changes that others have made meanwhile. So a
+/// client that retries needs a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command(pub Vec<Change>);
 
@@ -75,7 +75,7 @@ pub struct CommandError;
 /// The longest key, in bytes.
 pub const KEY_BYTES_MAX: usize = 4096;
 
-/// A change without its value, whose length it has.
+/// The header of an encoded change: everything but its value, and that value's length.
 #[derive(Serialize, Deserialize)]
 struct Head {
     key: String,
@@ -109,7 +109,8 @@ impl Change {
 }
 
 impl Condition {
-    /// Whether the condition is met by a key that was changed last by this entry. `None` if it does not exist.
+    /// Whether a key meets the condition. `changed_by` is the entry that last changed the key, or
+    /// `None` if it does not exist.
     pub fn is_met(self, changed_by: Option<u64>) -> bool {
         match self {
             Self::Always => true,

@@ -1,4 +1,5 @@
-//! The freshness of a value that a client reads.
+//! The consistency that a client can choose for a read, in the text form that the HTTP API and the
+//! command line use.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,8 @@
-//! The last commands that have changed something, for clients that watch the keys.
+//! A bounded history of recent writes, from which watchers read.
+//!
+//! A watcher may be slow, or resume at a different node. So it does not get its own queue, but
+//! reads this history from its last entry. If it falls behind the history, it must list the keys
+//! again.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -9,7 +13,7 @@ use tokio::sync::Notify;
 
 use super::watchers::{WatcherId, Watchers};
 
-/// Commands in the order of their entries. There are no older ones than the limits permit.
+/// The most recent commands, in log order, within [`COMMANDS_MAX`] and [`BYTES_MAX`].
 #[derive(Debug, Default)]
 pub(super) struct History {
     commands: VecDeque<(u64, Bytes)>,
@@ -19,12 +23,12 @@ pub(super) struct History {
     pub(super) watchers: Watchers,
 }
 
-/// The result of one look of a watcher.
+/// What a watcher gets from one read of the history.
 #[derive(Debug)]
 pub(crate) struct News {
     /// The next commands that may concern the watcher, with their indices and without their guards. Empty if there are none.
     pub(crate) commands: Vec<(u64, Bytes)>,
-    /// Whether so many commands have passed that the watcher must send a line.
+    /// Whether so many commands have passed that the watcher must send a progress line.
     pub(crate) is_progress_due: bool,
 }
 
@@ -67,7 +71,7 @@ impl History {
         };
     }
 
-    /// Adds a watcher of the changes after an entry, and returns it with the signal of its news.
+    /// Adds a watcher of the changes after an entry. Returns its ID, and the signal that wakes it.
     pub(super) fn watch(
         &mut self,
         after: u64,
@@ -78,8 +82,8 @@ impl History {
         Ok(self.watchers.add(prefix, unread))
     }
 
-    /// The news for a watcher that has all its changes through `place`. Moves `place` over the commands that do not concern the
-    /// watcher, up to the first one returned.
+    /// Reads the next commands for a watcher that has all its changes through `place`. Advances
+    /// `place` past commands for other keys, up to the first one returned.
     pub(super) fn look(&mut self, id: &WatcherId, place: &mut u64) -> Result<News, HistoryGone> {
         let inbox = self.watchers.inbox(id);
         let is_progress_due = std::mem::take(&mut inbox.is_progress_due);

@@ -1,4 +1,5 @@
-//! The state machine of the key-value store.
+//! The state machine of the key-value store: the adapter between Raft's [`StateMachine`] trait and
+//! the [`KvState`] that readers share.
 
 use std::io::Read;
 

@@ -1,4 +1,8 @@
-//! The keys and values, and the last entry that changed them.
+//! The keys and values, and their snapshot format.
+//!
+//! A snapshot must not stop writes while it is written. So the map is persistent, and a clone takes
+//! constant time. Each key also has the index of the entry that last changed it, which is its
+//! version for conditional writes.
 
 use std::io::{self, Read, Write};
 use std::ops::Bound;
@@ -43,7 +47,7 @@ struct Shared {
     history: Mutex<History>,
 }
 
-/// The interest of one client in the keys with a prefix. It ends when it is dropped.
+/// One client's subscription to the keys with a prefix. It ends when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Watch {
     state: SharedState,
@@ -264,7 +268,8 @@ impl SharedState {
 }
 
 impl Watch {
-    /// The news for a client that has all its changes through `place`. Moves `place` over the commands for other keys.
+    /// Reads the next commands for a client that has all its changes through `place`. Advances
+    /// `place` past commands for other keys.
     pub(crate) fn look(&self, place: &mut u64) -> Result<News, HistoryGone> {
         self.state.0.history.lock().look(&self.id, place)
     }
@@ -295,8 +300,9 @@ const CHUNK_KEYS: usize = 16;
 
 pub(super) const SNAPSHOT_MAGIC: &[u8; 8] = b"RAFTKV\x00\x02";
 
-/// Snapshots in the first format do not say which entry changed a key. So the commands in that format get the same
-/// number, or replicas with different snapshots would judge conditions differently. Entry 1 is no command.
+/// The version of keys from the first format. Its snapshots do not say which entry changed a key.
+/// So its commands set the same number, or replicas with different snapshots would judge conditions
+/// differently. Entry 1 is never a command.
 const CHANGED_IN_FIRST_FORMAT: u64 = 1;
 
 fn read_number(from: &mut dyn Read) -> io::Result<u64> {

@@ -1,4 +1,5 @@
-//! Commands with guards: conditions on keys that the command need not change.
+//! Commands with *guards*: conditions on keys that the command need not change. They have a command
+//! version of their own, so they are accepted only when every member can apply them.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use raft_core::codec;

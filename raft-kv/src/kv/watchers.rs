@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use super::command::Command;
 
-/// The watchers of a history, by prefix.
+/// The watchers of a history, indexed by prefix.
 #[derive(Debug, Default)]
 pub(super) struct Watchers {
     prefixes: BTreeMap<Vec<u8>, Prefix>,
@@ -26,10 +26,10 @@ pub(super) struct WatcherId {
     number: u64,
 }
 
-/// The news for one watcher.
+/// What one watcher has not read yet.
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
-    /// The entries among which are all changes for the watcher that it has not read. `None` if there are none.
+    /// The range of entries that contains all its unread changes. `None` if there are none.
     pub(super) unread: Option<RangeInclusive<u64>>,
     pub(super) is_progress_due: bool,
     wake: Arc<Notify>,

@@ -1,4 +1,5 @@
-//! Certificates for nodes of this machine.
+//! Creates certificates for a cluster on this machine, so that the demo and the tests use mTLS
+//! without any setup.
 
 use std::path::Path;
 

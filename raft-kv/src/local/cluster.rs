@@ -1,4 +1,5 @@
-//! Several servers that form a cluster.
+//! Runs a cluster of `kv serve` processes for the demo and for tests: writes their configurations,
+//! and starts, kills and stops them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -159,7 +160,7 @@ impl LocalCluster {
         AdminClient::new(urls.collect(), self.proof(), ASK_WITHIN)
     }
 
-    /// That of a node, if there is any.
+    /// The credentials of the first node, if there is one.
     fn proof(&self) -> ClientProof {
         let first = self.configs.first_key_value();
         first.map_or_else(ClientProof::default, |(_, config)| config.client_proof())

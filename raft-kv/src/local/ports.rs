@@ -1,4 +1,8 @@
-//! Finds free ports.
+//! Finds free ports for local clusters.
+//!
+//! Port 0 does not do: the nodes must know each other's ports beforehand, and a node that restarts
+//! needs the same port again. Tests also run in parallel. So each process reserves blocks of ports
+//! below the ephemeral range.
 
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};

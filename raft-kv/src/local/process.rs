@@ -1,4 +1,5 @@
-//! One `kv serve` process.
+//! One `kv serve` child process, which never outlives its parent by accident: it stops when its
+//! standard input closes.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;

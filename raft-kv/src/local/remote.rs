@@ -1,4 +1,5 @@
-//! Simulates a server behind a slow or a long link.
+//! Simulates a server behind a slow or distant link, for tests. A TCP proxy stands before each
+//! server, and delays and rate-limits the connections to and from the remote one.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,5 @@
-//! The requests that change keys.
+//! The handlers that write: `PUT`, `DELETE` and `POST /kv`. Each turns its request into one
+//! transaction, has it applied exactly once, and maps the result to an HTTP response.
 
 use std::sync::Arc;
 
@@ -64,7 +65,8 @@ pub(super) async fn change_all(
 }
 
 impl Service {
-    /// Makes the changes once. A request with the same `Idempotency-Key` and the same changes is a repetition.
+    /// Applies the changes exactly once. A request with the same `Idempotency-Key` and the same
+    /// changes is a retry.
     async fn change(
         &self,
         transaction: &Transaction,

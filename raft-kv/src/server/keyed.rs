@@ -1,7 +1,8 @@
 //! Applies a write with an `Idempotency-Key` once.
 //!
-//! The write is one named request, whose name is made of the header and the written keys. So the group answers a repetition, and
-//! rejects a different write under that name.
+//! The write is one named request, whose name is a hash of the header and the written keys. So the
+//! group returns the first response to a retry, and rejects a different write under that name. Two
+//! older forms must still be recognized:
 //!
 //! A server of 0.1.8 that has not heard from every peer uses that name for a *reservation*, a command that changes nothing. It then
 //! applies the write under a second name. So a retry that finds a different command under the first name tries that form.

@@ -1,4 +1,5 @@
-//! The requests that read keys.
+//! The handlers that read: one key, a listing, a watch, or the digest. Each first waits at a read
+//! barrier for the consistency that the client has chosen.
 
 use std::sync::Arc;
 
@@ -112,8 +113,8 @@ fn page(state: &KvState, applied: u64, options: &ReadOptions) -> Page {
     }
 }
 
-/// Refuses to send the changes after an entry that no node has. The client knows it from another cluster, or from
-/// before a backup was restored, and would miss changes.
+/// Rejects a watch from an entry that no node has. The client knows that entry from a different
+/// cluster, or from before a backup was restored, and would miss changes.
 async fn check_exists(service: &Service, entry: u64) -> Result<(), Problem> {
     let mut last = service.barrier(ReadMode::Local).await?;
     if entry > last {
@@ -133,8 +134,8 @@ impl Service {
         Ok(self.replica.read_point(mode).await?.index.get())
     }
 
-    /// Refuses a local read on a node that has started and has heard no leader yet. It does not know how much
-    /// of its log is committed, so a missing key may exist.
+    /// Rejects a local read on a node that has not heard from a leader since it started. It does
+    /// not know how much of its log is committed, so a missing key may exist.
     async fn check_complete(&self) -> Result<(), Problem> {
         let raft = self.node().status().await?.raft;
         if raft.leadership.leader.is_some() || raft.applied >= raft.last.index {

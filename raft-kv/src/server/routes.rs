@@ -1,4 +1,5 @@
-//! The HTTP API of one node. [`crate::api`] describes it.
+//! The router of a node's HTTP API, which [`crate::api`] describes, and the handler of
+//! `POST /commands` for clients that keep their own session.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use super::watch::SharedLines;
 use super::{changes, openapi, reads};
 use crate::api::{CommandAnswer, split_first_commands};
 
-/// The answers to so many commands can be encoded even if each is an error.
+/// The most commands in one request. The response can be encoded even if each of them fails.
 const COMMANDS_MAX: usize = 2048;
 
 impl Service {
@@ -50,7 +51,7 @@ async fn propose(State(service): State<Arc<Service>>, body: Bytes) -> Result<Vec
         let text = format!("the request exceeds the limit of {COMMANDS_MAX} commands: split it");
         return Err(too_large(&text));
     }
-    // In the log it would stop every node.
+    // Reject an unknown command here. In the log it would stop every node.
     if let Some(unknown) = commands.iter().find_map(|one| machine_command(one).err()) {
         return Err(bad_request(&format!("{unknown}: upgrade the servers")));
     }

@@ -1,4 +1,8 @@
-//! Sends the changes of keys while they are made.
+//! The server side of a watch: streams the changes of keys as lines of JSON.
+//!
+//! A node that is cut off from the leader would leave its client waiting without any sign. So the
+//! stream has a progress line whenever a leader confirms that the node is up to date, and ends with
+//! an error when none does.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

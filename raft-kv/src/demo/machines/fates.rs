@@ -1,4 +1,6 @@
-//! The events that happen to the machines while the clients go on.
+//! The four failure scenarios of `kv demo machines`, which run while the clients keep writing: a
+//! replaced machine, a disk restored from an old copy, two replaced machines, and a lost majority
+//! that returns after the recovery.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -172,7 +174,8 @@ impl Fates {
             "   nodes {lost:?} are killed while node {survivor} is off, {} writes later",
             thousands(self.writes)
         ));
-        // After that none of their answers is on its way any more.
+        // Wait until each client has timed out, so that no response of the killed nodes is still in
+        // flight.
         self.load.give_up().await?;
         let at = self.load.history.now();
 

@@ -1,4 +1,5 @@
-//! The operations of the clients, with their results.
+//! Records every operation of the demo's clients, with its result and logical start and end times,
+//! for the linearizability check in `judge`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +19,7 @@ pub(super) struct History {
     next_value: AtomicU64,
 }
 
-/// One operation of one client. It has ended as far as the client knows.
+/// One operation of one client, which has got a result or timed out.
 #[derive(Clone, Debug)]
 pub(super) struct Operation {
     pub(super) key: Arc<str>,
@@ -51,7 +52,7 @@ impl History {
         }
     }
 
-    /// The present moment. Each call returns a later one.
+    /// The current moment. Each call returns a later one.
     pub(super) fn now(&self) -> Moment {
         self.next_moment.fetch_add(1, Ordering::SeqCst)
     }
@@ -75,7 +76,7 @@ impl History {
     /// Adds a read that began at `began` and ends now.
     ///
     /// # Errors
-    /// [`Failure`] if the bytes are no value of a write.
+    /// [`Failure`] if the bytes are not a value that any write uses.
     pub(super) fn add_read(
         &self,
         key: &Arc<str>,

@@ -1,4 +1,7 @@
-//! Checks the results of the clients: no acknowledged write is lost, and each key is linearizable.
+//! Checks the recorded history: no acknowledged write is lost, and each key is linearizable.
+//!
+//! A recovery from a lost majority may discard committed writes on purpose. Those that its plan
+//! names are exempt, so the history is checked in two parts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,7 +17,7 @@ use crate::linearizability::{Moment, Register, Value};
 /// A recovery on a node that may lack some committed entries.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Recovery {
-    /// A moment between the loss of the majority and the recovery, when nothing could be decided.
+    /// A moment between the loss of the majority and the recovery, when nothing could commit.
     pub(super) at: Moment,
     /// The last entry of the recovered node. Its plan says that everything after it may be lost.
     pub(super) last: LogId,
@@ -35,7 +38,7 @@ pub(super) struct Verdict {
     not_written: u64,
     reads: u64,
     keys: usize,
-    /// Acknowledged writes that were only on lost disks, as the plan of the recovery says.
+    /// Acknowledged writes that were only on the lost disks, and that the recovery plan discards.
     given_up: u64,
     violations: Vec<String>,
 }

@@ -1,4 +1,6 @@
-//! Clients that write and read all the time. They give up an operation that takes too long, and go on.
+//! The background load of `kv demo machines`: clients that write and read continuously, and record
+//! each operation in the history. An operation that times out is recorded as such, and the client
+//! continues.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The actions of the operator: commands of `kv`, and changes of files.
+//! What an operator would do in the demo: run `kv` commands, follow the steps that they print, and
+//! copy or erase data directories.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
