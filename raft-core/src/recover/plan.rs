@@ -83,7 +83,7 @@ fn plan_of(found: Found, membership: Option<Membership>) -> Result<RecoveryPlan,
         return Err(RecoverError::Unsettled(membership.to_string()));
     }
 
-    // Two halves of a group may be recovered independently, and must then refuse each other. So the
+    // Two halves of a group may be recovered independently, and must then reject each other. So the
     // distance to the new epoch is random.
     let step = entropy() % EPOCH_STEP_MAX;
     let epoch = RecoveryEpoch::new(earliest_epoch(&found).get().saturating_add(step));

@@ -5,7 +5,7 @@
 //! ```text
 //!  sequences of a session
 //!  1 2 3 4 | 5 6 7 8 9 10 11 12 | 13 ..
-//!  settled | the window          | refused until the client has acknowledged more
+//!  settled | the window          | rejected until the client has acknowledged more
 //!          floor                 floor + window
 //! ```
 

@@ -4,7 +4,7 @@
 //! ```text
 //! data/node-1/
 //!   beginning-anew   the marker: a rebuild is in progress, and the record that it leaves
-//!   damaged-1/       the damaged data: database, watermark, and the snapshots that are not kept
+//!   damaged-1/       the corrupt data: database, watermark, and the snapshots that are not kept
 //! ```
 //!
 //! The node has lost votes and entries, so it must never be taken for a new one. Therefore the new

@@ -10,7 +10,7 @@
 //!    |  (proposals accepted)   | -- pre-vote, transfer -----> |
 //!    |                         | <------------------ granted  |
 //!    | <----- ready to lead -- |                              |
-//!    |  (proposals refused)    |                              |
+//!    |  (proposals rejected)   |                              |
 //!    | -- the last entries --> |                              |
 //!    | -- timeout now -------> | -- vote, transfer ---------> |
 //! ```

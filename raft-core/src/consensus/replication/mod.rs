@@ -101,7 +101,7 @@ impl Leader {
 
         let is_current = match &progress.state {
             // A follower that lacks an entry which it has acknowledged has lost data. Another probe would be
-            // refused too. The next heartbeat finds the loss (`lost_entries`).
+            // rejected too. The next heartbeat finds the loss (`lost_entries`).
             Replication::Probe {
                 awaiting_reply: true,
                 ..

@@ -16,7 +16,7 @@ use crate::time::Timestamp;
 /// A follower's deadline moves with every message, by a random distance. The timer follows it to later times only now and
 /// then: to move it each time would slow a busy node, and to leave it would wake an idle node for nothing.
 pub(super) struct Timer {
-    /// `None` if the system has no such timer, or has refused to set it.
+    /// `None` if the system has no such timer, or could not set it.
     system: Option<SystemTimer>,
     sleep: Pin<Box<Option<Sleep>>>,
     /// The time at which the timer fires. `None` if it has fired.
