@@ -1,4 +1,8 @@
-//! Judges whether a host is safe to stop: it is if the verdict of each of its groups allows it.
+//! Decides whether a host is safe to stop, which it is if every one of its groups keeps its quorum
+//! without it.
+//!
+//! Asking thousands of groups would be too slow. So the hosts' replica lists settle most groups,
+//! and only the doubtful ones are asked for their own verdict.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,7 +13,7 @@ use crate::erased::sort_by_key;
 use crate::group_ref::{Candidate, GroupRef, some_of};
 use crate::health::{HostsReport, Listed};
 
-/// The number of groups that are asked for their own verdict at a time.
+/// The maximum number of groups that are asked for their verdict concurrently.
 pub(crate) const ASKED_MAX: usize = 16;
 
 #[derive(Serialize)]
@@ -18,12 +22,13 @@ pub(crate) struct HostStopVerdict {
     pub(crate) safe: bool,
     /// The groups that are not known to keep their quorum.
     groups: Vec<u64>,
-    /// The same groups, for people.
+    /// The same groups, by name where they have one.
     #[serde(skip)]
     names: Vec<GroupRef>,
     /// Whether the directory would lose its quorum. That stops no existing group, so it is only a warning.
     stops_directory: bool,
-    /// Names a different host whose migrations fail for all its databases.
+    /// A message about another host that has failed to migrate all its databases, so that a rolling
+    /// upgrade should not continue.
     #[serde(skip_serializing_if = "Option::is_none")]
     failed_rollout: Option<String>,
 }
@@ -33,12 +38,13 @@ pub(crate) struct HostStopVerdict {
 pub(crate) struct Dependents {
     /// Those that are not known to keep their quorum without it.
     pub(crate) at_risk: Vec<Listed>,
-    /// Those that only their own verdict can clear. Ask the first of each one's hosts.
+    /// Those that the lists cannot settle. Ask the first host of each for the group's own verdict.
     pub(crate) doubtful: Vec<Listed>,
 }
 
 impl Dependents {
-    /// `groups` have the member `id`. A stopped replica knows no members, so it is only among the `stopped` ones.
+    /// Sorts the `groups` that have host `id` as a member. A stopped replica does not know its
+    /// members, so it appears only in `stopped`.
     pub(crate) fn of(
         id: u64,
         groups: BTreeMap<u64, Listed>,

@@ -1,7 +1,8 @@
-//! The previews and the results of an operator's actions.
+//! The texts that preview an operator's action, and that report its result.
 //!
-//! The admin API puts these words into its responses, which the web UI shows. `raftctl` calls the same functions itself, so it
-//! needs no new route or field at a node of the previous release.
+//! The web UI and `raftctl` should say the same. The admin API puts these texts into its responses
+//! for the web UI. `raftctl` calls the same functions itself, so that it also works with a node of
+//! the previous release.
 
 pub(crate) mod host_stop;
 pub(crate) mod offers;
@@ -10,11 +11,11 @@ pub(crate) mod results;
 
 use serde::Serialize;
 
-/// A response with its meaning in words.
+/// A response, together with a human-readable message about it.
 #[derive(Serialize)]
 pub(crate) struct Told<T> {
     #[serde(flatten)]
     pub(crate) result: T,
-    /// One sentence on each line, for people.
+    /// One sentence per line.
     pub(crate) message: String,
 }

@@ -1,4 +1,5 @@
-//! The actions that work in a group now, each with its preview.
+//! Lists the actions that the web UI offers for a group in its current state, each with any warning
+//! to confirm.
 
 use serde::Serialize;
 
@@ -11,9 +12,9 @@ use crate::health::{ClusterReport, Fault, Verdict};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GroupKind {
     Lone,
-    /// It is on hosts, and keeps the members that an operator gives it.
+    /// The group runs on hosts, and an operator chooses its members.
     Pinned,
-    /// It is on hosts, which the cluster chooses.
+    /// The group runs on hosts, and placement chooses its members.
     Placed,
 }
 
@@ -25,7 +26,7 @@ pub(crate) struct Offer {
     /// The effect that an operator should confirm.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<Effect>,
-    /// The words for the success of an action whose response has none.
+    /// The success message, for an action whose response has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     result: Option<&'static str>,
 }
@@ -90,7 +91,8 @@ pub(crate) fn offers(cluster: &ClusterReport, kind: GroupKind) -> Vec<Offer> {
     offers
 }
 
-/// A group of one node does not bootstrap itself. Nodes that wait to be added know no members.
+/// Whether the only node that knows a membership is its sole member. Such a group does not
+/// bootstrap itself. Nodes that wait to be added know no members.
 fn awaits_bootstrap(nodes: &[NodeView]) -> bool {
     let reports = nodes.iter().flat_map(|node| &node.report);
     let sizes = reports.map(|report| report.members.len());
@@ -156,7 +158,7 @@ fn has_other_voter(verdict: &Verdict<'_>, member: &MemberReport) -> bool {
     members.any(|other| other.voter && other.id != member.id)
 }
 
-/// The effect of an action that can cost the group everything.
+/// The warning for an action that can lose all of the group's data.
 fn caution(text: String) -> Effect {
     Effect {
         allowed: true,

@@ -1,4 +1,5 @@
-//! Compares a backup with the group that would get it.
+//! The texts that preview a restore: where a backup comes from, and whether it belongs to the
+//! target group.
 
 use std::fmt::Display;
 
@@ -11,7 +12,8 @@ pub(crate) fn origin(hosted: &Hosted) -> String {
     format!("it is of {}", Candidate::new(hosted.group, &hosted.label))
 }
 
-/// The warning for a backup that is not of the group `target`, which people know as `name`.
+/// The warning if the backup is not of the group `target`. `name` is how messages refer to that
+/// group.
 pub(crate) fn difference(
     header: &Header,
     hosted: Option<&Hosted>,

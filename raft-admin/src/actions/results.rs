@@ -1,4 +1,4 @@
-//! The words for an action that has succeeded.
+//! The success messages of an operator's actions.
 
 use raft_core::membership::Priority;
 
@@ -10,7 +10,8 @@ use crate::group_ref::GroupRef;
 pub(crate) const BOOTSTRAPPED: &str = "the group is bootstrapped. When others have joined, add `join` to this node's configuration \
      too: it then cannot begin a second group on a new disk";
 
-/// The members of a group that `is_hosted` are hosts, which other groups still need after a removal.
+/// The message for a completed membership change. With `is_hosted`, it does not advise stopping a
+/// removed member, because other groups still need that host.
 pub(crate) fn changed(change: &ChangeRequest, is_hosted: bool, entry: &Changed) -> String {
     let mut parts = Vec::from_iter(change.abort.then(|| "the change is aborted".to_owned()));
     let member = |new: &NewMember| format!("node {} is a member", new.id);
@@ -55,7 +56,8 @@ pub(crate) fn drain_of(id: u64) -> ChangeRequest {
     }
 }
 
-/// `group` is `None` for a lone node.
+/// The message for a drained node, with the command that undoes the drain. `group` is `None` for a
+/// lone node.
 pub(crate) fn node_drained(id: u64, former: Priority, group: Option<GroupRef>) -> String {
     let flag = group
         .map(|group| format!(" --group {group}"))

@@ -1,4 +1,5 @@
-//! The list of the replicas that a host has set aside.
+//! The responses about *copies*: the data of replicas that a host has set aside instead of erasing
+//! it.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct CopyList {
     pub(crate) copies: Vec<CopyReport>,
-    /// The parameter `after` for the next page, which may be empty. `None` if this page is empty.
+    /// The value of `after` for the next page, which may be empty. `None` if this page is empty.
     pub(crate) next: Option<u64>,
 }
 

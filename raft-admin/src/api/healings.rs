@@ -6,6 +6,6 @@ use serde::{Deserialize, Serialize};
 /// The response to `POST /dismiss-healings`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Dismissed {
-    /// The healings that were reported until the request. Their copies stay.
+    /// The healings that are no longer reported. Their copies stay on disk.
     pub(crate) healed: Vec<Healed>,
 }

@@ -1,6 +1,6 @@
-//! The requests and responses of the admin API. The server and the command line share them.
+//! The requests and responses of the admin API, which the server and the command line share.
 //!
-//! Those that users can name, or that the cluster's decisions read, are defined in `raft-cluster`.
+//! Those that are public, or that the cluster's decisions read, are defined in `raft-cluster`.
 
 mod copies;
 mod healings;
@@ -16,5 +16,6 @@ pub(crate) use raft_cluster::internal::api::*;
 pub(crate) use raft_cluster::internal::samples;
 pub(crate) use snapshots::SnapshotTaken;
 
-/// The request header with the id of the host that is to answer. A different host passes the request on.
+/// The request header with the id of the host that should answer. Any other host relays the request
+/// to it.
 pub(crate) const RELAY_TO: &str = "raft-relay-to";

@@ -9,8 +9,8 @@ use object_store::aws::AmazonS3ConfigKey as Key;
 use raft_core::units::HumanDuration;
 use serde::{Deserialize, Serialize};
 
-/// Where scheduled backups go, how often, and how many are retained. It can be a section of the service's
-/// configuration file. By default there is no destination, so no backup is taken.
+/// The destination, interval and retention of scheduled backups. It can be a section of the
+/// service's configuration file. By default there is no destination, so no backup is taken.
 ///
 /// ```
 /// use raft_admin::backup::BackupConfig;
@@ -41,9 +41,9 @@ pub struct BackupConfig {
 
 /// An S3-compatible bucket.
 ///
-/// The credentials come from these fields, or else from the environment variables `AWS_ACCESS_KEY_ID`,
-/// `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`. A service for credentials is asked only if [`role`](Self::role)
-/// is set. Profiles are never consulted.
+/// The credentials come from these fields, or else from the environment variables
+/// `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`. Temporary credentials are
+/// fetched only if [`role`](Self::role) is set. AWS profiles are never read.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -95,7 +95,8 @@ pub enum S3Role {
     Container,
 }
 
-/// A kind of server-side encryption. Files name it as the header `x-amz-server-side-encryption` does.
+/// A kind of server-side encryption. Configuration files use the values of the header
+/// `x-amz-server-side-encryption`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum S3Encryption {
@@ -110,7 +111,8 @@ pub enum S3Encryption {
     DualLayerKms,
 }
 
-/// The reason why a [`BackupConfig`] cannot be used. It names the key and the remedy, and never a secret.
+/// Why a [`BackupConfig`] is invalid. The message names the key and the fix, and never contains a
+/// secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct BackupConfigError(String);
@@ -181,8 +183,9 @@ impl BackupConfig {
 
 #[cfg(feature = "client")]
 impl S3Role {
-    /// The role for a bucket that a command line names. `None` if the variables have an access key, or name no role: the
-    /// instance metadata service is never asked on a guess.
+    /// Infers the role from the environment, for a bucket that a command line names. `None` if the
+    /// variables have an access key or name no role: the instance metadata service is never tried
+    /// on a guess.
     pub(super) fn in_environment(variable: impl Fn(&str) -> Option<String>) -> Option<Self> {
         let is_set = |name| variable(name).is_some_and(|value| !value.trim().is_empty());
         if is_set("AWS_ACCESS_KEY_ID") {
@@ -204,7 +207,8 @@ impl S3Role {
 
 #[cfg(feature = "s3")]
 impl S3Config {
-    /// The S3 client panics on text that a URL or a header cannot carry, so every value is checked here.
+    /// Completes the settings from the environment, and validates them. Every value is checked
+    /// here, because the S3 client panics on text that a URL or a header cannot carry.
     pub(super) fn access(
         &self,
         variable: impl Fn(&str) -> Option<String>,
@@ -324,8 +328,8 @@ impl S3Config {
     }
 }
 
-/// The settings with which `object_store` uses this kind of role. With incomplete ones it would ask the instance metadata
-/// service instead, so they are an error.
+/// The `object_store` settings for this kind of role. Incomplete settings are an error, because
+/// `object_store` would fall back to the instance metadata service.
 #[cfg(feature = "s3")]
 fn role_settings(
     role: S3Role,

@@ -1,6 +1,8 @@
-//! JSON files that name their kind and their format version, and end with a checksum: manifests, marks and surveys.
+//! The common format of manifests, marker files and surveys: JSON that names its kind and its
+//! format version, and ends with a checksum.
 //!
-//! The last field, `checksum`, is the CRC-32C of the bytes before its comma, as eight hexadecimal digits.
+//! The last field, `checksum`, is the CRC-32C of the bytes before its comma, as eight hexadecimal
+//! digits.
 
 use std::fs;
 use std::io::{self, ErrorKind, Write as _};

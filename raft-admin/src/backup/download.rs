@@ -6,7 +6,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use super::file::{Header, Hosted};
 use crate::group_ref::Candidate;
 
-/// File systems allow 255 bytes, and a character may take four.
+/// Limits each part of the name, because file systems allow 255 bytes and a character may take
+/// four.
 const PART_CHARS_MAX: usize = 24;
 
 /// Gives the name both in ASCII and in UTF-8 (RFC 6266).
@@ -25,7 +26,8 @@ fn file_name(header: &Header, hosted: Option<&Hosted>) -> String {
 
     if let Some(Hosted { group, label }) = hosted {
         let part = portable(label);
-        // Several groups may have one label, and two names may differ only in what was left out.
+        // Add the id unless the label identifies the group. Several groups may have one label, and
+        // two names may differ only in characters that were dropped.
         let is_unique = Candidate::new(*group, label).name() == Some(&part);
         parts.push(part);
         parts.extend((!is_unique).then(|| format!("g{group}")));

@@ -29,7 +29,7 @@ pub(crate) struct Header {
     pub(crate) scheduled_as: Option<String>,
 }
 
-/// The group of a host that a backup was taken of. With these, an operator can create the group again.
+/// Identifies the hosted group that a backup was taken of, so that an operator can create it again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hosted {
     pub(crate) group: u64,
@@ -43,7 +43,8 @@ struct Envelope {
     line_checksum: Option<Value>,
 }
 
-/// The other fields of [`Header`]. Serde cannot read the description flattened, because it has numbers as keys.
+/// The fields of [`Header`] besides the description. They are parsed separately, because serde
+/// cannot deserialize a flattened struct that has numbers as map keys.
 #[derive(Deserialize)]
 struct Origin {
     recovery_epoch: Option<u64>,
@@ -59,7 +60,7 @@ pub(crate) struct Verifier {
 }
 
 impl Header {
-    /// The bytes before those of the state machine.
+    /// Encodes the file's first line.
     #[cfg(feature = "server")]
     pub(crate) fn to_line(&self, hosted: Option<&Hosted>) -> io::Result<Vec<u8>> {
         #[derive(Serialize)]
@@ -171,7 +172,7 @@ impl io::Write for Verifier {
     }
 }
 
-/// The end of a first line that begins with `covered`.
+/// The checksum field and the closing brace of a first line that begins with `covered`.
 fn ending(covered: &[u8]) -> String {
     let mut digest = ContentDigest::NOTHING;
     digest.add(covered);

@@ -1,7 +1,9 @@
-//! Takes the last backup of a state, just before its group is destroyed or restored.
+//! Takes the *last backup* of a state, just before its group is destroyed or overwritten by a
+//! restore, so that an operator's mistake can be undone.
 //!
-//! The backup of a destroyed group is an ordinary scheduled one, so a restore finds it. A state that a restore replaces goes into
-//! the folder [`REPLACED`]. No command looks there unless it is told to, so a repeated restore cannot choose that state.
+//! The last backup of a destroyed group is an ordinary scheduled one, so a restore finds it. A
+//! state that a restore replaces goes into the folder [`REPLACED`]. No command looks there unless
+//! it is told to, so a repeated restore cannot choose that state.
 
 use std::io;
 use std::path::PathBuf;
@@ -20,7 +22,7 @@ use super::name::REPLACED;
 use crate::api::now;
 use crate::replicas::Replicas;
 
-/// The time for a step whose work does not grow with the state.
+/// The timeout of a step whose work does not grow with the state.
 pub(crate) const RESPONDS_WITHIN: Duration = Duration::from_secs(10);
 const SNAPSHOT_WITHIN: Duration = Duration::from_secs(300);
 /// A destination that is slower than this, for writing and reading back, counts as hung.
@@ -33,7 +35,7 @@ pub(crate) struct LastBackup {
     folders: OnceCell<Folders>,
 }
 
-/// Is told the name of each step as it begins, and the time that it may take. An error ends the backup.
+/// Called as each step begins, with the step's name and its timeout. An error ends the backup.
 pub(crate) type BeginStep<'a> = &'a (dyn Fn(&'static str, Duration) -> io::Result<()> + Sync);
 
 impl LastBackup {
@@ -45,7 +47,7 @@ impl LastBackup {
         }
     }
 
-    /// The same for a folder on this node, in place of the destination.
+    /// Returns a writer that uses a folder on this node instead of the destination.
     pub(crate) fn in_folder(&self, folder: PathBuf) -> Self {
         let config = BackupConfig {
             directory: Some(folder),
@@ -70,7 +72,8 @@ impl LastBackup {
         self.write(replicas, node, loss, begin).await
     }
 
-    /// As [`Self::take`], but without a quorum it saves what this replica has, and adds that to the location.
+    /// As [`Self::take`], but without a quorum it saves what this replica has, and appends a note
+    /// about that to the location.
     pub(crate) async fn take_in_any_case(
         &self,
         replicas: &Replicas,
@@ -95,7 +98,8 @@ impl LastBackup {
         loss: StateLoss,
         begin: BeginStep<'_>,
     ) -> io::Result<String> {
-        // The schedule may be writing the same file in the same second.
+        // Retry once under the next second's name, because the schedule may be writing the same
+        // file.
         match self.attempt(replicas, node, loss, begin, 0).await {
             Err(error) if error.kind() != io::ErrorKind::TimedOut => {
                 self.attempt(replicas, node, loss, begin, 1).await
@@ -104,7 +108,7 @@ impl LastBackup {
         }
     }
 
-    /// The file's name has a time that is `postponed` by so many seconds.
+    /// Makes one attempt. The time in the file's name is `postponed` by that many seconds.
     async fn attempt(
         &self,
         replicas: &Replicas,
@@ -113,7 +117,8 @@ impl LastBackup {
         begin: BeginStep<'_>,
         postponed: u64,
     ) -> io::Result<String> {
-        // A destination that hangs is found out before the snapshot, which may take long. The write reports any error.
+        // Detect a hung destination before the snapshot, which may take long. Ignore errors here,
+        // because the write reports them.
         begin("listing the destination", RESPONDS_WITHIN)?;
         let destination = self.folder(replicas, node.identity().group, loss).await?;
         let _ = destination.list("").await;

@@ -1,4 +1,7 @@
-//! The list of groups in the backup of a cluster. It names no hosts, so that it can be restored onto any.
+//! The manifest: the list of groups in a cluster's backup.
+//!
+//! A backup file does not say how its group was placed, or that it was deleted later. The manifest
+//! does. It names no hosts, so that the backup can be restored onto any.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +28,7 @@ pub(crate) struct Manifest {
     pub(crate) destroyed: Vec<SavedGroup>,
 }
 
-/// The place of each group's backup, beside the manifest.
+/// Where each group's backup is, relative to the manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Layout {
@@ -78,7 +81,8 @@ impl Manifest {
         }
     }
 
-    /// Lists a group of the directory. One that is still being created has no data.
+    /// Adds a group from the directory. Skips one that is still being created, because it has no
+    /// data.
     pub(crate) fn add(&mut self, record: &GroupRecord) {
         match record.state {
             RecordState::Creating => {}

@@ -1,4 +1,6 @@
 //! Keeps a current manifest beside the scheduled backups of a cluster.
+//!
+//! Only the directory's leader writes it, and only when the list of groups has changed.
 
 use std::io;
 
@@ -41,7 +43,8 @@ impl ManifestWriter {
             return Ok(());
         };
         fill(&mut manifest, directory).await;
-        // The new cluster that is about to be restored from this destination has no groups.
+        // Write nothing for a cluster without groups: it may be about to be restored from this
+        // destination.
         if !manifest.is_complete || (manifest.groups.is_empty() && manifest.destroyed.is_empty()) {
             return Ok(());
         }
@@ -62,7 +65,7 @@ impl ManifestWriter {
         if self.last.is_none()
             && let Some(name) = earlier.iter().filter(|it| is_manifest(it)).max()
         {
-            // An unreadable one costs only the times of earlier deletions.
+            // If the previous manifest is unreadable, only the times of earlier deletions are lost.
             let stored = document::read(&*self.destination, name).await.ok();
             self.last = stored.map(|it| (name.clone(), it));
         }
@@ -87,7 +90,8 @@ impl ManifestWriter {
     }
 }
 
-/// The cluster directory has no clock. So a deletion gets the time of the first manifest that shows it.
+/// Gives each deletion the time of the first manifest that shows it, because the cluster directory
+/// records no times.
 fn date_deletions(manifest: &mut Manifest, last: &Manifest) {
     let known = last
         .destroyed
@@ -106,7 +110,8 @@ fn date_deletions(manifest: &mut Manifest, last: &Manifest) {
     }
 }
 
-/// The manifest stays incomplete if the directory is not ready, which the status reports.
+/// Adds all groups of the directory. Leaves the manifest incomplete if the directory is not ready,
+/// which `raftctl status` reports.
 async fn fill(manifest: &mut Manifest, directory: &Directory) {
     let mut after = None;
     while let Some(page) = directory

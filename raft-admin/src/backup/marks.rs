@@ -1,7 +1,9 @@
-//! The marks by which hosts learn whether they share their destination, and a restore whether it sees all of it.
+//! Marker files (*marks*), which show whether the hosts share one backup destination.
 //!
-//! Each host keeps one small file beside the manifests, and lists the marks after it has written its own. So of any two hosts with
-//! the same destination, one sees the mark of the other.
+//! The same path may be a shared folder or a local one on each host, and in the second case a
+//! restore would silently miss groups. So each host keeps one small file beside the manifests, and
+//! lists the marks after it has written its own. Of any two hosts with the same destination, at
+//! least one then sees the other's mark.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -30,7 +32,8 @@ pub(crate) struct MarkName {
     /// The id of the cluster directory's own group.
     pub(crate) directory: u64,
     pub(crate) host: u64,
-    /// In milliseconds since 1970. It tells a mark from the one that its host has left in an earlier destination.
+    /// In milliseconds since 1970. It distinguishes a mark from one that its host has left in an
+    /// earlier destination.
     pub(crate) time: u64,
 }
 

@@ -8,7 +8,7 @@ pub(crate) const REPLACED: &str = "replaced";
 /// The last second of the year 9999. Later times have no RFC 3339 form.
 const TIME_MAX: u64 = 253_402_300_799;
 
-/// The parts of a name after its prefix. Names are ordered by time first.
+/// The parts of a file name after its prefix. They sort by time first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Name {
     /// When the backup began, in seconds since 1970.
@@ -29,7 +29,7 @@ impl Name {
         format!("{prefix}_{time}_n{node}_e{epoch}_i{index}.backup")
     }
 
-    /// `None` unless [`Name::with`] gives exactly this text.
+    /// Parses a file name. `None` unless [`Name::with`] would produce exactly this text.
     pub(super) fn parse(text: &str, prefix: &str) -> Option<Self> {
         let parts = text.strip_prefix(prefix)?.strip_suffix(".backup")?;
         let mut parts = parts.split('_').skip(1);
@@ -86,7 +86,7 @@ pub(crate) fn parse_rfc3339(text: &str) -> Option<u64> {
     Some(time.duration_since(UNIX_EPOCH).ok()?.as_secs())
 }
 
-/// The first and the last of some times, for people. `None` if there are none.
+/// A human-readable range from the earliest to the latest of `times`. `None` if there are none.
 #[cfg(feature = "client")]
 pub(crate) fn time_span(times: impl Iterator<Item = u64> + Clone) -> Option<String> {
     let first = rfc3339(times.clone().min()?);

@@ -1,7 +1,8 @@
-//! The scheduled backups of the groups that this process leads. Each group has an [`Archive`].
+//! Runs the scheduled backups of all groups that this process leads, in rounds. Each group's
+//! [`Archive`] decides what is due.
 //!
-//! A lone node writes into the destination itself, in every interval. A host gives each group a folder, and skips the groups
-//! that have not changed.
+//! A lone node writes directly into the destination, in every interval. A host gives each group a
+//! folder, and skips the groups that have not changed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,9 +25,11 @@ use crate::replicas::Replicas;
 const PAGE: usize = 256;
 /// The number of concurrent backups. Each may hold one part of an upload in memory.
 const BACKUPS_MAX: usize = 4;
-/// A round ends with the page in which this many backups have failed, because the destination is probably the cause.
+/// A round stops after the page in which this many backups have failed, because the destination is
+/// probably the cause.
 const FAILURES_MAX: usize = 64;
-/// The least time for a group's backup. Without a limit, one hung state machine would end the backups of all groups.
+/// The minimum timeout of one group's backup. Without a timeout, one hung state machine would stop
+/// the backups of all groups.
 const BACKUP_WITHIN_MIN: Duration = Duration::from_secs(3600);
 
 /// The schedule of one process.
@@ -34,13 +37,13 @@ pub(crate) struct Schedule {
     config: BackupConfig,
     cluster_name: Option<String>,
     folders: Folders,
-    /// The groups that this process led when a round last passed them.
+    /// The groups that this process led when a round last visited them.
     led: BTreeMap<GroupId, Led>,
     /// The group after which the next round begins, so that groups which keep failing do not starve the later ones.
     after: Option<GroupId>,
-    /// Whether a recovery has continued a group without this process.
+    /// Whether a recovery has left this process's replica of a group out.
     pub(crate) is_given_up: Box<dyn Fn(GroupId) -> bool + Send + Sync>,
-    /// Knows the groups that are being restored, or have been.
+    /// The cluster directory, which knows the groups that are being restored or have been.
     pub(crate) directory: Option<Directory>,
     /// The log index of the last restore of a lone node, which has no cluster directory.
     pub(crate) restored_at: u64,
@@ -63,7 +66,8 @@ pub(crate) struct Round {
     pub(crate) failed: usize,
     /// The first failure, with its group.
     pub(crate) failure: Option<(GroupId, String)>,
-    /// The first failure to delete old backups. Its group has a current one, and does not count as failed.
+    /// The first failure to delete old backups. That group has a current backup, so it does not
+    /// count as failed.
     pub(crate) retention_failure: Option<(GroupId, String)>,
 }
 
@@ -132,7 +136,8 @@ impl Schedule {
         }
     }
 
-    /// Removes the groups of the page that ends with `last`. So those that the process no longer leads are forgotten.
+    /// Takes the groups of the page that ends with `last` out of `self.led`. The caller puts back
+    /// only those that this process still leads.
     fn take_known(&mut self, last: Option<GroupId>) -> BTreeMap<GroupId, Led> {
         use std::ops::Bound::{Excluded, Included, Unbounded};
         let range = (
@@ -183,7 +188,7 @@ impl Schedule {
         let leadership = node.watch();
         let leads =
             leadership.has_changed().is_ok() && leadership.borrow().leader == Some(node.id());
-        // The new leader takes over.
+        // A failure after losing the leadership does not count, because the new leader takes over.
         let result = if leads {
             result
         } else {
@@ -216,7 +221,8 @@ impl Schedule {
             ));
         }
 
-        // A new leader's own commit index may lack writes that were acknowledged.
+        // Use a read barrier, because a new leader's own commit index may not cover all
+        // acknowledged writes yet.
         let committed = node.read_barrier(ReadMode::Linearizable).await;
         let committed = committed.map_err(io::Error::other)?.get();
 

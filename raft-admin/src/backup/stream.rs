@@ -14,7 +14,7 @@ const PIECE_BYTES: usize = 256 << 10;
 /// The bytes of a file. The stream ends after an error.
 pub(crate) type Pieces = BoxStream<'static, io::Result<Bytes>>;
 
-/// A backup file on its way.
+/// A backup file as a stream of known length.
 pub(crate) struct BackupStream {
     /// The size of the whole file, in bytes.
     pub(crate) length: u64,

@@ -1,4 +1,6 @@
-//! The backup that a command line names: a file, a pipe, or standard input.
+//! Reads the backup that a command line names: a file, a pipe, or standard input.
+//!
+//! A regular file can be verified first and then read again. A pipe can be read only once.
 
 use std::fs::File;
 use std::io::{self, BufReader, IsTerminal as _, Read};
@@ -30,7 +32,7 @@ impl BackupInput {
         }
     }
 
-    /// The argument as messages call it.
+    /// The input's name for messages.
     pub(super) fn name(path: &Path) -> String {
         if is_standard_stream(path) {
             "standard input".into()
@@ -56,7 +58,7 @@ impl BackupInput {
         read.map(drop)
     }
 
-    /// Verifies a regular file, and goes back to its beginning. Leaves a pipe alone.
+    /// Verifies a regular file, and rewinds it. Does nothing for a pipe.
     #[cfg(feature = "client")]
     pub(super) fn verify_if_rewindable(&mut self) -> io::Result<()> {
         if self.size().is_some() {
@@ -68,8 +70,8 @@ impl BackupInput {
         Ok(())
     }
 
-    /// Makes the first line of a backup for a file that has only the state machine's bytes, and goes back to its
-    /// beginning.
+    /// Builds a backup header for a raw snapshot, which has only the state machine's bytes, and
+    /// rewinds the file.
     #[cfg(feature = "client")]
     pub(super) fn describe_raw(
         &mut self,

@@ -1,4 +1,5 @@
-//! The error type of the programs: a text for the person who started them.
+//! The error type of command-line programs: a message for the person who started them, and an exit
+//! code.
 
 use std::error::Error;
 use std::fmt::{self, Write as _};
@@ -10,7 +11,7 @@ use raft_core::internal::cluster::corrupt_paths;
 #[cfg(feature = "client")]
 use crate::api::Problem;
 
-/// The reason why a program failed, with the remedy.
+/// Why a program failed, and how to fix that.
 #[derive(thiserror::Error)]
 #[error("{text}")]
 pub struct Failure {
@@ -23,7 +24,7 @@ pub struct Failure {
 
 /// Turns an error into a [`Failure`] that names the attempted action.
 pub trait OrFail<T> {
-    /// Puts the attempted action in front of the error and its causes.
+    /// Prefixes the error and its causes with a description of what was attempted.
     ///
     /// # Errors
     /// The [`Failure`], if there was an error.
@@ -43,7 +44,7 @@ impl Failure {
         }
     }
 
-    /// A mistake in the command line that its parser cannot find.
+    /// A mistake in the command line that the parser cannot detect.
     #[cfg(feature = "client")]
     pub(crate) fn of_usage(text: String) -> Self {
         Self {
@@ -73,7 +74,8 @@ impl Failure {
         self.code.into()
     }
 
-    /// A failure because of `error`. It contains every cause once.
+    /// A failure with the message of `error`, followed by each of its causes that the message does
+    /// not already contain.
     pub fn of(error: &dyn Error) -> Self {
         let mut text = error.to_string();
         let mut cause = error.source();
@@ -91,8 +93,8 @@ impl Failure {
         }
     }
 
-    /// The files of a state machine, if this failure was made from its report of a
-    /// [corrupt state](raft_core::StateMachineError::corrupt).
+    /// The corrupt files, if this failure comes from a state machine's report of a [corrupt
+    /// state](raft_core::StateMachineError::corrupt).
     pub fn corrupt_paths(&self) -> Option<&[PathBuf]> {
         self.corrupt_paths.as_deref()
     }

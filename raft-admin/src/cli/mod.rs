@@ -1,4 +1,7 @@
 //! The commands of `raftctl`, which any service can add to its own command line.
+//!
+//! `online` has those that talk to running nodes, and `offline` those that open the data directory
+//! of a stopped one. `raftctl` joins both into one parser.
 
 mod backup_input;
 mod bulk;

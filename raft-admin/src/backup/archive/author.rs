@@ -1,4 +1,7 @@
-//! The replica that writes scheduled backups, and the proof that a backup is of its group.
+//! Identifies the replica that writes scheduled backups, and recognizes the backups of its group.
+//!
+//! Retention must never delete another group's backup, and a file's name is no proof: another
+//! cluster may have the same name. So ownership is decided by the file's header.
 
 use std::collections::BTreeSet;
 
@@ -21,11 +24,13 @@ pub(crate) struct Author {
     pub(super) lineage: Lineage,
 }
 
-/// Tells a group from one with the same cluster name and group id. Every backup has it, in its snapshot's membership.
+/// Distinguishes a group from another with the same cluster name and group id. Every backup records
+/// it in its snapshot's membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Lineage {
     BootstrapId(FoundingId),
-    /// The group has no bootstrap id of its own. A disk belongs to only one group, so one in common is proof too.
+    /// The incarnations of the members, for a group without a bootstrap id of its own. A disk
+    /// belongs to only one group, so one incarnation in common is proof enough.
     Disks(BTreeSet<Incarnation>),
 }
 

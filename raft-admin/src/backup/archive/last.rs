@@ -1,15 +1,18 @@
-//! The backup of a state that is about to be lost. It is due whatever the interval has already.
+//! Backs up a state that is about to be destroyed or overwritten, whether or not the current
+//! interval already has a backup.
 
 use std::io;
 
 use super::{Archive, Source};
 use crate::backup::name::REPLACED;
 
-/// An undo replaces a state too, and a repeated restore does so again. Neither may push the wanted state out.
+/// The minimum number of replaced states to keep. Undoing or repeating a restore replaces a state
+/// too, which must not push out the one that the operator wants back.
 const REPLACED_KEEP_MIN: usize = 4;
 
 impl Archive {
-    /// The same archive for the states that restores have replaced. Their names say so.
+    /// Turns this into the archive of the states that restores have replaced, whose file names have
+    /// their own prefix.
     pub(crate) fn of_replaced_states(self) -> Self {
         Self {
             prefix: format!("{}_{REPLACED}", self.prefix),

@@ -1,10 +1,11 @@
-//! The rules of the schedule: when a backup is due, and which old ones may be deleted.
+//! Decides when a group's scheduled backup is due, writes and verifies it, and deletes old ones.
 //!
-//! Time is divided into intervals, and a backup is due while the destination has no intact one of the current
-//! interval. The destination is the only record, so a new leader or a restarted node needs no state of its own.
+//! Time is divided into intervals, and a backup is due while the destination has no intact one from
+//! the current interval. The destination is the only record, so a new leader or a restarted node
+//! needs no state of its own.
 //!
-//! Other groups and people may use the destination too. Only a file that is shown to be this group's counts or is deleted, and
-//! no other file keeps a backup from being written.
+//! Other groups and people may use the destination too. A file is counted or deleted only if it
+//! provably belongs to this group, and no foreign file prevents a backup.
 
 mod author;
 mod last;
@@ -33,18 +34,20 @@ pub(crate) struct Archive {
     author: Author,
     /// The beginning of every file name.
     prefix: String,
-    /// In seconds.
+    /// The interval between backups, in seconds.
     every: u64,
     keep: usize,
-    /// The backup that this node has written and failed to read back. A retry must not pile up further ones.
+    /// A backup that this node has written but failed to read back. A retry reads it again instead
+    /// of writing another.
     unread: Option<Name>,
     /// The last backup that this node has read to its end and found intact.
     verified: Option<Name>,
-    /// The verified backup for which the old ones have been deleted.
+    /// The verified backup for which retention has already run.
     pruned: Option<Name>,
     /// The time of the newest known backup, in seconds since 1970.
     newest: Option<u64>,
-    /// The log index of the group's last restore. An earlier backup has a state that was replaced, so it is never current.
+    /// The log index of the group's last restore. An earlier backup has a state that was replaced,
+    /// so it never counts for the current interval.
     pub(crate) restored_at: u64,
 }
 
@@ -68,7 +71,8 @@ impl Source {
         Self::open(node, host, cluster_name, false).await
     }
 
-    /// As [`Self::of`]. A destruction frees space, so if the backup `precedes_destruction`, it may use most of the `disk_reserve`.
+    /// As [`Self::of`]. With `precedes_destruction`, the backup may use most of `disk_reserve`,
+    /// because the destruction will free space.
     pub(crate) async fn open(
         node: &Node,
         host: Option<&Host>,
@@ -134,8 +138,8 @@ impl Archive {
         self.newest
     }
 
-    /// Makes sure that the interval of `now` has a verified backup. Awaits `source` only if one is due, and then
-    /// returns the location of the new file.
+    /// Makes sure that the interval of `now` has a verified backup. Awaits `source` only if a
+    /// backup is due, and then returns the location of the new file.
     pub(crate) async fn back_up(
         &mut self,
         now: u64,
@@ -152,7 +156,8 @@ impl Archive {
             return self.read_back(name).await.map(Some);
         }
 
-        // The backup comes first. Retention needs the list too, and reports its error.
+        // A failed listing must not prevent the backup. Retention lists the files too, and reports
+        // the error.
         let files = self.list().await.unwrap_or_default();
         let names = self.usable(&files, now);
         for name in names.iter().copied().filter(is_current) {
@@ -169,7 +174,8 @@ impl Archive {
         };
 
         for name in names.into_iter().filter(|name| !is_current(name)) {
-            // After a failure, the alerts need the age of the last backup, which a different leader may have written.
+            // The alerts need the age of the last backup even after a failure, and another leader
+            // may have written it.
             if self.newest < Some(name.time) && self.is_own(name).await {
                 self.newest = Some(name.time);
             }
@@ -206,8 +212,9 @@ impl Archive {
         Ok(self.location(&file))
     }
 
-    /// Reads a backup of this schedule to its end. The inner error says why it is of no use. A corrupt file is deleted, so
-    /// that it never takes the place of a good one among those that are retained.
+    /// Reads a backup of this schedule to its end. The outer error is the destination's, and the
+    /// inner one says why the backup is unusable. A corrupt file is deleted, so that it never
+    /// displaces a good one among those that are retained.
     async fn verify(&mut self, name: Name) -> io::Result<io::Result<()>> {
         let file = name.with(&self.prefix);
         let read = match self.read(&file, |_| false).await {
@@ -279,8 +286,9 @@ impl Archive {
         Ok(Ok(verifier))
     }
 
-    /// The names that may stand for a recent backup, the newest first. A wrong clock may have dated a backup in the future,
-    /// and the group that a recovery has given up may still write.
+    /// The files that could count as a recent backup, newest first. Omits those that a wrong clock
+    /// has dated in the future, and those of other recovery epochs, because replicas that a
+    /// recovery has left out may still write.
     fn usable(&self, files: &[String], now: u64) -> Vec<Name> {
         let mut names = self.names(files);
         names.retain(|name| {

@@ -1,4 +1,6 @@
-//! Deletes old backups, and the remains of interrupted ones. An error with one file does not stop the work on the others.
+//! Deletes old backups, and the leftovers of interrupted ones.
+//!
+//! An error with one file does not stop the work on the others.
 
 use std::io::{self, ErrorKind};
 
@@ -7,8 +9,9 @@ use crate::backup::destination::INCOMPLETE;
 use crate::backup::name::Name;
 
 impl Archive {
-    /// Deletes the group's own backups that the verified one has superseded, except for the newest of them. A backup with a
-    /// higher index is never superseded. Nor is one of a different epoch: a drill may have recovered a copy of a group that still runs.
+    /// Deletes the group's own backups that are older than the verified one, so that `keep` remain.
+    /// It never deletes a backup with a higher index, or one of a different epoch: a drill may have
+    /// recovered a copy of a group that still runs.
     pub(crate) async fn prune(&mut self) -> io::Result<()> {
         let Some(verified) = self.verified.filter(|name| self.pruned != Some(*name)) else {
             return Ok(());
@@ -34,7 +37,8 @@ impl Archive {
         Ok(())
     }
 
-    /// A file that cannot be read is not a failure of the schedule, because a lifecycle rule may have archived it.
+    /// Those of `names` that this group's schedule wrote. An unreadable file is skipped with a
+    /// warning, because a lifecycle rule may have archived it.
     async fn own_among(&self, names: Vec<Name>) -> Vec<Name> {
         let mut own = Vec::new();
         let mut errors = Vec::new();
@@ -51,8 +55,9 @@ impl Archive {
         own
     }
 
-    /// Deletes what crashes have left, because the next backup may need the space. A former leader may still be writing its
-    /// file of the current interval.
+    /// Deletes the incomplete files that crashes have left, because the next backup may need the
+    /// space. Spares another node's file of the current interval, which a former leader may still
+    /// be writing.
     pub(super) async fn delete_incomplete(&self, files: &[String], now: u64) {
         for file in files {
             if let Some(intended) = file.strip_suffix(INCOMPLETE)

@@ -1,4 +1,4 @@
-//! Skips the backup of a group that has not changed. Most groups of a host are idle.
+//! Skips the backup of a group that has not changed, because most groups of a host are idle.
 
 use std::io;
 
@@ -15,7 +15,8 @@ impl Archive {
         committed: u64,
         source: impl Future<Output = io::Result<Source>>,
     ) -> io::Result<Option<String>> {
-        // The list is read even if nothing has changed, because a lifecycle rule may have deleted the only backup.
+        // List the files even if nothing has changed, because a lifecycle rule may have deleted the
+        // only backup.
         let files = self.list().await.unwrap_or_default();
         let mut names = self.usable(&files, now);
         names.retain(|name| name.index == committed);

@@ -1,4 +1,8 @@
-//! Chooses among the backups of a name. In one cluster, a name has several histories if it was deleted or lost, and then created again.
+//! Chooses which backup of a name to restore.
+//!
+//! A name that was deleted or lost and then created again has belonged to several groups. The
+//! backups of each are one *history*. The newest backup is not always the right one: a client may
+//! have re-created a lost name as an empty group.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +17,8 @@ pub(crate) type Histories = BTreeMap<Subject, Vec<History>>;
 /// The backups of one group, which its id and its bootstrap id identify.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct History {
-    /// The id of its cluster's first cluster directory. `None` if no manifest lists the group.
+    /// Identifies the group's cluster, by the id of its first cluster directory. `None` if no
+    /// manifest lists the group.
     pub(crate) cluster: Option<u64>,
     pub(crate) group: SavedGroup,
     pub(crate) is_destroyed: bool,
@@ -34,7 +39,7 @@ pub(crate) struct Backup {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Choice<'a> {
     Backup(&'a History, &'a Backup),
-    /// The name was deleted at that time, and was not asked for.
+    /// The name was deleted at that time, and the operator has not asked for it explicitly.
     Deleted(&'a History),
     /// No backup is early enough, or there is none at all.
     Nothing,
@@ -43,7 +48,8 @@ pub(crate) enum Choice<'a> {
 }
 
 impl History {
-    /// The last backup at or before a time. The log orders them, because the clocks of the hosts may differ.
+    /// The last backup at or before a time. Backups are ordered by their log position, because the
+    /// hosts' clocks may differ.
     pub(crate) fn latest(&self, at: Option<u64>) -> Option<&Backup> {
         self.backups
             .iter()
@@ -51,7 +57,8 @@ impl History {
             .max_by_key(|it| (it.epoch, it.index, it.time))
     }
 
-    /// Whether the backup's state comes from a restore, and so continues the name's earlier histories.
+    /// Whether the backup was taken after a restore, and so continues the name's earlier histories
+    /// instead of starting empty.
     pub(super) fn continues(&self, backup: &Backup) -> bool {
         self.group
             .restored_at
@@ -67,7 +74,8 @@ impl History {
     }
 }
 
-/// The backup of a name in one cluster: that at a time, or the newest one. A name that `is_asked_for` is restored although it was deleted.
+/// Chooses a name's backup among its `histories` in one cluster: the last one at or before `at`, or
+/// else the newest. With `is_asked_for`, a name is restored even if it was deleted.
 pub(crate) fn choose(histories: &[History], at: Option<u64>, is_asked_for: bool) -> Choice<'_> {
     let mut candidates: Vec<_> = histories
         .iter()

@@ -1,4 +1,7 @@
-//! Combines the manifests of the clusters that have one name.
+//! Reads all manifests in a backup location, and merges them into one list of groups.
+//!
+//! There may be several: each rebuild of the cluster directory starts a new one, and so does each
+//! other cluster with the same name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -10,9 +13,11 @@ use crate::backup::file::Header;
 use crate::backup::manifest::{Layout, Manifest, PREFIX, SavedGroup, directory_of, is_manifest};
 use crate::erased::{IntoTree as _, sort_by};
 
-/// A running schedule replaces its manifest, so a listed one may be gone when it is read.
+/// How often to list the manifests before giving up. A running schedule replaces its manifest, so a
+/// listed one may be gone when it is read.
 const LISTINGS_MAX: usize = 5;
-/// Stands for the cluster directory of a manifest whose name has none, such as that of `raftctl backup`.
+/// The cluster directory id to assume for a manifest whose file name has none, such as that of
+/// `raftctl backup`.
 pub(super) const UNKNOWN_DIRECTORY: u64 = 0;
 
 #[derive(Default)]
@@ -24,20 +29,20 @@ pub(crate) struct Manifests {
     pub(crate) created_at: Option<String>,
     /// The time at which `raftctl backup` began to write the folder. `None` for the destination of a schedule.
     pub(crate) requested_at: Option<String>,
-    /// Whether that command has not succeeded, so that groups may be missing.
+    /// Whether that command has not finished successfully, so that groups may be missing.
     pub(crate) is_incomplete: bool,
-    /// The reason for each manifest that is corrupt.
+    /// The error for each corrupt manifest.
     pub(crate) unreadable: Vec<String>,
     /// The [cluster](History::cluster) of each cluster directory.
     clusters: BTreeMap<u64, u64>,
-    /// By id, bootstrap id and cluster, without backups.
+    /// The listed groups, by id, bootstrap id and cluster. Their lists of backups are empty.
     groups: BTreeMap<(u64, Option<String>, u64), History>,
     /// The groups of [`Layout::Files`].
     single_files: BTreeMap<u64, SavedGroup>,
 }
 
 impl Manifests {
-    /// No manifests. Only the backups of `cluster` count, if it is given.
+    /// An empty set of manifests. If `cluster` is given, only its backups count.
     pub(super) fn none(cluster: Option<&str>) -> Self {
         Self {
             cluster: cluster.map(str::to_owned),
@@ -102,7 +107,7 @@ impl Manifests {
         Ok(all)
     }
 
-    /// Adds a manifest that is later than all before.
+    /// Adds a manifest. Call this in the order of the manifests' times.
     fn add(&mut self, cluster: u64, manifest: Manifest) {
         if manifest.layout == Layout::Files {
             self.requested_at = Some(manifest.created_at.clone());
@@ -122,7 +127,7 @@ impl Manifests {
                     .or_default();
                 known.cluster = Some(cluster);
                 known.is_destroyed = is_destroyed;
-                // A rebuilt cluster directory may know less.
+                // Keep the earlier values, because a rebuilt cluster directory may know less.
                 known.group = SavedGroup {
                     restored_at: group.restored_at.or(known.group.restored_at),
                     destroyed_at: known.group.destroyed_at.or(group.destroyed_at),
@@ -160,8 +165,11 @@ impl Manifests {
     }
 }
 
-/// The cluster of each cluster directory, for manifests in the order of their times. A rebuilt cluster directory has a new id, and
-/// groups with the same bootstrap ids as before. A restore into a different cluster, in contrast, draws new ones.
+/// Maps each cluster directory to its cluster, given the manifests in the order of their times.
+///
+/// Two directories belong to one cluster if they list a group with the same bootstrap id. A rebuilt
+/// directory has a new id but the same groups, whereas a restore into a different cluster creates
+/// groups with new bootstrap ids.
 fn clusters_of(manifests: &[(u64, Manifest)]) -> BTreeMap<u64, u64> {
     let mut clusters = BTreeMap::<u64, u64>::new();
     let mut first_listed_by = BTreeMap::new();

@@ -1,9 +1,12 @@
-//! Finds the backups of a cluster in a folder or a bucket.
+//! Finds a cluster's backups in a folder or a bucket, for `raftctl restore`, `backups` and
+//! `inspect`.
 //!
-//! The files are the authority: each one names its group, its bootstrap id and its time. The manifests add how a group was placed,
-//! whether it was deleted or restored, and in which cluster. A destination has one for each cluster directory that has written to it.
+//! The backup files are the authority: each one names its group, its bootstrap id and its time. The
+//! manifests add how a group was placed, whether it was deleted or restored, and its cluster. A
+//! destination has one manifest for each cluster directory that has written to it.
 //!
-//! The schedule of lone nodes writes no manifest, and no folder for its one group.
+//! Lone nodes write no manifest, and put their backups at the root instead of into a folder for
+//! each group.
 
 mod history;
 mod manifests;
@@ -32,9 +35,10 @@ use super::name::group_of;
 use super::stream::Pieces;
 use crate::erased::IntoTree as _;
 
-/// The number of groups whose files are read at the same time.
+/// The number of groups whose files are read concurrently.
 const READS_MAX: usize = 64;
-/// Missing files share one text, so that they are reported in one line.
+/// The error for a missing file. It names no group, so that all such groups are reported in one
+/// line.
 pub(crate) const NO_BACKUP: &str = "the folder has no backup of it: use a different backup, or complete this one with `backup` while the group runs";
 
 pub(crate) struct Catalog {
@@ -86,7 +90,7 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// As [`Self::open`], but ignores all that hosts have written into the source.
+    /// As [`Self::open`], but ignores everything that hosts have written into the source.
     pub(crate) async fn of_lone_nodes(source: &Path, cluster: Option<&str>) -> io::Result<Self> {
         let empty = Self {
             store: Store::open(source)?,
@@ -99,7 +103,7 @@ impl Catalog {
         empty.with_files_of_lone_nodes().await
     }
 
-    /// Fails if there are none.
+    /// Adds the backups of lone nodes. Fails if there are none.
     async fn with_files_of_lone_nodes(mut self) -> io::Result<Self> {
         for file in self.store.root.list("").await? {
             if let Some(id) = group_of(&file) {
@@ -122,7 +126,7 @@ impl Catalog {
         Err(io::Error::other(unreadable.as_deref().unwrap_or(reason)))
     }
 
-    /// Adds the groups with these ids that the files show.
+    /// Adds the groups with these ids, taking their labels from their backup files.
     async fn add_groups(&mut self, ids: Vec<u64>) -> io::Result<()> {
         let wanted = ids.into_iter().map(|id| (id, Depth::Latest(None)));
         let found = self.histories(wanted.into_map()).await?;

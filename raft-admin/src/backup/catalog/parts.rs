@@ -1,4 +1,8 @@
-//! Finds out whether a source is only a part of its cluster's backups, because each host had its own destination.
+//! Detects that a backup location holds only some of a cluster's backups, because each host had its
+//! own destination.
+//!
+//! Every host writes a marker file that lists all hosts (see `backup::marks`). A listed host
+//! without a marker here has written its backups elsewhere.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,7 +12,8 @@ use super::store::Store;
 use crate::backup::document;
 use crate::backup::marks::{Mark, MarkName};
 
-/// The backups of a cluster, of whose hosts some have left no mark in the source.
+/// A backup location that may be incomplete, because some of the cluster's hosts have written no
+/// marker file there.
 pub(crate) struct Part {
     /// As [`History::cluster`](super::History::cluster).
     pub(crate) cluster: Option<u64>,
@@ -32,7 +37,8 @@ impl Part {
 
         let mut parts = Vec::new();
         for marks in by_cluster.values() {
-            // Its host may just have replaced it. A corrupt mark must not prevent a restore either.
+            // Ignore a marker that cannot be read: its host may just have replaced it, and a
+            // corrupt one must not prevent a restore.
             if let Some(newest) = marks.iter().max_by_key(|it| it.time)
                 && let Ok(Mark { mut hosts }) = document::read(&*store.root, &newest.file()).await
             {

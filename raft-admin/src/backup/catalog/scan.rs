@@ -1,4 +1,6 @@
-//! Sorts the files of one group id into histories, by their first lines.
+//! Sorts the backup files of one group id into histories, by reading their first lines.
+//!
+//! In a bucket each file costs a request, so only the files that the caller needs are read.
 
 use std::io::{self, ErrorKind};
 
@@ -67,7 +69,8 @@ impl<'a> Scan<'a> {
         }
         self.add_scheduled(None, at_root, depth).await;
 
-        // Such a file may be the one that is meant. It must fail its group, so that an earlier state is not restored unnoticed.
+        // An unreadable file may be the very one that the operator wants. Keep it in a history, so
+        // that its group fails instead of silently getting an earlier state.
         if self.histories.is_empty() && !self.unreadable.is_empty() && self.store.manifest.is_none()
         {
             let mut unknown = History::default();
@@ -102,7 +105,8 @@ impl<'a> Scan<'a> {
             .collect();
         sort_by_key(&mut backups, |it| it.time);
 
-        // The oldest file and the newest one show the histories that no manifest lists.
+        // Always read the oldest and the newest file, which reveal any history that no manifest
+        // lists.
         let mut backups = backups.into_iter();
         for backup in [backups.next(), backups.next_back()].into_iter().flatten() {
             self.add(backup).await;
@@ -121,7 +125,8 @@ impl<'a> Scan<'a> {
 
         let order = |it: &Backup| (it.index, it.time);
         let is_superseded = match self.histories.as_slice() {
-            // Without manifests, any file may be the one that shows a further cluster. A different epoch may be that of a recovered copy.
+            // Skip a file only if a manifest vouches for the history. Otherwise any file may reveal
+            // a further cluster, and one of a different epoch may come from a recovered copy.
             [only] if only.cluster.is_some() => only
                 .latest(at)
                 .is_some_and(|it| it.epoch == backup.epoch && order(it) > order(backup)),
@@ -163,7 +168,8 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// `None` if the file's group is not in the manifest that the command line names.
+    /// The history that a file with this bootstrap id belongs to, which is added if it is new.
+    /// `None` if the group is not in the manifest that the command line names.
     fn history_of(
         &mut self,
         bootstrap_id: Option<String>,
@@ -198,7 +204,8 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// A scheduled backup as its name describes it. Its state may be a moment later.
+/// Describes a scheduled backup by its file name alone. The time in its header may be slightly
+/// later.
 fn by_name(folder: Option<u64>, file: &str) -> Option<Backup> {
     let name = Name::of_any_group(file)?;
     Some(Backup {

@@ -1,7 +1,10 @@
-//! Decides whose backups a restore takes, if clusters with the same name have written into one destination.
+//! Decides whose backups a restore takes, if several clusters with the same name have written to
+//! one destination.
 //!
-//! A restore takes the backups of one cluster. Nothing that is recorded tells a lost cluster from a drill, and times do not either.
-//! So if two clusters could be meant, the operator chooses.
+//! That happens after a disaster, and after a drill that restored production's backups into a test
+//! cluster. A restore takes the backups of only one cluster. Nothing in the files distinguishes a
+//! lost cluster from a drill, so if two clusters could be meant, the operator must choose with
+//! `--from`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +16,7 @@ use crate::cluster::Subject;
 use crate::erased::IntoTree as _;
 use crate::printable;
 
-/// The facts that decide among clusters.
+/// The inputs for choosing among the clusters.
 pub(crate) struct Question<'a> {
     /// The groups of the cluster that is to be restored, by id. Destroyed ones count too.
     pub(crate) running: &'a BTreeMap<u64, Running>,
@@ -26,9 +29,10 @@ pub(crate) struct Question<'a> {
 #[derive(Default)]
 pub(crate) struct Running {
     pub(crate) bootstrap_id: String,
-    /// `None` if no replica tells it.
+    /// `None` if no replica reports it.
     pub(crate) term: Option<u64>,
-    /// The time of the backup that it has got ahead of the other groups, which are to follow now.
+    /// The time of its backup, if it was restored on its own before this restore of the whole
+    /// cluster.
     pub(crate) restored_first: Option<u64>,
 }
 
@@ -42,11 +46,12 @@ pub(crate) struct Wish {
 /// The cluster whose backups are restored.
 #[derive(Debug, Default)]
 pub(crate) struct Source {
-    /// A line for the plan. `None` if only the running cluster has backups, or the folder is that of `raftctl backup`.
+    /// A line for the plan that names the cluster. `None` if only the running cluster has backups,
+    /// or if `raftctl backup` wrote the folder.
     pub(crate) note: Option<String>,
     /// The groups that only the other clusters have.
     pub(crate) left_out: Vec<SavedGroup>,
-    /// The values of [`History::cluster`] in it.
+    /// The values of [`History::cluster`] that belong to this cluster.
     listed_as: BTreeSet<Option<u64>>,
 }
 
@@ -56,19 +61,21 @@ struct Cluster {
     histories: Histories,
 }
 
-/// Equal for the histories of one cluster.
+/// A key that is equal for all histories of one cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Identity {
     Own,
     Listed(u64),
-    /// No manifest lists the groups, and nothing speaks against their being of one cluster.
+    /// No manifest lists the groups, and nothing suggests that they belong to several clusters.
     Unlisted,
-    /// No manifest lists the group, and the unlisted ones are of several clusters.
+    /// No manifest lists the group, and the unlisted groups belong to several clusters. It counts
+    /// as a cluster of its own.
     Group(u64, Option<String>),
 }
 
 impl Question<'_> {
-    /// Removes the histories of all clusters but one. The error is for people, and lists the choices.
+    /// Removes the histories of all clusters but the chosen one. The error is a message that lists
+    /// the choices.
     pub(crate) fn narrow(&self, histories: &mut Histories) -> Result<Source, String> {
         let clusters = self.split(histories);
         let chosen = match self.from {
@@ -223,7 +230,8 @@ impl Question<'_> {
             })
     }
 
-    /// Whether `offering` may be a drill with the data of `other`. Its backups outlive those that the original had at that time.
+    /// Whether `offering` may be a drill that was restored from `other`. A drill's backups outlive
+    /// those that the original had at that time, because the original's retention keeps running.
     fn may_be_copy(&self, offering: &Cluster, other: &Cluster) -> bool {
         self.offers(offering).any(|(subject, history, _)| {
             let began_empty = history.cluster.is_some() && history.group.restored_at.is_none();
@@ -231,7 +239,8 @@ impl Question<'_> {
         })
     }
 
-    /// A recovery keeps the bootstrap id. So only the recovery epoch shows that one was practised on a copy of a data directory.
+    /// Fails if a group's backups come from both the original and a recovered copy of it, as after
+    /// a recovery drill. A recovery keeps the bootstrap id, so only the recovery epoch shows that.
     fn check_no_fork(&self, cluster: &Cluster) -> Result<(), String> {
         for (subject, history, backup) in self.offers(cluster) {
             // An epoch is the first term after its recovery.
@@ -249,7 +258,8 @@ impl Question<'_> {
         Ok(())
     }
 
-    /// An undo replaces a state too. Without a time, its repetition would choose that one.
+    /// Fails if a replaced state is to be restored without `--at`. The undo replaces a state too,
+    /// so repeating it would choose that state.
     fn check_undo_has_time(&self, cluster: &Cluster) -> Result<(), String> {
         let undated = self.offers(cluster).filter(|(subject, _, backup)| {
             let at = (self.wish)(subject, cluster.of_name(subject)).at;

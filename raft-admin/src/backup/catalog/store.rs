@@ -1,4 +1,5 @@
-//! Opens the place that a command line names, and reads its files.
+//! Opens the folder or bucket that a command line names as the source of backups, and reads its
+//! files.
 
 use std::io::{self, BufReader, ErrorKind};
 use std::path::Path;
@@ -21,11 +22,11 @@ const BUCKET_SCHEME: &str = "s3://";
 pub(super) struct Store {
     pub(super) root: Box<dyn Destination>,
     folders: Folders,
-    /// The manifest that the command line names. Only its groups count then.
+    /// The manifest that the command line names, if any. Then only its groups count.
     pub(super) manifest: Option<String>,
 }
 
-/// The place of a file in a [`Store`].
+/// The location of a file in a [`Store`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Location {
     /// The group in whose folder the file is. `None` if it is at the root.
@@ -120,7 +121,7 @@ impl fmt::Display for Location {
     }
 }
 
-/// Whether a command line names a place with backups, and not one backup.
+/// Whether `path` names a location with backups, as opposed to a single backup file.
 pub(crate) fn is_source(path: &Path) -> bool {
     let is_backup = || {
         let header = fs::File::open(path).and_then(|it| Header::read(&mut BufReader::new(it)));

@@ -1,4 +1,4 @@
-//! Backups in an S3-compatible bucket.
+//! Stores backups in an S3-compatible bucket, through the `object_store` crate.
 
 use std::error::Error;
 use std::iter::successors;
@@ -43,7 +43,7 @@ use crate::erased::spawn_blocking;
 const PART_BYTES_MIN: u64 = 8 << 20;
 /// The limit of S3.
 const PARTS_MAX: u64 = 10_000;
-/// A page usually has 1,000 objects.
+/// Bounds a listing. A page usually has 1,000 objects.
 const PAGES_MAX: usize = 10_000;
 /// The timeout of one request with its retries.
 const REQUEST_WITHIN: Duration = Duration::from_secs(300);
@@ -52,16 +52,16 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 /// The default of `object_store` for one attempt. Here it limits the wait for the response, and then for each piece of it, so
 /// that a download may have any size.
 const RESPONSE_WITHIN: Duration = Duration::from_secs(30);
-/// An upload has more time, as if it were sent at this rate.
+/// An upload gets extra time for its size, as if it were sent at this rate.
 const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 32 << 10;
-/// The schedule retries too, and reports each failure.
+/// Kept low, because the schedule retries too, and reports each failure.
 const RETRIES_MAX: usize = 4;
 
 pub(super) struct Bucket {
     store: AmazonS3,
     store_with_checksums: AmazonS3,
-    /// Object Lock needs a checksum with each upload, and some servers reject one. After a rejection, the schedule's next
-    /// attempt goes the other way.
+    /// Whether uploads carry a checksum. Object Lock requires one, and some servers reject it. So a
+    /// rejection flips this for the schedule's next attempt.
     sends_checksums: Arc<AtomicBool>,
     name: String,
     prefix: Path,
@@ -137,7 +137,8 @@ impl Bucket {
         select: fn(ListResult) -> Vec<Path>,
     ) -> Pending<'a, Vec<String>> {
         Box::pin(async move {
-            // The server selects, because `object_store` rejects a whole page for one legal key such as `a//b`.
+            // Let the server filter by prefix, because `object_store` rejects a whole page for one
+            // legal key such as `a//b`.
             let prefix = format!("{}/{prefix}", self.prefix);
             let prefix = prefix.trim_start_matches('/');
             let mut options = PaginatedListOptions {
@@ -249,7 +250,8 @@ impl CredentialProvider for CheckedCredentials {
     }
 }
 
-/// The platform replaces the file at any time, so a check at the start is not enough.
+/// Checks that the token fits in a header. The platform may replace the file at any time, so a
+/// check at the start is not enough.
 async fn check_token_file(file: &str) -> object_store::Result<()> {
     let path = file.to_owned();
     // `object_store` itself reports a file that it cannot read, when it needs it.
@@ -271,7 +273,9 @@ fn invalid_credentials(text: &str) -> object_store::Error {
     }
 }
 
-/// Servers have no common error code for that, and `object_store` passes only their text on.
+/// Whether an upload may have failed because of its checksum, or the lack of one. This matches
+/// words, because servers have no common error code for it, and `object_store` passes on only their
+/// text.
 fn may_concern_checksums(error: &io::Error) -> bool {
     let text = error.to_string().to_lowercase();
     let signs = [
@@ -315,7 +319,7 @@ async fn upload_parts(
     }
 }
 
-/// Exactly `bytes`, except at the end: some servers require parts of equal size.
+/// Reads exactly `bytes`, except at the end, because some servers require parts of equal size.
 async fn next_part(data: impl AsyncRead + Unpin, bytes: u64) -> io::Result<PutPayload> {
     let mut part = Vec::new();
     data.take(bytes).read_to_end(&mut part).await?;
@@ -389,7 +393,7 @@ impl HttpService for Http {
     }
 }
 
-/// Limits a step of one attempt. `object_store` retries after this kind of error.
+/// Applies a timeout to one step of an attempt. `object_store` retries after this kind of error.
 async fn within<T>(limit: Duration, step: impl Future<Output = T>) -> Result<T, HttpError> {
     timeout(limit, step).await.map_err(|_| {
         let error = io::Error::other(format!("the server has sent nothing for {limit:?}"));

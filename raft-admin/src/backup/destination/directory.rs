@@ -73,10 +73,12 @@ impl Destination for Directory {
             let written = async {
                 let out = file.pieces.try_fold(out, write_piece).await?;
                 let finished = self.blocking(move |directory| {
-                    // On the descriptor that wrote: a different one might not learn of a failed write-back.
+                    // Fsync the descriptor that wrote, because another one might not learn of a
+                    // failed write-back.
                     out.sync_all()?;
                     drop(out);
-                    // A different cluster of the same name may have written it since the schedule has listed the files.
+                    // Another cluster of the same name may have written this file since the
+                    // schedule listed the files.
                     if directory.join(&name).try_exists()? {
                         return Err(ErrorKind::AlreadyExists.into());
                     }
@@ -109,7 +111,8 @@ impl Destination for Directory {
     }
 }
 
-/// Creates the directory. It may share a disk with the node, which a backup must not fill.
+/// Creates the directory, and fails unless `needed` bytes are free. It may share a disk with the
+/// node, which a backup must not fill.
 fn prepare(directory: &Path, needed: u64) -> io::Result<()> {
     create_directory(directory).map_err(io::Error::other)?;
     match free_bytes(directory).map_err(io::Error::other)? {

@@ -1,4 +1,4 @@
-//! The places that store scheduled backups.
+//! The destinations of scheduled backups: a directory or a bucket, behind one trait.
 
 #[cfg(feature = "s3")]
 mod bucket;
@@ -22,7 +22,7 @@ pub(crate) fn open(config: &BackupConfig) -> io::Result<Box<dyn Destination>> {
     })
 }
 
-/// Returns the folder of this name in a destination. A slash in the name leads to a subfolder.
+/// Opens a folder of a destination by its name. A slash in the name leads to a subfolder.
 pub(crate) type Folders = Box<dyn Fn(&str) -> Box<dyn Destination> + Send + Sync>;
 
 /// As [`open`], for a destination that is divided into folders.

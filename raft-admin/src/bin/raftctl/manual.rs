@@ -1,4 +1,5 @@
-//! Parses every `raftctl` command that a Markdown file of the repository or an alert prints.
+//! A test that parses every `raftctl` command in the repository's Markdown files and alerts, so
+//! that the manual shows none that is invalid.
 //!
 //! `tests/e2e/operating/procedures.rs` also runs those of the operator's procedures.
 

@@ -1,7 +1,8 @@
-//! Work on many groups: their selection, and the one account of progress, reasons and exit code.
+//! What the commands that work on many groups have in common: selecting the groups, showing
+//! progress, and summarizing the outcomes.
 //!
-//! A command resumes by being repeated. For each group it looks at what is there, and finds [`Outcome::Already`] if an earlier
-//! run has done the work.
+//! Such a command is resumed by repeating it. It checks the state of each group, and reports
+//! [`Outcome::Already`] if an earlier run has done the work.
 
 mod selection;
 mod tally;

@@ -1,4 +1,7 @@
-//! The groups that `--groups` selects.
+//! Parses `--groups`, and selects the groups that it matches.
+//!
+//! A term may be a name, an id, a range or a pattern. A tenant may choose a name that looks like
+//! one of the others, so a term with two meanings is rejected instead of guessed.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -14,11 +17,11 @@ pub(in crate::cli) const SELECTION_HELP: &str = "On hosts: all, names and ids su
 #[derive(Clone, Debug)]
 pub(in crate::cli) struct Selector {
     text: String,
-    /// Each with its own part of the text.
+    /// Each term, with the part of `text` that it was parsed from.
     terms: Vec<(String, Term)>,
 }
 
-/// The groups that any of some selectors matches. Without a selector, all groups.
+/// The groups that match any of the selectors. Without a selector, all groups.
 #[derive(Clone, Debug, Default)]
 pub(in crate::cli) struct Selection(Vec<Selector>);
 
@@ -80,7 +83,8 @@ impl Selection {
         self.choose_among(&Vec::from_iter(groups), &[])
     }
 
-    /// As [`Self::choose`], for a command that cannot select every group. The operator may still mean one of the `others`.
+    /// As [`Self::choose`], for a command that applies to only some `groups`. The `others` are
+    /// never selected, but still make a term ambiguous.
     pub(in crate::cli) fn choose_among(
         &self,
         groups: &[Candidate<'_>],
@@ -108,7 +112,8 @@ impl Selection {
 }
 
 impl Selector {
-    /// A service's clients may choose the names, and scripts pass those on. So a name must never act as a pattern, a range or a list.
+    /// Fails if a group's name would act as a pattern, a range or a list. A service's clients may
+    /// choose the names, and scripts pass them on.
     fn check_unambiguous(
         &self,
         groups: &[Candidate<'_>],
@@ -118,7 +123,8 @@ impl Selector {
         for (text, term) in &self.terms {
             let selected = term.select(groups);
             match term {
-                // An id must work whatever the names are, because it is the way out.
+                // A single id is always accepted, because it is how the operator resolves an
+                // ambiguity.
                 Term::Number(_) if self.terms.len() == 1 => return Ok(()),
                 Term::Number(_) => {}
                 Term::Label(_) => {
@@ -142,7 +148,8 @@ fn has_name(group: Candidate<'_>, name: &str) -> bool {
     group.label == name && group.name().is_some()
 }
 
-/// Fails if a group has exactly this `text`, and a `selected` one has not.
+/// Fails if some group has exactly this `text` as its name or label, but a `selected` group does
+/// not.
 fn check_literal(
     text: &str,
     selected: &BTreeSet<u64>,
@@ -226,7 +233,7 @@ impl std::fmt::Display for Term {
     }
 }
 
-/// One item of a list that commas separate.
+/// Parses one item of a comma-separated list.
 fn list_item(text: &str) -> Option<Term> {
     if let Ok(number @ GroupRef::Number { .. }) = text.parse() {
         return Some(Term::Number(number));

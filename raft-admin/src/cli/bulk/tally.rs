@@ -1,4 +1,7 @@
-//! The account of a command's work on many groups.
+//! Tracks the outcome of a command for each of many groups, and prints the progress and the
+//! summary.
+//!
+//! Thousands of groups may fail for one reason, so groups with the same message share a line.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +25,7 @@ pub(in crate::cli) enum Outcome {
     Done,
     /// The group needs nothing, or an earlier run has done the work.
     Already,
-    /// The work that a dry run has left undone, in words that follow the group's id.
+    /// What a dry run would have done. The text is printed after the group's name.
     Planned(String),
 }
 
@@ -40,7 +43,7 @@ pub(in crate::cli) struct Summary {
     /// The heading of the count, such as "groups restored".
     #[serde(skip)]
     title: &'static str,
-    /// The words for the groups that are not shown by their ids.
+    /// The names to show instead of ids, for the groups that have one.
     #[serde(skip)]
     names: BTreeMap<u64, String>,
     pub(in crate::cli) total: u64,
@@ -116,7 +119,8 @@ impl Tally {
                 summary.planned.insert(group, work);
             }
             Err(failure) => {
-                // The operator may not want to sit through a long run that fails for every group.
+                // Show each new reason at once, so that the operator can interrupt a long run that
+                // fails for every group.
                 if !self.bar.is_hidden() {
                     self.show_once(&summary.name(group), format!("has failed: {failure}"));
                 }

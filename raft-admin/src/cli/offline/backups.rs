@@ -1,4 +1,4 @@
-//! Lists the backups of a cluster by name and time.
+//! `backups`: lists the backups in a folder or a bucket, by name and time.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -127,7 +127,7 @@ impl<'a> Row<'a> {
             _ if self.bytes.is_none() => format!("cannot read {}", self.file),
             Some(time) => format!("deleted by {time}"),
             None if self.is_deleted => "deleted".to_owned(),
-            // Only that name tells the services apart that share a folder.
+            // Show the file name, because only that distinguishes the services that share a folder.
             None if self.is_of_lone_node => self.file,
             None => String::new(),
         };

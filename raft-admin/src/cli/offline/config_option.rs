@@ -1,4 +1,8 @@
-//! `--config`: the node's file, for the settings of its stores.
+//! Adds the option `--config` to the offline commands, which names the node's configuration file.
+//!
+//! A store may need its settings, such as an encryption key, to be opened at all. The program that
+//! embeds these commands may already have a global `--config`, and then that option is used
+//! instead.
 
 use std::path::{Path, PathBuf};
 
@@ -113,7 +117,8 @@ pub(super) fn read_settings(path: &Path, service: &str) -> Result<StoreSettings,
     })
 }
 
-/// The option within a suggested command for a different node. Empty unless this node's stores have settings.
+/// The `--config` option to append to a suggested command for another node. Empty unless this
+/// node's stores have settings.
 pub(super) fn for_other_node(store: &StoreConfig) -> &'static str {
     if StoreSettings::of(store) == StoreSettings::default() {
         ""
@@ -122,7 +127,8 @@ pub(super) fn for_other_node(store: &StoreConfig) -> &'static str {
     }
 }
 
-/// The option is deferred, because only a command that clap builds has the global options of the program.
+/// Adds the option lazily, because a subcommand inherits the program's global options only when
+/// clap builds it.
 fn defer_option(command: Command) -> Command {
     if COMMANDS.contains(&command.get_name()) {
         command.defer(add_option)

@@ -1,4 +1,5 @@
-//! Finds a group by its id or its name, in the catalog of a stopped host.
+//! Resolves `--group` to a group id, using the catalog of a stopped host, where no cluster
+//! directory can be asked.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,8 @@ use crate::cli::bulk::some_of;
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::group_ref::{Candidate, GroupRef};
 
-/// The id of a group of the host. A rebuild may have lost the group, so this also looks into the stores that were set aside.
+/// The id of the group that `group` refers to. A rebuild may have lost the group, so this also
+/// searches the stores that were set aside.
 pub(super) fn find(store: &StoreConfig, group: &GroupRef) -> Result<GroupId, Failure> {
     let mut found = select(&hosted::read(store)?, group);
     let is_settled = match group.id() {

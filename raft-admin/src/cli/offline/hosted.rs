@@ -1,4 +1,7 @@
-//! Opens one group in the directory of a stopped host.
+//! Opens one group's replica in the data directory of a stopped host.
+//!
+//! All replicas of a host share one store, whose catalog has a record for each. These helpers keep
+//! the record and the replica consistent when a recovery changes them.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -24,7 +27,7 @@ pub(super) struct Replica {
     record: Bytes,
 }
 
-/// The next step after corruption was found in the directory of a host.
+/// The advice for corruption in a host's data directory.
 pub(super) const REPAIR: &str = "keep a copy of the directory. With `self_repair` (`open_host_or_rebuild`), the host gets the \
                                  affected groups from their other members when it starts. If no member has an intact \
                                  replica, `recover --group N --from` joins the intact parts of several directories";
@@ -46,13 +49,14 @@ pub(super) fn reject_unknown_store(directory: &Path) -> Result<(), Failure> {
 
 /// Whether this is the store of a host, or one that a host has set aside.
 pub(super) fn is_of_host(store: &StoreConfig) -> bool {
-    // A store may have been set aside without its format file. An adopted node's may be beside them.
+    // A store may have been set aside without its format file, so look for catalog records. The
+    // store of an adopted lone node, which may be beside it, has none.
     let has_records = |host: ReadOnlyHostStore| host.catalog().values().any(|it| !it.is_empty());
     store.is_of_host()
         || (Remains::is_set_aside(&store.directory) && store.salvage_host().is_ok_and(has_records))
 }
 
-/// Opens the store of a host for reading, also if it is corrupt.
+/// Opens a host's store for reading, even if it is corrupt.
 pub(super) fn read(store: &StoreConfig) -> Result<ReadOnlyHostStore, Failure> {
     store.salvage_host().map_err(|error| {
         if error.is_damage() {
@@ -72,7 +76,8 @@ pub(super) fn failure(error: &StoreError) -> Failure {
     }
 }
 
-/// The record of a replica, which tells nothing if it is lost. Fails if the host has no replica, or only a tombstone.
+/// The catalog record of a replica, which has no details if it was lost. Fails if the host has no
+/// replica, or only a tombstone.
 pub(super) fn find_replica(
     host: &ReadOnlyHostStore,
     group: GroupId,
@@ -96,7 +101,7 @@ pub(super) fn no_replica(group: impl Display) -> Failure {
     ))
 }
 
-/// Sets the store of a host aside and copies its intact groups, if it is corrupt.
+/// If the host's store is corrupt, sets it aside and copies its intact groups into a new one.
 pub(super) fn rebuild_if_corrupt(store: &StoreConfig) -> Result<(), Failure> {
     let rebuilt = store.open_or_rebuild_host();
     rebuilt.map(drop).map_err(|error| Failure::of(&error))
@@ -118,7 +123,8 @@ impl Replica {
         }
         let mut stores = host.open(group).or_fail(cannot)?;
         if stored.is_none() {
-            // The same commit has the record, so the replica never passes for a new one.
+            // This shares a commit with the record, so that the replica is never mistaken for a new
+            // one.
             let former = FormerIncarnations::new(None, None, "a rebuild has lost the group");
             former.save(stores.stable.as_mut()).or_fail(cannot)?;
         }
@@ -132,7 +138,8 @@ impl Replica {
 
     /// Erases the corrupt replica `identity`, and records that its incarnation is over.
     pub(super) fn erase(host: &mut dyn HostStore, identity: Identity) -> Result<(), StoreError> {
-        // After a crash in between, the empty replica must not pass for a new one.
+        // Mark the record as lost first, so that after a crash the empty replica is not mistaken
+        // for a new one.
         host.put(identity.group, LOST_RECORD)?;
         host.erase(identity.group)?;
         let reason = "a recovery has found the replica corrupt";

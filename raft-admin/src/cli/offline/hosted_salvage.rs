@@ -1,4 +1,7 @@
-//! The replica that `recover` works on in the directory of a host, which may have lost its data or its record.
+//! Prepares a host's replica for `recover`.
+//!
+//! Corruption may have taken the replica's data, its catalog record, or both. This module rebuilds
+//! both from what is left, here and in the directories of other members.
 
 use std::path::PathBuf;
 
@@ -20,7 +23,7 @@ use crate::group_ref::{Candidate, GroupRef};
 pub(super) struct Survivor<'a> {
     store: &'a StoreConfig,
     group: GroupId,
-    /// `None` if no store in the directory has an intact one.
+    /// The replica's catalog record. `None` if no store in the directory has an intact one.
     record: Option<Bytes>,
     /// Only known if the replica has lost data, or was joined.
     identity: Option<Identity>,
@@ -28,7 +31,8 @@ pub(super) struct Survivor<'a> {
 }
 
 impl<'a> Survivor<'a> {
-    /// Changes nothing. Fails if the host has no trace of a replica, or if only other groups need its store rebuilt.
+    /// Locates the replica, and changes nothing. Fails if the host has no trace of it, or if the
+    /// store is corrupt but this replica is not affected.
     pub(super) fn find(store: &'a StoreConfig, group: GroupId) -> Result<Self, Failure> {
         let host = hosted::read(store)?;
         let mut survivor = Self {
@@ -71,27 +75,28 @@ impl<'a> Survivor<'a> {
         Ok(found.remains)
     }
 
-    /// The group's name if its record tells it, or else its id.
+    /// The group's name if its record has one, or else its id.
     pub(super) fn name(&self) -> GroupRef {
         let record = self.record.as_deref().unwrap_or_default();
         let stored = StoredGroup::decode(self.group, record).unwrap_or_default();
         Candidate::new(self.group.get(), &stored.label).reference()
     }
 
-    /// The host's id, if its record tells it.
+    /// The host's id, if the record has it.
     pub(super) fn node(&self) -> Option<NodeId> {
         StoredGroup::decode(self.group, self.record.as_ref()?)
             .ok()?
             .node
     }
 
-    /// Joins what is left of the replica with the directories `others`. The result keeps the stores open for reading.
+    /// Joins what is left of the replica's log with the logs in the directories `others`. The
+    /// result keeps the stores open for reading.
     pub(super) fn join(&mut self, others: &[PathBuf]) -> Result<JoinedLog, Failure> {
         salvage::join(self.read_remains()?, others, &StoreSettings::of(self.store))
     }
 
-    /// Makes up for a lost record, with the group's label from the directories `others`, or else `given`. The label selects
-    /// the state machine, so it is never guessed or changed.
+    /// Replaces a lost record, taking the group's label from the directories `others`, or else from
+    /// `given`. The label selects the state machine, so it is never guessed or changed.
     pub(super) fn settle_label(
         &mut self,
         others: &[PathBuf],
@@ -163,7 +168,8 @@ impl<'a> Survivor<'a> {
         let Some(identity) = self.identity.filter(|_| joined.needs_rebuild()) else {
             return Ok(joined);
         };
-        // The store opens, so only this replica is corrupt. The next join finds the copy, also after a crash.
+        // The store opens, so only this replica is corrupt. Copy the joined log aside before
+        // erasing it. The next join finds that copy, even after a crash.
         let cannot = || {
             format!(
                 "cannot set the corrupt replica of group {} aside",

@@ -1,4 +1,4 @@
-//! The commands for stopped nodes, as a part of any command line.
+//! The commands that work on the data directory of a stopped node.
 
 #[cfg(feature = "client")]
 pub(crate) mod backups;
@@ -52,10 +52,11 @@ pub enum OfflineCommand {
 }
 
 impl OfflineCommand {
-    /// Carries out the command, with the default or registered settings of each store. `describe` describes the commands in the log.
+    /// Runs the command, with the default or registered settings of each store. `describe`
+    /// describes the service's commands for `inspect --entries`.
     ///
     /// # Errors
-    /// [`Failure`] says what was not done, and gives the remedy.
+    /// [`Failure`] says what was not done, and how to fix that.
     pub fn run(&self, describe: DescribeCommand) -> Result<(), Failure> {
         self.run_on(&StoreSettings::default(), describe)
     }
@@ -84,8 +85,9 @@ impl OfflineCommand {
         self.run(describe)
     }
 
-    /// As [`Self::run_with_config`], for the file of a program's own `--config`. That counts only if it has valid sections for the
-    /// stores, because the program may have had the option before these commands did.
+    /// As [`Self::run_with_config`], for the file of the embedding program's own `--config`. That
+    /// file may serve another purpose, so it is ignored unless it has valid sections for the
+    /// stores.
     #[cfg(feature = "client")]
     pub(super) fn run_with_shared_config(&self, config: &Path, name: &str) -> Result<(), Failure> {
         let settings = config_option::read_settings(config, name).unwrap_or_else(|failure| {
@@ -99,7 +101,8 @@ impl OfflineCommand {
         self.run_on(&settings, |_| None)
     }
 
-    /// A store of the node that is not built in. Only the settings of such a store may decide whether its data can be read.
+    /// The store of this command, if it is not built in. Only such a store may need its settings to
+    /// read its data.
     fn registered_store(&self) -> Option<StoreName> {
         let (directory, created) = match self {
             Self::Inspect(options) => (&options.directory, None),

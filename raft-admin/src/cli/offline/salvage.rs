@@ -1,4 +1,8 @@
-//! Reads directories whose stores may be corrupt, for `recover`.
+//! Collects what is left of a replica from data directories that may be corrupt, for `recover`.
+//!
+//! No single directory may have the whole log. So the intact parts (`Remains`) of several are
+//! joined: the node's own store, the stores that rebuilds have set aside, and those of other
+//! members.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +18,8 @@ use raft_core::store::ReadOnlyStores;
 use super::hosted;
 use crate::cli::failure::{Failure, OrFail};
 
-/// Whether the store is corrupt, or was rebuilt and has not got its data back. Holds no log in memory.
+/// Whether the store is corrupt, or was rebuilt and has not got its data back. Does not load the
+/// log into memory.
 pub(crate) fn has_lost_data(store: &StoreConfig) -> Result<bool, Failure> {
     match store.open_read_only() {
         Ok(stores) => Ok(lacks_data(stores)),

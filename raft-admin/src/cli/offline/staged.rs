@@ -1,7 +1,9 @@
-//! Lets the changes of many groups share one commit of their host's store.
+//! Lets the changes of many groups share one commit of their host's store, by wrappers that defer
+//! each group's own fsync.
 //!
-//! After a crash, each group has a prefix of its calls ([`HostStore`](raft_core::store::HostStore)). So a procedure whose
-//! steps are safe in their order needs no fsync between them.
+//! After a crash, each group has a prefix of its calls
+//! ([`HostStore`](raft_core::store::HostStore)). So a procedure that is safe to interrupt after any
+//! step needs no fsync between its steps.
 
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, LogIndex};

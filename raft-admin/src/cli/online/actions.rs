@@ -1,4 +1,5 @@
-//! Carries out the commands for running nodes.
+//! Sends the simple commands for one running group, such as a membership change or a transfer, and
+//! prints their progress and result.
 
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ pub(super) async fn change(
 
 /// Warns if the group would tolerate no failure without this voter.
 async fn warn_of_removal(session: &Session<'_>, id: u64, accepts_loss: bool) {
-    // Without a verdict, the request itself finds out what is wrong.
+    // Without a verdict, skip the warning. The request itself will report what is wrong.
     let Ok((cluster, _)) = session.cluster().await else {
         return;
     };
@@ -60,8 +61,8 @@ async fn warn_of_removal(session: &Session<'_>, id: u64, accepts_loss: bool) {
     }
 }
 
-/// Says once that the change waits, and shows at a terminal how much of the log the new members have, until it is
-/// dropped.
+/// Runs until it is dropped. Prints once that the change is waiting, and shows on a terminal how
+/// much of the log the new members have.
 async fn show_progress(session: &Session<'_>, change: &ChangeRequest) {
     let added = change.add.iter().map(|member| member.id);
     let joining: Vec<u64> = added.chain(change.promote.iter().copied()).collect();
@@ -139,6 +140,6 @@ pub(super) async fn transfer(session: &Session<'_>, to: Option<u64>) -> Result<(
     session.tell(&done, &results::transferred(&done))
 }
 
-/// A new leader first has to hear its followers.
+/// How long to wait for a new leader to hear from its followers.
 const SETTLES_WITHIN: Duration = Duration::from_secs(3);
 const LOOK_EVERY: Duration = Duration::from_secs(1);

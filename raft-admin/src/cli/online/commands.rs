@@ -103,7 +103,8 @@ pub(crate) enum OnlineCommand {
     },
 }
 
-/// The commands that a program with options of its own can run. Each blocks, and prints its result.
+/// The commands that a program can run without this crate's parser. Each blocks, and prints its
+/// result.
 impl AdminClient {
     /// Runs `status`.
     ///

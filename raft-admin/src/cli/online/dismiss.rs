@@ -1,4 +1,7 @@
-//! Ends the report of the healings in one group, or in many.
+//! Dismisses the warnings about healed replicas, in one group or in many.
+//!
+//! The leader keeps reporting that it has replaced a diverged state, because that points to a bug.
+//! This command tells it that the operator has seen the report.
 
 use clap::Args;
 use raft_core::host::Finding;
@@ -56,7 +59,7 @@ async fn dismiss(session: &Session<'_>, options: &BulkOptions) -> Result<(), Fai
 
 async fn in_many_groups(session: &Session<'_>, options: &BulkOptions) -> Result<(), Failure> {
     let mut inventory = Inventory::selected(session, &options.selection()).await?;
-    // The other groups get no request and no entry.
+    // Skip the groups without a healing, so that they get no request and no log entry.
     let listed = &inventory.listed;
     inventory
         .groups
@@ -77,7 +80,7 @@ async fn in_many_groups(session: &Session<'_>, options: &BulkOptions) -> Result<
     inventory.check_complete()
 }
 
-/// Only a leader has the finding.
+/// Whether the group may have a healing to dismiss. Only a leader's report can rule that out.
 fn may_be_healed(listed: &Listed) -> bool {
     let verdict = listed.report.verdict.as_ref();
     listed.report.state != "leader" || verdict.is_some_and(|verdict| verdict.has(Finding::Healed))

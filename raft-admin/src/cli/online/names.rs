@@ -1,7 +1,7 @@
-//! Puts the names of groups into the messages of hosts.
+//! Replaces group ids with names in the messages of hosts.
 //!
-//! A host's advice, events and errors have only ids: they come from code that knows no names. The id of a named group has 16
-//! digits, so it is not mistaken for a different number.
+//! A host's advice, events and errors contain only ids, because they come from code that knows no
+//! names. The id of a named group has 16 digits, so it cannot be mistaken for another number.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,8 @@ use crate::group_ref::{Candidate, GroupRef};
 pub(super) struct Names(BTreeMap<u64, GroupRef>);
 
 impl Names {
-    /// Notes a group's name, unless the group has lost it. A command with that name would then reach a different group.
+    /// Remembers a group's name, unless the group has lost it. A suggested command with that name
+    /// would reach a different group.
     pub(super) fn note(&mut self, record: &GroupRecord) {
         if let Some(name) = &record.name
             && record.state == RecordState::Live

@@ -1,6 +1,7 @@
 //! The options that several commands share.
 //!
-//! The id of a new option begins with `raft-`, because clap merges an option with any global one of the program that has its id.
+//! Begin the clap id of a new option with `raft-`, because clap merges an option with any global
+//! option of the embedding program that has the same id.
 
 use clap::{Args, value_parser};
 
@@ -109,7 +110,7 @@ impl SelectionClient {
         Selection::of(&self.selectors)
     }
 
-    /// An option that was given, and that means nothing for a single group.
+    /// The name of an option that was given, but applies only to hosts with many groups.
     pub(super) fn only_for_hosts(&self) -> Option<&'static str> {
         (!self.selectors.is_empty()).then_some("--groups")
     }

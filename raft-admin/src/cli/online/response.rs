@@ -1,4 +1,4 @@
-//! Reads the body of a node's response, within bounds of time and size.
+//! Reads the body of a node's response, with a timeout and a size limit.
 
 use axum::body::{Bytes, to_bytes};
 use axum::response::Response;

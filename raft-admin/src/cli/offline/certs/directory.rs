@@ -1,4 +1,7 @@
-//! The directory of a CA. Each operation returns the files to write, after verifying them as a node would.
+//! Operations on the directory that holds a CA: issue, renew, revoke and rotate.
+//!
+//! A bad certificate could cut a node off. So each operation only returns the files to write, after
+//! verifying them as a node would.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
@@ -13,7 +16,8 @@ use crate::cli::failure::{Failure, OrFail};
 pub(super) const AUTHORITY_PEM: &str = "authority.pem";
 pub(super) const AUTHORITY_KEY: &str = "authority.key";
 pub(super) const OLD_KEY: &str = "authority.old.key";
-/// No operator can have this name.
+/// The file of renewed certificates that are still valid. Its name cannot collide with an
+/// operator's.
 const REPLACED: &str = "replaced_certificates.pem";
 
 /// A CA and the certificates that it has issued.
@@ -105,8 +109,8 @@ impl<'a> Directory<'a> {
         Ok(files)
     }
 
-    /// Issues certificates that also have the names of the current ones. The current ones stay valid, so they are
-    /// recorded for a later revocation.
+    /// Issues new certificates, keeping the names in the current ones. The current ones stay valid,
+    /// so they are recorded for a later revocation.
     pub(super) fn renew(&self, holders: &[Holder], days: u16) -> Result<Vec<New>, Failure> {
         let mut holders = holders.to_vec();
         let mut replaced = self.sections(REPLACED)?;
@@ -168,9 +172,10 @@ impl<'a> Directory<'a> {
         Ok(self.trusted_file())
     }
 
-    /// Creates a CA that signs from now on. The current one stays trusted.
+    /// Creates a new CA that signs from now on. The current one stays trusted.
     ///
-    /// The files are in an order that allows repeating the command after an interruption.
+    /// Write the files in the returned order, so that the command can be repeated after an
+    /// interruption.
     pub(super) fn rotate(self) -> Result<Vec<New>, Failure> {
         if self.old_authority()?.is_some() {
             return Err(Failure::new(format!(

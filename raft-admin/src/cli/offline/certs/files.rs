@@ -1,4 +1,5 @@
-//! Reads and writes the files, and replaces existing ones only on request.
+//! Reads and writes certificate and key files. Existing files are replaced only on request,
+//! atomically, and with their permissions.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -56,8 +57,8 @@ pub(super) fn write_new(news: &[New]) -> Result<(), Failure> {
     news.iter().try_for_each(|new| write(new, &new.path))
 }
 
-/// Puts the files in the place of those that exist, with their permissions. Each is written aside first, so that a running
-/// node never reads a part of one.
+/// Replaces existing files, keeping their permissions. Each is written under a temporary name and
+/// then renamed, so that a running node never reads a partial file.
 pub(super) fn replace(news: &[New]) -> Result<(), Failure> {
     let aside = |new: &New| {
         let mut name = new.path.clone().into_os_string();
@@ -107,7 +108,8 @@ fn inherit_access(file: &File, old: &Path) -> io::Result<()> {
     let group = fchown(file, None, Some(before.gid()));
     let mut mode = before.mode() & 0o777;
     if group.is_err() {
-        // A different group gets only what everyone has.
+        // The file has a different group now, so give that group only the permissions that everyone
+        // has.
         mode = (mode & 0o707) | ((mode & 0o007) << 3);
     }
     let permissions = file.set_permissions(fs::Permissions::from_mode(mode));
@@ -123,7 +125,7 @@ fn inherit_access(file: &File, old: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Never opens an existing file.
+/// Creates a world-readable file. Fails if it exists.
 fn create_public(path: &Path) -> io::Result<File> {
     let mut options = File::options();
     #[cfg(unix)]

@@ -23,7 +23,7 @@ pub(super) struct Authority {
 /// The owner of a certificate.
 #[derive(Clone, Debug)]
 pub(super) struct Holder {
-    /// The name of the files, without the ending.
+    /// The base name of the holder's files.
     pub(super) file: String,
     /// The names that the certificate proves, the most important first. IP addresses are among them.
     pub(super) names: Vec<String>,
@@ -45,7 +45,8 @@ impl Authority {
     /// Creates a CA. `now` is the time since the Unix epoch, here and below.
     pub(super) fn create(now: Duration) -> Result<Self, Error> {
         let key = KeyPair::generate()?;
-        // Certificates and revocation lists refer to their CA by name, so the two CAs of a rotation need different ones.
+        // Certificates and revocation lists refer to their CA by name, so the two CAs of a rotation
+        // need different names.
         let id = key.public_key_raw().iter().rev().take(6);
         let id: String = id.map(|byte| format!("{byte:02x}")).collect();
         let mut params = CertificateParams::default();
@@ -165,7 +166,7 @@ impl Authority {
             });
         let list = CertificateRevocationListParams {
             this_update: epoch + now.saturating_sub(CLOCKS_DIFFER),
-            // Nothing issues lists on a schedule.
+            // Valid for as long as the CA, because nothing reissues lists on a schedule.
             next_update: parsed.validity().not_after.to_datetime().max(epoch + now),
             crl_number: number.saturating_add(1).into(),
             issuing_distribution_point: None,
@@ -178,8 +179,12 @@ impl Authority {
         Ok(())
     }
 
-    /// Puts this CA's exact name into the field `issuer_at` of a signed structure (RFC 5280), and signs it again. Returns
-    /// a section with this label. rcgen keeps one value for each attribute, so it shortens a name such as `DC=com, DC=example`.
+    /// Replaces the issuer, which is field number `issuer_at` of a signed structure (RFC 5280),
+    /// with this CA's exact name, and signs the structure again. Returns a PEM section with this
+    /// label.
+    ///
+    /// This works around rcgen, which keeps one value for each attribute, and so shortens a name
+    /// such as `DC=com, DC=example`.
     fn in_own_name(&self, label: &str, signed: &[u8], issuer_at: usize) -> Result<Section, Error> {
         #[expect(
             clippy::redundant_closure_for_method_calls,
@@ -248,5 +253,5 @@ fn named(name: &str) -> DistinguishedName {
     distinguished
 }
 
-/// The clocks of other machines may be behind.
+/// Certificates are backdated by this much, because other machines' clocks may be behind.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(60 * 60);

@@ -78,10 +78,10 @@ pub struct CertsOptions {
 /// The options that concern nodes and operators.
 const OF_HOLDERS: [&str; 6] = ["nodes", "operators", "hosts", "renew", "revoke", "days"];
 
-/// Carries out the command. Without an option that asks for it, no file is overwritten.
+/// Runs the `certs` command. No file is overwritten unless an option asks for it.
 ///
 /// # Errors
-/// [`Failure`] if a file exists already or cannot be written, or if a node would reject it.
+/// [`Failure`] if a file already exists or cannot be written, or if a node would reject it.
 pub fn run(options: &CertsOptions) -> Result<(), Failure> {
     for path in options.write()? {
         say(format_args!("wrote {}", path.display()));
@@ -215,7 +215,7 @@ impl Holder {
     }
 }
 
-/// The section `[tls]` with the files of a node in `directory`.
+/// The `[tls]` settings that refer to a node's files in `directory`.
 pub fn section(directory: &Path, node: u64) -> TlsConfig {
     TlsConfig::new(
         directory.join(format!("node-{node}.pem")),
@@ -229,7 +229,7 @@ fn name_of(cluster: &str, node: u64) -> String {
     NamePattern::default().name(NodeId::new(node), ClusterId::from_name(cluster))
 }
 
-/// The names of this machine for itself.
+/// The loopback names and addresses.
 const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 #[cfg(test)]

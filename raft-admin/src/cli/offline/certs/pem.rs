@@ -1,4 +1,5 @@
-//! The sections of a PEM file.
+//! Splits a PEM file into its sections, so that certificates and revocation lists can be added and
+//! removed one by one.
 
 use std::net::IpAddr;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Describes and verifies a backup file.
+//! `inspect` for a backup file: describes and verifies it.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Describes and verifies the backup of a cluster.
+//! `inspect` for a cluster's backups: describes and verifies the newest one of each group.
 
 use std::path::Path;
 
@@ -84,9 +84,10 @@ async fn verify_newest(path: &Path, as_json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The newest backup of a name in each cluster. A group without any counts only if no cluster has one.
+/// The newest backup of a name in each cluster. A group without any backup is listed only if no
+/// cluster has one for that name.
 fn newest(of_name: &[History]) -> Vec<(SavedGroup, Option<Backup>)> {
-    // Where no manifest tells the cluster, each group may be of a different one.
+    // Without a manifest, each group may belong to a different cluster.
     let identity = |it: &History| it.cluster.ok_or_else(|| it.group.bootstrap_id.clone());
 
     let mut found = Vec::new();

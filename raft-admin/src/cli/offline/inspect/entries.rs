@@ -1,4 +1,4 @@
-//! Single entries, as the service describes them.
+//! `inspect --entries`: prints single log entries, with the service's description of each command.
 
 use std::str::FromStr;
 
@@ -140,7 +140,8 @@ fn told(payload: &Bytes, describe: DescribeCommand) -> String {
     }
 }
 
-/// The beginning of a command without a description. It is shown as text if it is text.
+/// The first bytes of a command that has no description: as text if they are printable, and
+/// otherwise in hexadecimal.
 fn preview(command: &[u8]) -> String {
     let shown = command.get(..PREVIEW_BYTES).unwrap_or(command);
     let is_text = shown.iter().all(|byte| matches!(byte, b' '..=b'~'));

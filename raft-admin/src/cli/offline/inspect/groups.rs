@@ -1,4 +1,4 @@
-//! The groups in the directory of a host, as a table for people and as JSON for programs.
+//! `inspect` for a host's data directory: lists its groups, as a table or as JSON.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -22,12 +22,12 @@ use crate::cli::terminal::{Table, progress, thousands};
 pub(super) struct HostReport {
     directory: PathBuf,
     store: &'static str,
-    /// `None` if no group tells it.
+    /// `None` if no group records it.
     host: Option<u64>,
     groups: Vec<Line>,
     /// Whether all entries and snapshots were read completely.
     verified: bool,
-    /// The note of a rebuild that may have lost groups without a trace.
+    /// The file that records a rebuild which may have lost groups without a trace.
     unnamed_loss: Option<PathBuf>,
     pub(super) damage: Vec<Damage>,
 }
@@ -175,7 +175,8 @@ impl Replica {
     }
 }
 
-/// Records damage if a replica lacks the snapshot that its log needs. A file that is gone leaves no other trace.
+/// Records corruption if a replica lacks the snapshot that its log continues from. A deleted
+/// snapshot file leaves no other trace.
 pub(super) fn check_snapshot_reaches(
     directory: &Path,
     purged: &Link,

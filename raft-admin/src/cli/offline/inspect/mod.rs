@@ -266,7 +266,7 @@ fn what_is_left(
     stores.map_err(|error| hosted::failure(&error))
 }
 
-/// `store` is `None` for the copy of a deleted replica.
+/// Builds the report for one replica. `store` is `None` for the copy of a deleted replica.
 fn look(
     options: &InspectOptions,
     store: Option<&StoreConfig>,
@@ -274,7 +274,7 @@ fn look(
     mut damage: Vec<Damage>,
 ) -> Result<Report, Failure> {
     let cannot = || format!("cannot inspect {}", options.directory.display());
-    // A damaged record does not hide the others.
+    // A corrupt record must not hide the others.
     let identity = kept(stores.record::<Identity>(), &mut damage).or_fail(cannot)?;
     let vote = kept(stores.record::<HardState>(), &mut damage).or_fail(cannot)?;
     let moved = kept(stores.record::<MigrationMarker>(), &mut damage).or_fail(cannot)?;

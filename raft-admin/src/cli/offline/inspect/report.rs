@@ -1,4 +1,4 @@
-//! The contents of a node's directory, as tables for people and as JSON for programs.
+//! The report of `inspect` about one replica, and its rendering as tables and as JSON.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ pub(super) struct Report {
     /// The label of a host's group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) label: Option<String>,
-    /// `None` if no node was ever started on these stores, or the record is damaged.
+    /// `None` if no node was ever started on these stores, or if the record is corrupt.
     pub(super) whose: Option<Whose>,
     pub(super) term: Option<u64>,
     pub(super) vote: Option<u64>,
@@ -87,7 +87,7 @@ pub(super) struct TermRange {
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Members {
     at: u64,
-    /// The membership for people: voters, learners, and a change in progress.
+    /// A human-readable summary: voters, learners, and any change in progress.
     words: String,
     members: Vec<MemberLine>,
 }
@@ -109,13 +109,13 @@ pub(super) struct SnapshotReport {
     pub(super) members: Members,
 }
 
-/// A damaged record or snapshot.
+/// A corrupt record or snapshot.
 #[derive(Debug, PartialEq, Serialize)]
 pub(super) struct Damage {
     place: String,
     what: String,
     detail: String,
-    /// In a list of a host's groups: the group, if the damage concerns only one.
+    /// In a list of a host's groups: the affected group, if there is only one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) group: Option<u64>,
 }
@@ -196,7 +196,7 @@ impl Damage {
     }
 }
 
-/// Describes a move of the data.
+/// Describes a migration of the data to or from this directory.
 pub(super) fn told(moved: &MigrationMarker) -> String {
     match moved {
         MigrationMarker::Arriving { from, .. } => {
@@ -363,7 +363,7 @@ impl Report {
     }
 }
 
-/// A size for people, in the largest unit that leaves a few digits.
+/// Formats a size, in the largest unit that leaves a few digits.
 fn bytes(count: u64) -> String {
     let mut rounded = count;
     let mut unit = 1;

@@ -1,4 +1,5 @@
-//! Reads the log and the snapshots once, and continues after corrupt data.
+//! Reads the whole log and the snapshots for `inspect`. It continues past corrupt data, so that one
+//! run finds all of it.
 
 use std::io::{self, BufReader};
 
@@ -23,7 +24,7 @@ pub(super) struct Scan {
     pub(super) membership: Option<Members>,
 }
 
-/// Reads and verifies every entry and the chain between them, and records damage.
+/// Reads every entry, verifies it and the checksum chain, and records any corruption.
 pub(super) fn scan(
     stores: &mut ReadOnlyStores,
     progress: Bars,
@@ -38,7 +39,7 @@ pub(super) fn scan(
 
     let mut range = bounds.range();
     let mut last = Some(bounds.purged);
-    // If a batch fails, its entries are read one by one, to find the damaged ones.
+    // If a batch fails, its entries are read one by one, to find the corrupt ones.
     let mut alone = false;
     while !range.is_empty() {
         let end = if alone { range.start.next() } else { range.end };
@@ -139,7 +140,8 @@ fn is_about_entry(error: &StoreError) -> bool {
     )
 }
 
-/// Records damage, and returns other errors.
+/// Moves a corruption error into the list, so that the caller can continue. Returns any other
+/// error.
 pub(super) fn kept<T>(
     read: Result<Option<T>, StoreError>,
     damage: &mut Vec<Damage>,

@@ -1,4 +1,5 @@
-//! The marks of a migration, and the files in a data directory that are not part of the store.
+//! The file operations of a migration: its marker files, and copying the files in a data directory
+//! that are not part of the store.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -9,10 +10,10 @@ use raft_backends::StoreConfig;
 use raft_core::internal::stores::{holds_data, is_of_disk, move_folder};
 use raft_core::store::{create_directory, publish, sync_directory};
 
-/// A mark before it is renamed.
+/// The temporary name of a marker file while it is written.
 const MARK_ASIDE: &str = "migration-mark.tmp";
 
-/// An absolute path without links, of which the end need not exist.
+/// Makes a path absolute and resolves its links. Its last components need not exist.
 pub(super) fn resolve(path: &Path) -> io::Result<PathBuf> {
     match (path.canonicalize(), path.parent(), path.file_name()) {
         (Err(error), Some(parent), Some(name)) if error.kind() == ErrorKind::NotFound => {
@@ -105,7 +106,7 @@ pub(super) fn copy_others(from: &StoreConfig, to: &StoreConfig, target: &Path) -
             |error| io::Error::other(format!("cannot copy {}: {error}", original.display()));
         let copied = to.directory.join(&name);
         match original.canonicalize() {
-            // The operator has prepared a place for the folder.
+            // The operator has created this folder in the target, so copy the contents into it.
             Ok(resolved) if resolved.is_dir() && target.join(&name).is_dir() => {
                 copy(&resolved, &copied)
             }
@@ -175,12 +176,12 @@ fn others_in(store: &StoreConfig) -> io::Result<Vec<OsString>> {
     Ok(names)
 }
 
-/// Whether a name says nothing about the use of a directory.
+/// Whether a file does not count when deciding if a directory is in use.
 fn is_ignored(name: &OsStr) -> bool {
     name == MARK_ASIDE
 }
 
-/// Leaves out the names that belong to the disk, such as `lost+found`.
+/// Lists a directory, without the names that belong to the file system, such as `lost+found`.
 fn names_in(directory: &Path) -> io::Result<Vec<OsString>> {
     let names = fs::read_dir(directory)?.map(|item| Ok(item?.file_name()));
     let mut names = names.collect::<io::Result<Vec<_>>>()?;

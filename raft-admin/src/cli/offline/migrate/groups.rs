@@ -1,4 +1,7 @@
-//! Copies the groups of a host. Many share one commit, and are read back and compared after it.
+//! Copies all groups of a host into the new store.
+//!
+//! One fsync for each group would be too slow. So many groups share one commit, and are read back
+//! and compared after it.
 
 use bytes::Bytes;
 use raft_core::Identity;
@@ -13,14 +16,16 @@ use crate::cli::failure::Failure;
 use crate::cli::offline::staged::{GROUPS_PER_COMMIT, with_staged_records};
 use crate::erased::IntoTree as _;
 
-/// Staged entries wait in memory, and the operator sees progress only after a comparison.
+/// Bounds a batch, because staged entries wait in memory, and the operator sees progress only after
+/// a comparison.
 const UNVERIFIED_BYTES_MAX: u64 = 8 << 20;
 
 struct Copier<'a> {
     source: &'a mut dyn HostStore,
     target: &'a mut dyn HostStore,
     tally: &'a Tally,
-    /// The replicas that were staged and not compared yet, each with its outcome if it is equal.
+    /// The replicas that are staged but not compared yet, each with the outcome to report if the
+    /// copy matches.
     unverified: Vec<(GroupId, Outcome)>,
     /// The size of their entries and snapshots.
     unverified_bytes: u64,
@@ -60,7 +65,8 @@ pub(super) fn copy_groups(
         copier.verify_all()?;
         copier.target.commit()?;
 
-        // A rebuild cannot name a group that appears only in the commit that corruption has taken.
+        // Write the records again in a second commit. If corruption destroys the only commit that
+        // mentions a group, a rebuild cannot tell which group it has lost.
         for (group, record) in batch.iter().filter(|(_, record)| !record.is_empty()) {
             copier.target.put(*group, record)?;
         }
@@ -139,7 +145,8 @@ impl Copier<'_> {
         staged
     }
 
-    /// Commits the staged replicas, and compares them. Their identities wait for the next commit.
+    /// Commits the staged replicas, and compares them with the source. Their identities are written
+    /// with the next commit.
     fn verify_all(&mut self) -> Result<(), MigrateError> {
         self.target.commit()?;
 

@@ -1,4 +1,4 @@
-//! Moves a stopped host. It has one store, so either all its groups move or none.
+//! Migrates a stopped host. It has one store, so either all its groups move or none.
 
 use raft_core::internal::stores::MIGRATED_FILE;
 
@@ -28,7 +28,7 @@ pub(super) fn preview(migration: &Migration) -> Result<Summary, Failure> {
     Ok(tally.finish())
 }
 
-/// The host has moved if no group of the summary has failed.
+/// Runs the migration. It has taken effect only if the summary has no failed group.
 pub(super) fn run(migration: &Migration) -> Result<Summary, Failure> {
     let from = &migration.source.directory;
     if migration.attempt(files::is_marked(from, MIGRATED_FILE, &migration.to))? {

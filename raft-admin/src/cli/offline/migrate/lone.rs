@@ -1,7 +1,7 @@
-//! Copies the stores of a stopped lone node.
+//! Migrates a stopped lone node.
 //!
-//! Its source is retired by a stable record, and not by a file as that of a host. The node itself checks that record, whatever
-//! its store and its release.
+//! The source is retired by a record in its stable store, not by a marker file as on a host. The
+//! node itself checks that record, whatever its store and its release.
 
 use std::fs;
 use std::hash::{BuildHasher as _, RandomState};
@@ -54,7 +54,7 @@ pub(super) fn run(migration: &Migration) -> Result<MigrationReport, Failure> {
     Ok(report)
 }
 
-/// Whether an earlier attempt has retired the source in favour of this target.
+/// Whether an earlier attempt has already retired the source in favour of this target.
 fn is_retired(migration: &Migration) -> Result<bool, Failure> {
     // Saves the first attempt from reading the whole log once more.
     if migration.attempt(files::is_unused(&migration.to))? {
@@ -68,7 +68,8 @@ fn is_retired(migration: &Migration) -> Result<bool, Failure> {
     Ok(files::resolve(Path::new(&to)).is_ok_and(|to| to == migration.to))
 }
 
-/// The owner of stores with these records, if they are the node's only copy.
+/// The identity in the stores. Fails unless their migration marker shows that they are the node's
+/// only valid copy.
 fn movable(
     identity: Result<Option<Identity>, StoreError>,
     marker: Result<Option<MigrationMarker>, StoreError>,

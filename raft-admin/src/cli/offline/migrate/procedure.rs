@@ -21,10 +21,12 @@ use raft_core::internal::stores::UNFINISHED_FILE;
 use super::files;
 use crate::cli::failure::{Failure, OrFail as _};
 
-/// The folder in the target that holds the copy until it counts. The target itself may be a mount point.
+/// The folder in the target that holds the copy until it is complete. It is inside the target,
+/// because the target itself may be a mount point.
 const STAGING: &str = "migrating";
 
-/// Both directories are [resolved](files::resolve), because the marks are compared with them.
+/// One migration. Both directories are [resolved](files::resolve), because the marker files are
+/// compared with them.
 pub(super) struct Migration {
     pub(super) source: StoreConfig,
     pub(super) to: PathBuf,
@@ -50,7 +52,7 @@ impl Migration {
         StoreSettings::of(&self.source).named(self.store, directory)
     }
 
-    /// Names the migration in the error of one of its steps.
+    /// Adds both directories to the error of a step.
     pub(super) fn attempt<T>(&self, step: Result<T, impl Error>) -> Result<T, Failure> {
         let from = self.source.directory.display();
         step.or_fail(|| format!("cannot move {from} to {}", self.to.display()))

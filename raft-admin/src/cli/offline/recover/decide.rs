@@ -1,7 +1,9 @@
-//! Decides from the surveys of all surviving hosts whether a group is recovered, and on whose data.
+//! Decides from the surveys of all surviving hosts whether a group needs a recovery, and on whose
+//! data.
 //!
-//! One replica cannot tell. It may have been removed long ago from a group that is healthy elsewhere, and its recovery would
-//! fence that group. The decision is a pure function, so hosts with the same surveys arrive at the same plan.
+//! One replica cannot tell. It may have been removed long ago from a group that is healthy
+//! elsewhere, and its recovery would fence that group. The decision is a pure function, so hosts
+//! with the same surveys arrive at the same plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +52,7 @@ pub(super) fn decide(replicas: &BTreeMap<NodeId, &State>) -> Result<Option<Recov
         )));
     }
 
-    // An earlier recovery has given the others up.
+    // Ignore the replicas that an earlier recovery has left out.
     intact.retain(|it| it.found.identity.epoch >= epoch);
     if intact.iter().any(|it| can_be_elected(&it.found, &intact)) {
         return Ok(None);
@@ -91,7 +93,8 @@ pub(super) fn decide(replicas: &BTreeMap<NodeId, &State>) -> Result<Option<Recov
     Ok(Some(plan(best, membership, next_epoch)))
 }
 
-/// Until a replica has such an entry, its memberships give nobody a vote.
+/// Whether the replica's log has an entry from its recovery epoch. Until it has, its memberships
+/// give nobody a vote.
 pub(super) fn has_entry_of_its_epoch(found: &Found) -> bool {
     found.last.id.term >= found.identity.epoch.first_term()
 }
@@ -130,7 +133,7 @@ fn can_be_elected(candidate: &Found, all: &[&Intact]) -> bool {
         && agrees(membership.outgoing())
 }
 
-/// Among equal logs, that of a voter is preferred, and then that of a learner.
+/// The replica with the most recent log. Among equal logs, it prefers a voter, and then a learner.
 fn most_recent<'a>(all: &[&'a Intact]) -> Option<&'a Found> {
     let mut all: Vec<&Found> = all.iter().map(|it| &it.found).collect();
     sort_by_key(&mut all, |it| {
@@ -183,7 +186,8 @@ fn plan(found: &Found, membership: Membership, epoch: RecoveryEpoch) -> Recovery
         kept_can_decide: false,
     };
     RecoveryPlan {
-        // A plan counts the survivors by their ids. The surveys have shown that their votes do not suffice.
+        // A plan counts survivors by id alone, and may think that they form a quorum. The surveys
+        // have shown that they do not.
         kept_can_decide: false,
         ..plan.with_new_disks([])
     }

@@ -1,4 +1,8 @@
-//! Recovers many groups of a stopped host. It opens the store once to read and once to write, however many there are.
+//! `recover --lost`: recovers all groups of a stopped host that have lost their quorum.
+//!
+//! Each surviving host runs this with the surveys of all survivors, and `decide` gives all of them
+//! the same plan for each group. The store is opened once to read and once to write, however many
+//! groups there are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -72,7 +76,8 @@ enum Part {
     /// The group continues with this replica's data.
     Force,
     Follow,
-    /// The replica is in the new epoch. A crash may have kept that from the host's catalog.
+    /// The replica is already in the new epoch, but a crash may have kept that from reaching the
+    /// host's catalog.
     Record,
 }
 
@@ -194,7 +199,8 @@ impl Recovery<'_> {
         Ok(surveys)
     }
 
-    /// The selected groups that have a replica here. The selection is that of the whole cluster.
+    /// The selected groups that have a replica here. `--groups` is matched against the groups of
+    /// all surveys.
     fn select<'a>(
         &self,
         own: &'a Survey,
@@ -228,7 +234,8 @@ impl Recovery<'_> {
     }
 }
 
-/// `own` is the current state of this host, which an earlier run may have changed since its survey.
+/// This host's part in recovering `group`, if any. `own` is the host's current state, which an
+/// earlier run may have changed since its survey.
 fn job_for(
     group: u64,
     own: &Survey,
@@ -259,7 +266,8 @@ fn job_for(
     Ok(Some(Job { plan, part }))
 }
 
-/// A group counts as done only after the commit. The error is one that ends the work on the whole store.
+/// Runs the jobs in batches. A group counts as done only after the commit. Fails only for an error
+/// that affects the whole store.
 fn carry_out(host: &mut dyn HostStore, jobs: &[Job], tally: &Tally) -> Result<(), StoreError> {
     let catalog = host.catalog()?.into_map();
     for batch in jobs.chunks(GROUPS_PER_COMMIT) {

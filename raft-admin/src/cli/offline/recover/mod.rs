@@ -1,4 +1,8 @@
-//! `recover`: the offline recovery of a group that has permanently lost its quorum.
+//! `recover`: disaster recovery for a group that has permanently lost its quorum.
+//!
+//! The operator picks one stopped replica. The command forces a new membership into its log, in a
+//! new recovery epoch that fences the old members, and writes a plan that the other survivors then
+//! `--follow`. Without `--yes` it only shows what would be lost.
 
 mod decide;
 mod many;
@@ -169,7 +173,8 @@ pub(super) fn run(options: &RecoverOptions, settings: &StoreSettings) -> Result<
     told(options.json, DRY_RUN)
 }
 
-/// Describes the joined log, and plans the recovery on it. Without one, `read` opens the replica's own stores.
+/// Plans the recovery without changing anything. It uses the `joined` log if there is one, and
+/// otherwise the replica's own stores, which `read` opens.
 fn preview(
     options: &RecoverOptions,
     joined: Option<&JoinedLog>,
@@ -381,7 +386,8 @@ fn carry_out(
     told(options.json, &next_steps(&plan, &file, store))
 }
 
-/// Carries out a plan, and returns its file. By default that is beside the directory, which belongs to the store.
+/// Carries out a plan, and returns the path of its file. By default the file goes beside the data
+/// directory, because the directory belongs to the store.
 fn force(
     options: &RecoverOptions,
     stores: &mut Stores,
@@ -445,8 +451,8 @@ fn next_steps(plan: &RecoveryPlan, file: &Path, store: &StoreConfig) -> String {
     steps
 }
 
-/// As [`next_steps`], for a group of hosts. The commands have its id, because a stopped host cannot know whether the name has
-/// gone to a newer group.
+/// As [`next_steps`], for a group of hosts. The commands use the group's id, because a stopped host
+/// cannot know whether the name has passed to a newer group.
 fn next_steps_on_hosts(
     plan: &RecoveryPlan,
     name: &GroupRef,
@@ -560,7 +566,8 @@ fn would_follow(plan: &RecoveryPlan) -> Result<(), Failure> {
     told(false, &words)
 }
 
-/// Lets stores take part in a recovery, and describes the result. Empty ones become those of `node`.
+/// Makes the stores follow a recovery plan, and returns the success message. Empty stores join the
+/// group as `node`.
 fn follow_or_join(
     stores: &mut Stores,
     plan: &RecoveryPlan,
@@ -596,7 +603,7 @@ fn name(stores: &Stores) -> String {
     owner(stores).map_or("this node".into(), |node| format!("node {node}"))
 }
 
-/// Lets a node start again that had stopped to protect its data.
+/// `--resume`: allows a node that has stopped to protect its data to start again.
 fn resume(
     options: &RecoverOptions,
     open: impl FnOnce() -> Result<Stores, Failure>,
@@ -617,7 +624,8 @@ fn resume(
     told(false, &words)
 }
 
-/// Takes a member back to the state before the restore that ended with the entry `end`.
+/// `--undo-restore`: takes a member back to the state before the restore that ended with the entry
+/// `end`.
 fn undo(
     options: &RecoverOptions,
     end: u64,
@@ -651,7 +659,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> {
     serde_json::from_str(&text).or_fail(|| format!("cannot use {}", path.display()))
 }
 
-/// Prints the result, unless the output is for a program.
+/// Prints a message, unless the output is JSON.
 fn told(json: bool, words: &str) -> Result<(), Failure> {
     if !json {
         say_text(&words);

@@ -1,4 +1,7 @@
-//! The state of every replica on a stopped host. The survivors exchange these files, so that all decide alike.
+//! A *survey* records the state of every replica on a stopped host.
+//!
+//! The surviving hosts are stopped during a recovery, and cannot ask each other. So the operator
+//! copies these files between them, and all decide on the same facts.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +39,8 @@ pub(super) enum State {
     Intact(Box<Intact>),
     /// The replica has not received the group's data yet.
     Empty,
-    /// The replica may have entries that no other one has, but only an operator can judge it. The text is the reason.
+    /// The replica may have entries that no other one has, but only an operator can judge that. The
+    /// text says why.
     Unusable(String),
     Destroyed,
 }
@@ -139,7 +143,8 @@ fn examine(
     {
         return Ok(State::Unusable("it has stopped to protect its data".into()));
     }
-    // The default membership needs the host's address, which a replica that is not a member lacks.
+    // Pass a placeholder membership, because the default one needs the host's address, which a
+    // replica that is not a member lacks.
     let alone = Membership::of_voters([(host, "unused")]).expect("one voter has an address");
     let plan = plan_read_only(&mut stores, alone)?;
     Ok(State::Intact(Box::new(Intact {

@@ -1,4 +1,7 @@
-//! Backs up many groups into a folder with a manifest.
+//! `backup` for hosts: downloads many groups into a folder, with a manifest.
+//!
+//! The manifest shows whether the backup is complete, so an interrupted command can be repeated,
+//! and keeps the files that it already has.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -97,7 +100,8 @@ pub(crate) async fn backup(
     inventory.check_complete()
 }
 
-/// A reserved name may have no group yet, so the backup would lack it unnoticed.
+/// Fails during an unfinished restore. A reserved name may have no group yet, so the backup would
+/// silently lack it.
 fn check_no_restore(inventory: &Inventory<'_>) -> Result<(), Failure> {
     let mut restores = inventory
         .directory
@@ -155,7 +159,7 @@ fn manifest_of(inventory: &Inventory<'_>) -> Result<Manifest, Failure> {
             .get(&group.id)
             .filter(|it| it.state != RecordState::Destroyed);
         manifest.groups.push(SavedGroup {
-            // The checksum identifies the file, also if the directory is out of date.
+            // The checksum identifies the file instead, even if the directory is out of date.
             bootstrap_id: None,
             ..live.map_or_else(unrecorded, SavedGroup::of)
         });

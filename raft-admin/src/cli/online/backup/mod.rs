@@ -1,4 +1,5 @@
-//! Backs a group up to a file or to standard output.
+//! `backup` for one group: downloads a backup to a file or to standard output, and verifies it on
+//! the way.
 
 pub(super) mod many_groups;
 
@@ -40,15 +41,16 @@ pub(super) async fn backup(session: &Session<'_>, file: &Path) -> Result<(), Fai
     )
 }
 
-/// Writes the backup to another name, verifies and syncs it, and renames it. So a file with this name is always
-/// complete. Only its owner may read it.
+/// Writes the backup under a temporary name, verifies and fsyncs it, and renames it. So a file with
+/// the final name is always complete. Only its owner may read it.
 async fn receive_file(answer: Response, file: &Path, bar: &ProgressBar) -> Result<Header, Failure> {
     let part = std::path::absolute(file).or_fail(|| file.display().to_string())?;
     let mut part = part.into_os_string();
     part.push(".part");
     let part = PathBuf::from(part);
     let cannot = || format!("cannot write {}", part.display());
-    // The rest of an earlier attempt may have other permissions. If it stays, the next call says so.
+    // A leftover of an earlier attempt may have other permissions. If it cannot be removed, the
+    // next call fails.
     let _ = std::fs::remove_file(&part);
     let out = private_file::create(&part).or_fail(cannot)?;
     let header = receive(answer, out, bar, cannot).await?;

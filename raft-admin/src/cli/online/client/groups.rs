@@ -1,4 +1,7 @@
-//! Finds the id, the name and the hosts of a group.
+//! Resolves the group that a command line names to its id and its hosts, and group ids back to
+//! names.
+//!
+//! A number may be an id or a name. It is taken as an id whenever any group has had that id.
 
 use axum::http::StatusCode;
 use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
@@ -18,13 +21,14 @@ use crate::group_ref::GroupRef;
 const LOOKUPS_MAX: usize = 8;
 
 impl Session<'_> {
-    /// The id of a group. The hosts' errors in this session have the group's name from then on.
+    /// The id of a group. From then on, this session shows the group's name in the hosts' errors.
     pub(crate) async fn id_of(&mut self, group: &GroupRef) -> Result<u64, Failure> {
         let record = match self.prefer_id(group).await {
             GroupRef::Id(id) => return Ok(id),
             GroupRef::Number { id, digits } => match self.find_named(&digits).await {
                 Ok(Some(record)) => record,
-                // The command reports that the group does not exist, or waits for it.
+                // Take it as an id. The command then reports that the group does not exist, or
+                // waits for it.
                 Ok(None) | Err(_) => return Ok(id),
             },
             GroupRef::Name(name) => {
@@ -65,7 +69,8 @@ impl Session<'_> {
             return false;
         }
 
-        // The cluster directory learns of a pinned group a moment after its creation.
+        // Ask the hosts too, because the cluster directory learns of a pinned group a moment after
+        // its creation.
         self.ask_any_host::<NodeReport>(&format!("/groups/{id}/status"))
             .await
             .is_err_and(|failure| is_absent(failure, "no_replica"))
@@ -93,7 +98,8 @@ impl Session<'_> {
         Err(last_failure)
     }
 
-    /// Replaces the ids of named groups in messages for people. An id stays if its name is not found in time.
+    /// Replaces the ids of named groups in human-readable messages with their names. An id stays if
+    /// its name is not found in time.
     pub(crate) async fn name_groups(&self, messages: impl IntoIterator<Item = &mut String>) {
         if self.is_for_program() {
             return;
@@ -136,8 +142,9 @@ impl Session<'_> {
         Err(Failure::new("no host answers"))
     }
 
-    /// The URLs of a group on the given hosts that run it, or else on the other hosts that do. If none does, they are those
-    /// on all hosts, so that the command can wait for the group, or report their errors.
+    /// The group's URLs on the given hosts that run it, or else on the other hosts that do. If no
+    /// host does, its URLs on all hosts, so that the command can wait for the group or report their
+    /// errors.
     pub(super) async fn urls_of_group(&self, group: u64) -> Vec<String> {
         let below = |host: &String| format!("{}/groups/{group}", host.trim_end_matches('/'));
         let given: Vec<String> = self.nodes.iter().map(below).collect();

@@ -1,4 +1,8 @@
-//! Sends requests to nodes, and finds the leader among them.
+//! The HTTP client of the online commands.
+//!
+//! An operator gives a few URLs, of which any may be down, may not be the leader, or may be a load
+//! balancer. A [`Session`] hides that from the commands: it finds a node that can answer, and
+//! retries where that is safe.
 
 mod groups;
 mod one_cluster;
@@ -108,7 +112,8 @@ pub(super) struct Session<'a> {
     token: Option<HeaderValue>,
     /// Whether `--within` limits each request that changes something.
     has_timeout: bool,
-    /// The problem, if the hosts were of different clusters when this command first asked them.
+    /// The error message if the hosts belonged to different clusters when this command first asked
+    /// them.
     second_cluster: Arc<OnceLock<Option<String>>>,
 }
 
@@ -135,13 +140,13 @@ impl Survey<'_> {
 type Answer<T> = Result<T, Miss>;
 
 pub(super) enum Miss {
-    /// The request failed here, but another node may carry it out.
+    /// The request failed here, but another node may accept it.
     Elsewhere(Failure),
     /// As `Elsewhere`, and nothing responds at this URL.
     Down(Failure),
     /// As `Elsewhere`, and this host has no replica of the group. It may have been removed a moment ago.
     NoReplica(Failure),
-    /// No node will carry out the request.
+    /// Every node would reject the request.
     Refused(Failure),
     /// The request may have been carried out, or may still be.
     Unknown(Failure),
@@ -183,13 +188,13 @@ pub(super) const NEEDS_GROUP: &str =
     "these nodes are hosts with many groups: choose one with --group ID. `groups` lists them";
 /// The environment variable with the cluster's secret. It has no option, because other users can read a command line.
 const SECRET_VARIABLE: &str = "RAFT_TLS_SECRET";
-/// The help of `--concurrency` states this number too.
+/// The default of `--concurrency`. Its help states this number too.
 const CONCURRENCY_DEFAULT: usize = 32;
-/// The time for looking at a node.
+/// The timeout of a request that only reads a node's state.
 pub(super) const LOOK_WITHIN: Duration = Duration::from_secs(3);
-/// The time to find a leader.
+/// How long to wait for a leader by default.
 pub(super) const LEADER_WITHIN: Duration = Duration::from_secs(30);
-/// An election takes a few of these pauses.
+/// The pause between retries. An election takes a few of these.
 pub(super) const PAUSE: Duration = Duration::from_millis(200);
 
 impl AdminClient {
@@ -221,7 +226,7 @@ impl AdminClient {
 
     /// Opens a session with the given nodes or hosts themselves.
     pub(super) fn open(&self) -> Result<Session<'_>, Failure> {
-        // Errors quote the URLs.
+        // Reject credentials in URLs, because error messages quote the URLs.
         let has_password = |url: &String| url.split('/').take(3).any(|part| part.contains('@'));
         if self.nodes.iter().any(has_password) {
             let text =
@@ -254,8 +259,8 @@ impl fmt::Debug for ClientProof {
 }
 
 impl ClientProof {
-    /// Authenticates with the file of a node's secret, or else with its certificate. A secret that is not in a file is left
-    /// out, and [`Self::http`] then needs `RAFT_TLS_SECRET`.
+    /// Uses a node's own credentials: its secret file, or else its certificate. A secret that is
+    /// not in a file is omitted, and [`Self::http`] then needs `RAFT_TLS_SECRET`.
     pub fn of_node(files: &TlsConfig) -> Self {
         let if_set = |path: &PathBuf| Some(path.clone()).filter(|path| path != Path::new(""));
         let (cert, key) = match &files.secret_file {
@@ -292,7 +297,7 @@ impl ClientProof {
         }
     }
 
-    /// The cluster's secret, after the name of its source.
+    /// The cluster's secret, and a description of where it came from.
     fn secret(&self) -> Option<(&'static str, TlsConfig)> {
         if self.cert.is_some() {
             return None;
@@ -385,8 +390,8 @@ impl Session<'_> {
         Ok(survey)
     }
 
-    /// As [`Self::is_for_hosts`], and fails if the answer is no although the given option needs hosts. A dry run must not
-    /// become real.
+    /// As [`Self::is_for_hosts`], but fails if the answer is no and `only_for_hosts` names an
+    /// option that was given. Ignoring that option could turn a dry run into a real one.
     pub(super) async fn is_for_many_groups(
         &self,
         only_for_hosts: Option<&str>,
@@ -413,7 +418,8 @@ impl Session<'_> {
         }
     }
 
-    /// Whether the command is for whole hosts. The first node that responds decides, so a frozen one delays nothing.
+    /// Whether the command addresses whole hosts, as opposed to one group. The first node that
+    /// responds decides, so a frozen one delays nothing.
     pub(super) async fn is_for_hosts(&self) -> bool {
         let asked = self.nodes.iter().filter(|_| self.group.is_none());
         let asked = asked.map(|node| self.get::<HostReport>(node, "/host"));
@@ -445,7 +451,7 @@ impl Session<'_> {
         Ok(report)
     }
 
-    /// As [`Self::reach_hosts`], for a caller that only shows the URLs.
+    /// As [`Self::reach_hosts`], but without testing the URLs, for a caller that only shows them.
     pub(super) async fn hosts_report(&self) -> Result<HostsReport, Failure> {
         let (mut report, gateways) = self.ask_for_hosts().await?;
 
@@ -457,7 +463,8 @@ impl Session<'_> {
         Ok(report)
     }
 
-    /// Puts the reports of the given hosts together. Each host that answers has a gateway.
+    /// Merges the reports of the given hosts. Also returns, for each host that answers, the given
+    /// URL through which it was found.
     async fn ask_for_hosts(&self) -> Result<(HostsReport, BTreeMap<u64, Gateway>), Failure> {
         let asked = self.nodes.iter().map(async |url| {
             let own = self.look::<HostReport>(url, "/host");
@@ -501,7 +508,7 @@ impl Session<'_> {
         Ok((HostsReport::new(hosts, directories), gateways))
     }
 
-    /// A session with the given hosts themselves, also if a group is chosen.
+    /// A session with the given hosts themselves, even if a group is chosen.
     pub(super) fn with_whole_hosts(&self) -> Result<Session<'_>, Failure> {
         Ok(Session {
             routes: self.routes.clone(),
@@ -519,12 +526,12 @@ impl Session<'_> {
         }
     }
 
-    /// Whether the results are for a program.
+    /// Whether the output is JSON.
     pub(super) fn is_for_program(&self) -> bool {
         self.options.json
     }
 
-    /// Prints the result: as JSON for programs, and as text for people.
+    /// Prints `result` as JSON if `--json` was given, and otherwise `text`.
     pub(super) fn tell(&self, result: &impl Serialize, text: &dyn Display) -> Result<(), Failure> {
         if !self.is_for_program() {
             say_text(text);
@@ -550,9 +557,10 @@ impl Session<'_> {
         &self.nodes
     }
 
-    /// Lets the leader carry out `request`. Repeats it until there is a leader.
+    /// Posts `request` to the leader, and retries until there is one.
     ///
-    /// Fails if the request was refused, if its outcome is unknown, or if no leader was found in time.
+    /// Fails if the request was rejected, if its outcome is unknown, or if no leader was found in
+    /// time.
     pub(super) async fn command<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -571,7 +579,7 @@ impl Session<'_> {
         self.at_the_leader(exchange).await
     }
 
-    /// Lets one node carry out `request`.
+    /// Posts `request` to one node.
     pub(super) async fn post<T: DeserializeOwned>(
         &self,
         node: &str,
@@ -620,7 +628,7 @@ impl Session<'_> {
             let answer = self.send(node, request, content).await?;
             body(node, answer).await.map_err(Miss::Refused)
         };
-        // A new member may need hours for all data.
+        // There is no timeout by default, because a new member may need hours to catch up.
         let Some(within) = self.within().filter(|_| self.has_timeout) else {
             return exchange.await;
         };
@@ -682,7 +690,7 @@ impl Session<'_> {
         })
     }
 
-    /// Returns what one node shows.
+    /// Gets JSON from one node, with a short timeout.
     pub(super) async fn look<T: DeserializeOwned>(
         &self,
         node: &str,
@@ -692,13 +700,13 @@ impl Session<'_> {
         parse(node, &body)
     }
 
-    /// Returns what one node shows as plain text.
+    /// Gets plain text from one node, with a short timeout.
     pub(super) async fn look_at_text(&self, node: &str, path: &str) -> Result<String, Failure> {
         let body = self.get_body(node, path).await.map_err(Miss::failure)?;
         Ok(String::from_utf8_lossy(&body).into_owned())
     }
 
-    /// As [`Self::look`], and tells whether a different node may answer.
+    /// As [`Self::look`], but the error says whether another node may answer.
     pub(super) async fn get<T: DeserializeOwned>(&self, node: &str, path: &str) -> Answer<T> {
         parse(node, &self.get_body(node, path).await?).map_err(Miss::Elsewhere)
     }
@@ -717,10 +725,10 @@ impl Session<'_> {
         })
     }
 
-    /// The given nodes without those that a recovery has given up. Those may still elect a leader among themselves,
-    /// and serve a state that is no longer the group's.
+    /// The given nodes, except those that a recovery has left out. Those may still elect a leader
+    /// among themselves, and serve a state that is no longer the group's.
     ///
-    /// Fails if only such nodes were given, or if the nodes are of different clusters.
+    /// Fails if only such nodes were given, or if the nodes belong to different clusters.
     pub(super) async fn nodes_of_newest_epoch(&self) -> Result<Vec<&str>, Failure> {
         let own = self.nodes.iter().map(async |node| {
             let report = self.look::<NodeReport>(node, "/status").await;
@@ -756,7 +764,8 @@ impl Session<'_> {
         self.at_the_leader_with(retries, act).await
     }
 
-    /// Tries `act` at one node after the other, for as long as it has no effect. A round of all nodes counts as one attempt.
+    /// Tries `act` on one node after another, for as long as it is known to have had no effect. A
+    /// round of all nodes counts as one attempt.
     pub(super) async fn at_the_leader_with<T>(
         &self,
         mut retries: Retries,
@@ -786,7 +795,8 @@ impl Session<'_> {
         }
     }
 
-    /// Boxed, because the compiler would prove again for each caller that all of it is `Send`.
+    /// Sends one request, and classifies any failure as a [`Miss`]. The future is boxed, because
+    /// the compiler would otherwise prove again for each caller that it is `Send`.
     fn send<'a>(
         &'a self,
         node: &'a str,
@@ -801,7 +811,8 @@ impl Session<'_> {
                 .unwrap_or_default();
             let url = format!("{}{path}", node.trim_end_matches('/'));
 
-            // This client retries by itself, at all its nodes and within its own timeout.
+            // Ask the server not to wait for a leader. This client retries by itself, on all its
+            // nodes and within its own timeout.
             let request = request
                 .header("prefer", "wait=0")
                 .extension(AsLocalOperator::default());
@@ -845,7 +856,8 @@ impl Session<'_> {
     }
 }
 
-/// The path of a request that only this node or host may answer. A different one passes the request on, or rejects it.
+/// Addresses a request to one particular node or host. Any other one relays the request, or rejects
+/// it.
 ///
 /// A URL does not identify a node: behind a load balancer, each request may reach a different one.
 pub(super) fn for_node(node: u64, path: &str) -> String {
@@ -869,7 +881,8 @@ async fn read_problem(node: &str, answer: Response) -> Problem {
 
     let text = body(node, answer).await;
     match text.and_then(|text| parse::<Problem>(node, &text)) {
-        // A service gives this code for a path that it does not have, but so does the admin API for an unknown copy or node.
+        // A service returns this code for an unknown path, but so does the admin API for an unknown
+        // copy or node. So blame the URL only if it looks unusual.
         Ok(body) if status == StatusCode::NOT_FOUND && body.code == "refused" && !is_usual_url => {
             let text = format!("{node} answers: {}. {WRONG_URL} {PATH_HINT}", body.message);
             Problem::new(status, "refused", &text)

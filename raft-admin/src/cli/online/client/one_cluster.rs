@@ -1,4 +1,8 @@
-//! Keeps backups and changes away from nodes or hosts that are of different clusters (rule 412).
+//! Rejects backups and changes during a split brain, when the given nodes or hosts belong to
+//! different clusters.
+//!
+//! Nothing shows which cluster is the right one, so the command must not pick whichever answers
+//! first.
 
 use futures_util::future::{BoxFuture, join};
 
@@ -7,9 +11,10 @@ use crate::cli::failure::Failure;
 use crate::health::{ClusterReport, two_clusters};
 
 impl Session<'_> {
-    /// The group as all the given nodes see it. `None` if they cannot be asked, which a request to them then explains.
+    /// The group as all the given nodes see it. `None` if they cannot be asked, in which case the
+    /// caller's own request will report why.
     ///
-    /// Fails if the nodes, or the hosts of the chosen group, are of different clusters.
+    /// Fails if the nodes, or the hosts of the chosen group, belong to different clusters.
     pub(super) fn sole_cluster(&self) -> BoxFuture<'_, Result<Option<ClusterReport>, Failure>> {
         Box::pin(async {
             let (cluster, ()) = join(self.cluster(), self.compare_hosts_of_group()).await;
@@ -29,7 +34,8 @@ impl Session<'_> {
         reject(self.second_cluster.get().and_then(Option::as_deref))
     }
 
-    /// A host hides the replicas of a different cluster, so the views of one group do not show that cluster.
+    /// Checks the chosen group's hosts for a second cluster. The group's own views do not show one,
+    /// because a host hides the replicas of a different cluster.
     async fn compare_hosts_of_group(&self) {
         if self.group.is_some()
             && self.second_cluster.get().is_none()

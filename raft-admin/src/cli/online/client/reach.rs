@@ -1,4 +1,7 @@
-//! Reaches each node through a given one, if the URL that the nodes use among themselves does not work from here.
+//! Finds a URL at which the operator's machine can reach each node.
+//!
+//! The URLs that nodes announce to each other may be private to their network. A node that cannot
+//! be reached directly is reached through one of the given URLs, whose node relays the request.
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
@@ -9,9 +12,10 @@ use crate::api::{HostReport, HostView, NodeReport, NodeView};
 use crate::http::Probed;
 
 impl Session<'_> {
-    /// Makes the URL of a host that answers usable in this session.
+    /// Chooses how this session reaches a host that has answered.
     ///
-    /// The direct way is tried once, and preferred, because it outlasts the gateway.
+    /// The direct route is tried once, and preferred, because it keeps working if the gateway
+    /// fails.
     pub(super) async fn find_route(&self, host: &mut HostView, gateway: &Gateway) {
         let Some(report) = &host.report else {
             return;
@@ -19,7 +23,7 @@ impl Session<'_> {
 
         let is_given = |url: &&String| self.nodes.iter().any(|it| it.trim_end_matches('/') == *url);
         let Some(url) = host.url.as_ref().filter(|url| !is_given(url)) else {
-            // A given URL keeps its meaning.
+            // Never reroute a URL that the operator has given.
             if gateway.is_own {
                 host.url = Some(gateway.url.clone());
             }
@@ -43,7 +47,8 @@ impl Session<'_> {
         }
     }
 
-    /// A URL for requests [`for_node`]: that of the node itself, or else a given one. `None` if none reaches it.
+    /// A URL for requests that are addressed with [`for_node`]: the node's own, or else a given
+    /// one. `None` if none reaches the node.
     pub(crate) async fn url_of_node(&self, node: &NodeView) -> Option<String> {
         let path = for_node(node.id, "/status");
         let mut answers: FuturesOrdered<_> = node
@@ -70,7 +75,8 @@ impl Session<'_> {
         }
     }
 
-    /// A local token is valid only at its own node. The others still let a local client read, so a look does not tell.
+    /// Whether the node at `url` rejects the session's token. A local token is valid only at its
+    /// own node. Other nodes still let a local client read, so a successful read proves nothing.
     async fn rejects_token(&self, url: &str) -> bool {
         let token = self.token.as_ref();
         token.is_some() && Probed::as_operator(&self.http, url, token).await == Probed::Unauthorized

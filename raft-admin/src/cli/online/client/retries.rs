@@ -1,4 +1,4 @@
-//! Limits the time for which a command repeats a request.
+//! Decides when a command stops retrying a request.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ pub(crate) struct Retries {
     timeout: Duration,
     /// `None` until the timeout has begun.
     since: Option<Instant>,
-    /// The attempts that are left however late it is.
+    /// The number of attempts that are still allowed even after the timeout.
     assured: usize,
 }
 
@@ -25,7 +25,8 @@ impl Retries {
         }
     }
 
-    /// For work such as an upload, of which one attempt may outlast the timeout. That begins at the first failure.
+    /// For work such as an upload, where one attempt may outlast the timeout. The timeout starts at
+    /// the first failure.
     pub(crate) fn of_long_work(timeout: Duration) -> Self {
         Self {
             timeout,

@@ -1,11 +1,12 @@
-//! Remembers which hosts a session reaches directly, and which through a given URL.
+//! Remembers which hosts a session reaches directly, and which through a relay. `reach` makes that
+//! choice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// The way to the URLs of hosts, and to all below them. Clones share it.
+/// The route to each host's URL, which also covers the paths below it. Clones share the table.
 #[derive(Clone, Default)]
 pub(super) struct Routes(Arc<Mutex<BTreeMap<String, Route>>>);
 
@@ -14,7 +15,7 @@ enum Route {
     Relayed { via: String, host: u64 },
 }
 
-/// The given URL that has told of a host.
+/// The given URL through which a host was found.
 pub(super) struct Gateway {
     pub(super) url: String,
     /// Whether the host itself has answered there. Behind a load balancer, a different one may answer next.

@@ -1,4 +1,5 @@
-//! Collects what the hosts of a cluster show, for a bug report.
+//! `debug` for hosts: collects their reports for a bug report, with details of the groups that have
+//! a problem.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -14,10 +15,10 @@ use crate::cli::online::hosts::health;
 use crate::cli::online::hosts::inventory::{Group, Inventory};
 use crate::erased::IntoTree as _;
 
-/// The number of groups with a problem whose replicas are described without `--groups`. Each takes about 30 KiB.
+/// The maximum number of groups to describe in detail without `--groups`. Each takes about 30 KiB.
 const DETAILED_MAX: usize = 100;
 
-/// The parts of the bundle, and the account of the groups that it describes in detail.
+/// The parts of the bundle, and the outcome for each group that it describes in detail.
 pub(super) async fn collect(
     session: &Session<'_>,
     selection: &Selection,

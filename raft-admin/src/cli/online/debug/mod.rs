@@ -1,4 +1,4 @@
-//! Collects everything that the admin APIs show into one file, for a bug report.
+//! `debug`: collects everything that the admin APIs show into one file, for a bug report.
 
 mod many_groups;
 

@@ -1,4 +1,4 @@
-//! Reads the events of all hosts. A host keeps one list for all its groups.
+//! `events` for hosts. A host keeps one list of events for all its groups, so it is filtered here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,8 @@ pub(super) struct HostEvents<'a> {
 }
 
 impl<'a> HostEvents<'a> {
-    /// The events of `group`, or else those of the selection. The session is one with whole hosts.
+    /// Selects the events of `group`, or else those of `selection`. `session` must address whole
+    /// hosts.
     pub(super) async fn new(
         session: &'a Session<'a>,
         group: Option<u64>,

@@ -1,4 +1,4 @@
-//! Prints the events of a group, or of hosts.
+//! `events`: prints the recent events of a group or of hosts, and optionally polls for new ones.
 
 mod many_groups;
 
@@ -65,7 +65,7 @@ async fn read_members(session: &Session<'_>) -> Result<Events, Failure> {
         .into_map())
 }
 
-/// Prints the last events. With `follow`, also those to come, and then it has no end.
+/// Prints the recent events. With `follow`, keeps printing new ones and never returns.
 async fn print_from(
     session: &Session<'_>,
     follow: bool,
@@ -106,7 +106,8 @@ async fn print_from(
     }
 }
 
-/// Nodes report the same election or change one after the other. They share a line.
+/// Merges equal events of different nodes into one line, because each node reports the same
+/// election or change.
 fn merged(events: Vec<EventReport>) -> Vec<Line> {
     let mut lines: Vec<Line> = Vec::new();
     for event in events {
@@ -147,7 +148,7 @@ fn print(line: &Line) {
 }
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// In milliseconds.
+/// Equal events within this many milliseconds are merged.
 const SAME_WITHIN: u64 = 5_000;
 
 #[cfg(test)]

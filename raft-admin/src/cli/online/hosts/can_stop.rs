@@ -1,4 +1,5 @@
-//! Asks the hosts whether one of them is safe to stop.
+//! `can-stop` for hosts: checks that every group keeps its quorum without one host, and can wait
+//! until it does.
 
 use std::time::Duration;
 

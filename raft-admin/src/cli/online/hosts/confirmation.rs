@@ -1,4 +1,4 @@
-//! The options of a command that deletes data.
+//! The options `--yes` and `--dry-run` of the commands that delete data.
 
 use clap::Args;
 use serde_json::json;
@@ -38,7 +38,7 @@ impl Confirmation {
         )
     }
 
-    /// As [`Self::preview`], for one of many groups. `work` follows the group's name.
+    /// As [`Self::preview`], for one of many groups. `work` is printed after the group's name.
     pub(super) fn plan(&self, work: String) -> Result<Outcome, Failure> {
         if !self.dry_run {
             return Err(Failure::new(format!("{work}. To confirm, add --yes")));

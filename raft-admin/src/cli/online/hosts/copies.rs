@@ -1,4 +1,8 @@
-//! Lists, brings back and drops the replicas that hosts have set aside.
+//! `copies`, `bring-back` and `drop-copy`.
+//!
+//! A host does not erase a replica that it deletes. It sets the data aside as a *copy* for a while,
+//! so that a mistake can be undone. These commands list the copies, turn one back into a replica,
+//! and delete one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -112,7 +116,8 @@ impl ListCopies {
     }
 }
 
-/// Keeps the copies of one group. Their labels have the names, because the cluster directory frees that of a destroyed group.
+/// Keeps only the copies of one group. It matches a name against the copies' labels, because the
+/// cluster directory frees the name of a destroyed group.
 async fn retain_group(session: &Session<'_>, copies: &mut Vec<CopyReport>, group: &GroupRef) {
     let candidates = copies
         .iter()
@@ -167,7 +172,8 @@ impl BringBack {
         session.tell(&replica, &lines.join("\n"))
     }
 
-    /// Leaves out the copies of destroyed and forgotten groups, which an operator has given up.
+    /// Brings back the host's newest copy of each group without a leader. Skips destroyed and
+    /// forgotten groups, which an operator has given up.
     async fn bring_back_leaderless(&self, session: &Session<'_>) -> Result<(), Failure> {
         let inventory = Inventory::whole(session).await?;
         let (_, url) = inventory.fleet.host(self.place.host)?;
@@ -263,7 +269,7 @@ async fn bring_back_at(
     Ok(replica)
 }
 
-/// The next step, if too few voters are known to have a replica of this group.
+/// Advice for the operator, if too few voters are known to have a replica of this group.
 async fn missing_quorum(session: &Session<'_>, replica: &GroupReport) -> Option<String> {
     let group = Candidate::new(replica.id, &replica.label).reference();
     // The copy is back, so a host that fails to answer must not fail the command.

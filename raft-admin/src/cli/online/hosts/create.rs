@@ -1,4 +1,5 @@
-//! Creates a group, on hosts that the cluster or the operator chooses.
+//! `create-group`: creates a named group on hosts that placement chooses, or a group with an id on
+//! the voters that the operator lists.
 
 use clap::{Args, value_parser};
 
@@ -62,7 +63,8 @@ impl CreateGroup {
         let group = &self.id;
         let directory = DirectoryClient::require(session, &[]).await?;
 
-        // A directory that is not ready cannot tell. The creation waits for it, and never makes a second group.
+        // Ignore an error from a directory that is not ready. The creation waits for it, and never
+        // makes a second group.
         if let Ok(Some(existing)) = session.find_named(name).await {
             if self.if_absent {
                 return session.tell(&existing, &format_args!("group {group} exists"));
@@ -85,7 +87,7 @@ impl CreateGroup {
     async fn create_pinned(&self, session: &Session<'_>, id: u64) -> Result<(), Failure> {
         let fleet = Fleet::survey(session).await?;
 
-        // The host that creates it sees only its own replicas.
+        // Check all hosts first, because the one that creates the group sees only its own replicas.
         let mut found = replicas(session, &fleet, id).await?;
         let is_named = |host: u64| self.voters.iter().any(|voter| voter.id == host);
         sort_by_key(&mut found, |(host, replica)| {
@@ -159,7 +161,8 @@ impl CreateGroup {
         Failure::new(format!("{failure}{}", String::from_iter(declines)))
     }
 
-    /// The group has left all the named voters, and a host that is not one of them would reject the request.
+    /// `--if-absent` for a group that has moved away from all the listed voters. It is checked
+    /// here, because a host that is not one of them would reject the request.
     fn accept_moved(&self, session: &Session<'_>, replica: &GroupReport) -> Result<(), Failure> {
         let GroupReport { id, label, .. } = replica;
         if label != self.label.as_deref().unwrap_or_default() {

@@ -1,4 +1,5 @@
-//! Reads and changes the cluster's directory.
+//! A client for the cluster directory's routes. It picks one host, and sends all of a command's
+//! requests there.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,8 @@ use crate::cluster::{
 };
 use crate::erased::sort_by_key;
 
-/// The directory as one host has it. Only the host that has taken a change is sure to show it at once.
+/// The directory as one host sees it. A command keeps to that host, because only the host that has
+/// accepted a change is sure to show it at once.
 pub(crate) struct DirectoryClient<'a> {
     pub(crate) session: &'a Session<'a>,
     pub(crate) url: String,

@@ -1,4 +1,4 @@
-//! Runs a step for each of many groups: a few at a time, with retries, and with an account of the outcomes.
+//! Runs a step for each of many groups, a few at a time and with retries, and records the outcomes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,14 +17,15 @@ use crate::cli::online::options::DryRun;
 /// A [transient](Miss::is_transient) error makes the group wait for the next round. Any other one is final.
 pub(crate) type Attempt = Result<Outcome, Miss>;
 
-/// A shorter wait, such as for an election, is not worth a message.
+/// How long a group must wait before that is reported. A shorter wait, such as for an election, is
+/// not worth a message.
 pub(crate) const TELL_AFTER: Duration = Duration::from_secs(3);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// Runs the idempotent `step` until each group has an outcome.
 ///
-/// A group that waits gives up its place, and is tried again in the next round. So all waits overlap, and any number of
-/// unavailable groups costs one timeout.
+/// A group that has to wait frees its slot, and is tried again in the next round. So all waits
+/// overlap, and any number of unavailable groups costs one timeout.
 pub(crate) async fn for_each<T>(
     session: &Session<'_>,
     fleet: &Fleet,

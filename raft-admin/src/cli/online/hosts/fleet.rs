@@ -29,7 +29,8 @@ impl Fleet {
         self.0.iter().filter(|host| host.report.is_none())
     }
 
-    /// The report and the URL of a host. Fails if it does not answer. A request for this very host needs [`for_node`].
+    /// The report and the URL of a host. Fails if it does not answer. Use [`for_node`] for a
+    /// request that must reach exactly this host.
     pub(crate) fn host(&self, id: u64) -> Result<(&HostReport, &str), Failure> {
         let found = self.answering().find(|(host, _)| host.id == id);
         found.ok_or_else(|| {

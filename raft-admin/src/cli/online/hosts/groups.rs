@@ -1,4 +1,7 @@
-//! Lists, restarts and deletes groups.
+//! `groups`, `restart-group`, `discard-group` and `destroy-group`.
+//!
+//! Discarding sets one host's replica aside, and the group lives on. Destroying deletes the whole
+//! group.
 
 use std::collections::BTreeSet;
 
@@ -119,12 +122,12 @@ pub(crate) struct DestroyGroup {
     client: AdminClient,
 }
 
-/// The replica that gets a request to delete.
+/// The replica to which a request to discard or destroy is sent.
 struct Target {
     group: u64,
     host: u64,
     url: String,
-    /// The group with its label, for people.
+    /// The group's id and label, for messages.
     name: String,
 }
 
@@ -256,7 +259,8 @@ impl DiscardGroup {
         )
     }
 
-    /// The host checks each replica as for a single discard.
+    /// Discards the host's rival or conflicting replicas. The host checks each one as for a single
+    /// discard.
     async fn discard_many(&self, session: &Session<'_>) -> Result<(), Failure> {
         let host = self.host;
         let fleet = survey_of(session, Some(host)).await?;
@@ -266,7 +270,7 @@ impl DiscardGroup {
         if self.rivals {
             chosen.retain(|_, listed| listed.report.is_rival);
         } else {
-            // The wrong replica may not know of the conflict itself.
+            // Ask all hosts, because the wrong replica may not know of the conflict itself.
             let all_hosts = Fleet::survey(session).await?;
             let conflicts = all_hosts.list(session, "finding=conflict").await?;
             chosen.retain(|id, _| conflicts.contains_key(id));
@@ -399,7 +403,7 @@ impl Target {
         host: Option<u64>,
     ) -> Result<Self, Failure> {
         let mut found = replicas(session, fleet, id).await?;
-        // A replica that runs can tell the other members.
+        // Prefer a running replica, because it can notify the other members.
         sort_by_key(&mut found, |(_, replica)| replica.members.is_empty());
         found.retain(|(_, replica)| host.is_some() || !replica.is_rival);
         let Some((host, GroupReport { label, .. })) = found.first() else {

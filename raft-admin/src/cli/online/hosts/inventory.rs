@@ -1,4 +1,7 @@
-//! The groups of a cluster: those of its directory, and those that its hosts list.
+//! Lists the groups of a cluster, and finds their leaders.
+//!
+//! Neither source is complete by itself: the directory may be absent or lag, and a silent host
+//! lists nothing. So the inventory merges the directory's records with the hosts' own lists.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +23,7 @@ pub(crate) struct Inventory<'a> {
     /// Empty without a directory.
     pub(crate) records: Records,
     pub(crate) listed: BTreeMap<u64, Listed>,
-    /// The groups that exist, also those without a replica that answers.
+    /// The groups that exist, including those of which no replica answers.
     pub(crate) groups: BTreeMap<u64, Group>,
     /// Whether all groups were asked for.
     pub(crate) is_whole: bool,
@@ -31,9 +34,9 @@ pub(crate) struct Inventory<'a> {
 pub(crate) struct Group {
     pub(crate) id: u64,
     pub(crate) label: String,
-    /// The likeliest first.
+    /// The hosts to ask for the leader, the likeliest first.
     pub(crate) hosts: Vec<u64>,
-    /// A leader of an earlier term is deposed, or a recovery has given it up.
+    /// The latest known term. A leader of an earlier term was deposed, or left out by a recovery.
     term: u64,
 }
 
@@ -162,7 +165,8 @@ impl Group {
         Ok(format!("{}/groups/{}", fleet.host(host)?.1, self.id))
     }
 
-    /// Asks the known hosts, and the members that those name. If none has a replica, the group has moved, and all are asked.
+    /// Finds the leader by asking the known hosts, and then the members that those name. If none
+    /// has a replica, the group has moved, and all hosts are asked.
     pub(crate) async fn leader(
         &self,
         session: &Session<'_>,

@@ -1,4 +1,4 @@
-//! Moves leaderships between hosts.
+//! `drain`, `resume` and `rebalance` for hosts: they move leaderships away from a host and back.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::cli::failure::Failure;
 use crate::cli::online::client::{PAUSE, Session, for_node};
 use crate::cli::terminal::{complain, progress, show_text};
 
-/// The new leaders need a moment to hear their members.
+/// How long to wait for the new leaders to hear from their members.
 const SETTLES_WITHIN: Duration = Duration::from_secs(3);
 
 pub(crate) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure> {

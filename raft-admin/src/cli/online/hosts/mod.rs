@@ -1,4 +1,8 @@
-//! The commands for hosts with many groups, and the parts from which other commands build their work on many groups.
+//! The commands for hosts with many groups.
+//!
+//! Other commands that work on many groups build on four of these modules: `fleet` finds the hosts,
+//! `directory` talks to the cluster directory, `inventory` lists the groups, and `each` runs a step
+//! for each.
 
 mod can_stop;
 mod commands;

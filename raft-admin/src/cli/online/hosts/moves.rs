@@ -1,4 +1,7 @@
-//! Foresees and follows the moves that the cluster makes by itself.
+//! Predicts and waits for the replica moves that follow a change of hosts or placement.
+//!
+//! The cluster makes those moves by itself. Placement is a pure function, so a dry run can compute
+//! them here. A real run polls the directory until they are done.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +16,7 @@ use crate::cluster::{GroupRecord, HostRecord, MoveReport};
 use crate::cluster::{needs_zone, target};
 use crate::group_ref::Candidate;
 
-/// The move of a group on these hosts. `None` if it stays.
+/// The move that a group would make if the cluster had these `hosts`. `None` if it would stay.
 pub(super) fn foresee(hosts: &[HostRecord], group: &GroupRecord) -> Option<MoveReport> {
     let now = BTreeSet::from_iter(group.voters.iter().copied());
     let then = BTreeSet::from_iter(target(hosts, group));
@@ -27,8 +30,8 @@ pub(super) fn foresee(hosts: &[HostRecord], group: &GroupRecord) -> Option<MoveR
     })
 }
 
-/// The zones that groups will depend on with the hosts `then`, with the number of such groups. Counts only the groups that can
-/// lose any zone with the hosts `now`.
+/// For each zone, the number of groups that would lose their quorum with it once the hosts have
+/// changed from `now` to `then`. Counts only groups that currently survive the loss of any zone.
 pub(super) fn newly_needed_zones<'a, 'b>(
     now: &[HostRecord],
     then: &'a [HostRecord],
@@ -63,8 +66,9 @@ pub(super) fn planned(next: &MoveReport) -> Outcome {
     })
 }
 
-/// Waits for the moves that are `wanted`. Gives up after `--within`, or else if all of them have waited for a while. The cluster
-/// goes on with them all the same. Returns the groups that it has added to `tally`.
+/// Waits for the moves that `wanted` selects. Gives up after `--within`, or else once all of them
+/// have been blocked for a while. The cluster continues them regardless. Returns the groups that it
+/// has added to `tally`.
 pub(super) async fn follow(
     directory: &DirectoryClient<'_>,
     tally: &Tally,
@@ -86,7 +90,7 @@ pub(super) async fn follow(
             Err(failure) => return Err(failure),
         };
 
-        // The wanted ones may be in line behind the others.
+        // Any running move counts as progress, because the wanted ones may be queued behind it.
         let mut has_progress = moves.iter().any(|it| it.waits.is_none());
         moves.retain(&wanted);
         let left = BTreeSet::from_iter(moves.iter().map(|it| it.group));

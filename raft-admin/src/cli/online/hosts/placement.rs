@@ -16,7 +16,7 @@ use crate::cli::online::options::{DryRun, GROUPS};
 use crate::cluster::{GroupRecord, HostRecord, HostState, NewPlacement, RecordState, is_reachable};
 use crate::group_ref::{Candidate, GroupRef};
 
-/// The limit of the route.
+/// The most groups that the route accepts in one request.
 const GROUPS_PER_REQUEST: usize = 10_000;
 
 /// The options of `place`.
@@ -80,7 +80,8 @@ impl ForgetGroup {
         }
 
         let directory = DirectoryClient::require(&session, &[]).await?;
-        // The route would also accept a mistyped id, and block it permanently.
+        // Look each id up first, because the route would also accept a mistyped one, and block it
+        // permanently.
         let mut groups = BTreeMap::<u64, GroupRecord>::new();
         for id in ids {
             groups.insert(id, directory.look(&format!("/groups/{id}")).await?);
@@ -112,7 +113,7 @@ impl ForgetGroup {
     }
 }
 
-/// `None` pins the selected groups.
+/// Sets the replica count of the selected groups. `None` pins them.
 async fn set_replicas(options: &PlacementOptions, replicas: Option<u8>) -> Result<(), Failure> {
     let session = &options.client.open()?;
     let is_dry_run = options.dry_run.is_set;
@@ -156,7 +157,8 @@ async fn set_replicas(options: &PlacementOptions, replicas: Option<u8>) -> Resul
     replicas.map_or(Ok(()), |it| check_enough(&directory.report.hosts, it))
 }
 
-/// The directory lists no move for a replica that has no host.
+/// Fails if there are fewer active hosts than replicas. The command would otherwise seem complete,
+/// because the directory lists no move for a replica without a host.
 fn check_enough(hosts: &[HostRecord], replicas: u8) -> Result<(), Failure> {
     let active = hosts
         .iter()

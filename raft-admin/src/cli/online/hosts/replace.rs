@@ -1,8 +1,9 @@
-//! Moves all replicas of a host to a different one.
+//! `replace` for hosts: moves all replicas of a host to another one.
 //!
-//! The cluster moves the placed groups. Each pinned group must get exactly the new host, in the old one's role, and its hosts
-//! may have no directory, so this command changes it. Each change names the membership that it was decided on, and so is safe to
-//! repeat.
+//! The cluster moves the placed groups by itself, once this command has changed the list of hosts.
+//! This command moves the pinned groups, because each must get exactly the new host in the old
+//! one's role, and there may be no directory. Each change names the membership that it is based on,
+//! so it is safe to repeat.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -27,7 +28,8 @@ use crate::cluster::{DirectoryState, GroupRecord, NewHost, RecordState};
 use crate::erased::sort_by_key;
 use crate::health::{Fault, Verdict};
 
-/// A rejection may be due to a change of the leader or the membership, and then does not repeat itself.
+/// How often a group's change may be rejected before it fails. A rejection may be caused by a
+/// concurrent change of the leader or the membership, and then a retry succeeds.
 const REJECTIONS_MAX: usize = 3;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -39,7 +41,7 @@ struct Replacement<'a> {
     dry_run: DryRun,
     /// The last time at which a replica on the new host was seen to work.
     last_progress: Cell<Instant>,
-    /// The reason why a move that this run has begun was given up.
+    /// Why this run last gave up on a move.
     last_stall: RefCell<Option<String>>,
 }
 
@@ -106,7 +108,8 @@ pub(crate) async fn replace(
     summary.check().and(is_whole)
 }
 
-/// A census that waits for a silent host retires nobody. That is not a failure if the old host has no replica left.
+/// Changes the list of hosts, and waits for the result. While a census waits for a silent host, no
+/// host is retired. That is not a failure if the old host has no replica left.
 async fn change_roster(
     directory: &DirectoryClient<'_>,
     fleet: &Fleet,
@@ -170,7 +173,8 @@ fn check(fleet: &Fleet, old: u64, id: u64, address: Option<&str>) -> Result<NewM
 }
 
 impl Replacement<'_> {
-    /// Lists the groups again until no further one turns up, because groups may be created meanwhile. Returns their ids.
+    /// Moves the pinned groups, and returns their ids. Lists the groups again until no new one
+    /// turns up, because groups may be created meanwhile.
     async fn move_pinned(
         &self,
         fleet: &Fleet,
@@ -191,7 +195,8 @@ impl Replacement<'_> {
             }
 
             let mut listed = Vec::from_iter(listed.into_values());
-            // A host dials one address for each peer, so a wrong one that an earlier run has left could stop every move.
+            // Start with the groups that already have the new host. A host dials one address for
+            // each peer, so a wrong one from an earlier run could block every move.
             sort_by_key(&mut listed, |it| {
                 it.report
                     .members
@@ -273,7 +278,7 @@ impl Replacement<'_> {
             }
         };
 
-        // A timeout of the request would hide the reason.
+        // No request timeout: it would hide the reason for the stall.
         let session = self.session.without_timeout();
         tokio::select! {
             changed = session.exchange::<Changed>(&url, "/members", &change) => {
@@ -288,20 +293,23 @@ impl Replacement<'_> {
         }
     }
 
-    /// The reason why no move has made progress for a while. Further ones would only leave more changes to abort.
+    /// The reason for the last stall, if no move at all has made progress for a while. Starting
+    /// further moves would only leave more changes to abort.
     fn general_stall(&self) -> Option<String> {
         let is_general = self.last_progress.get().elapsed() >= self.session.wait_max() / 2;
         self.last_stall.borrow().clone().filter(|_| is_general)
     }
 
-    /// Returns the reason for which the group waits meanwhile.
+    /// Corrects the new host's address in the group's membership. Returns the error that makes the
+    /// group wait for the next round.
     async fn correct_address(&self, url: &str, leader: &NodeReport) -> Miss {
         let change = ChangeRequest {
             set_address: vec![self.new.clone()],
             unchanged_since: Some(leader.membership_at),
             ..ChangeRequest::default()
         };
-        // It takes effect at once, but is answered only when the move in progress has ended.
+        // The change takes effect at once, but its response comes only when the running move has
+        // ended. So do not wait for it.
         match timeout(
             LOOK_EVERY,
             self.session.exchange::<Changed>(url, "/members", &change),
@@ -315,8 +323,8 @@ impl Replacement<'_> {
         }
     }
 
-    /// Waits while the leader on `host` changes the membership. A large replica may need hours, so without `--within` this
-    /// fails only if the new replica does not work.
+    /// Waits while the leader on `host` changes the membership. A large replica may need hours, so
+    /// without `--within` this fails only if the new replica is stuck.
     async fn watch(&self, fleet: &Fleet, job: &Move, host: u64, url: &str) -> Result<(), String> {
         let path = for_node(host, "/status");
         let mut since = Instant::now();
@@ -369,7 +377,7 @@ impl Replacement<'_> {
 }
 
 impl Move {
-    /// Lets the group wait after its first rejections.
+    /// Counts a rejection, and turns the first few into transient errors.
     fn count(&self, miss: Miss) -> Miss {
         if miss.is_transient() {
             return miss;

@@ -1,4 +1,5 @@
-//! The subcommands of `hosts`: they change the directory's list of hosts, and follow the moves that result.
+//! The subcommands of `hosts`. They change the directory's list of hosts (the *roster*), and wait
+//! for the resulting moves.
 
 use std::collections::BTreeSet;
 
@@ -106,7 +107,8 @@ pub(crate) struct ShowPlan {
     client: AdminClient,
 }
 
-/// A change of the hosts. The cluster completes it also if the command is interrupted.
+/// A change to the list of hosts. Once it is recorded, the cluster completes it even if the command
+/// is interrupted.
 #[derive(Default)]
 pub(super) struct RosterChange {
     pub(super) added: Option<NewHost>,
@@ -193,7 +195,8 @@ impl RosterChange {
         Ok(())
     }
 
-    /// Makes the change and waits for its end, or else foresees it. The groups that prevent that are failures in `tally`.
+    /// Makes the change and waits until it is complete, or in a dry run predicts its moves. Groups
+    /// that block it are recorded as failures in `tally`.
     pub(super) async fn carry_out(
         &self,
         directory: &DirectoryClient<'_>,
@@ -249,7 +252,8 @@ impl RosterChange {
         }
     }
 
-    /// The directory checks this too, but not in a dry run.
+    /// Fails if a host that is declared lost answers. The directory checks this too, but a dry run
+    /// does not reach it.
     async fn require_silence(&self, session: &Session<'_>) -> Result<(), Failure> {
         let fleet = Fleet::survey(session).await?;
         let mut answering = fleet.answering().map(|(host, _)| host.id);
@@ -390,7 +394,7 @@ fn table_of(moves: &[MoveReport]) -> Table {
     table
 }
 
-/// A directory that is not ready may not know all moves.
+/// Waits until the directory is ready, because it may not know all moves before.
 async fn await_ready(directory: &DirectoryClient<'_>) -> Result<(), Failure> {
     let is_ready = |report: &DirectoryReport| report.state == DirectoryState::Ready;
     let explain = |problem: Option<String>| {
@@ -418,7 +422,8 @@ async fn await_state(
     await_report(directory, has_state, explain).await
 }
 
-/// After the timeout, `explain` makes the error from the problem that the last report names.
+/// Polls the directory's report until `is_wanted` holds. On a timeout, `explain` builds the error
+/// from the last report's problem.
 async fn await_report(
     directory: &DirectoryClient<'_>,
     is_wanted: impl Fn(&DirectoryReport) -> bool,
@@ -441,7 +446,8 @@ async fn rebuild(session: &Session<'_>) -> Result<(), Failure> {
     let fleet = Fleet::survey(session).await?;
     let (_, url) = fleet
         .answering()
-        // A host with a working directory knows that it needs no rebuild. A retired host has no replicas.
+        // Prefer a host with a working directory, which can say that no rebuild is needed. Avoid
+        // one without replicas, which may be retired.
         .min_by_key(|(host, _)| (host.directory.is_none(), host.groups.total() == 0))
         .ok_or_else(|| Failure::new("no host answers"))?;
     let done: Value = session.post(url, "/directory/rebuild", &json!({})).await?;

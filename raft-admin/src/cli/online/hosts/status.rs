@@ -1,4 +1,4 @@
-//! Prints the hosts of a cluster, and their health.
+//! `status` for hosts: prints a table of the hosts, and the cluster's health.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,8 @@
-//! Tells the operator where the old state is, if a command has destroyed or replaced one whose last backup has failed.
+//! Warns the operator if the last backup before a destruction or a restore has failed, and says
+//! where the old state is instead.
+//!
+//! The node that takes that backup may not be the one that answers the command, so the failure is
+//! read from the nodes' events.
 
 use super::fleet::Fleet;
 use crate::api::{EventReport, LAST_BACKUP_FAILED};
@@ -9,8 +13,8 @@ use crate::printable;
 
 const WARNINGS_MAX: usize = 3;
 
-/// Runs `command`, and then prints the failures that the nodes have reported meanwhile. The node that takes such a backup may
-/// not be the one that answers the command.
+/// Runs `command`, and then prints the failures of last backups that the nodes have reported
+/// meanwhile.
 pub(in crate::cli::online) async fn warn_of_unsaved(
     session: &Session<'_>,
     is_confirmed: bool,

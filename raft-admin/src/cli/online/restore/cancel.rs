@@ -1,4 +1,5 @@
-//! Gives up the groups that restores have left.
+//! `restore --cancel`: gives up the groups that unfinished restores have reserved, so that clients
+//! can use their names again.
 
 use super::RestoreOptions;
 use crate::cli::bulk::{Outcome, Tally};
@@ -25,7 +26,7 @@ pub(super) async fn cancel(session: &Session<'_>, options: &RestoreOptions) -> R
         .map(candidate);
     let selection = options.selection();
 
-    // The operator may mean a group that no restore has left.
+    // Include all known groups, because the operator may mean one that no restore has reserved.
     let inventory = match selection.is_given() {
         true => Some(Inventory::whole(session).await?),
         false => None,
@@ -60,7 +61,8 @@ pub(super) async fn cancel(session: &Session<'_>, options: &RestoreOptions) -> R
     tally.finish().conclude(session.is_for_program())
 }
 
-/// Returns the groups that the restore has left afterwards, and ends it if there are none.
+/// Cancels the restore of these `subjects`. Returns the groups that are still pending, and ends the
+/// restore if there are none.
 pub(super) async fn give_up(
     reservations: &Reservations<'_>,
     restore: u64,
@@ -79,7 +81,7 @@ pub(super) async fn give_up(
     Ok(left)
 }
 
-/// In ascending order.
+/// The groups that the restore has yet to restore, in ascending order.
 async fn pending(reservations: &Reservations<'_>, restore: u64) -> Result<Vec<Subject>, Failure> {
     let pending = reservations.pending(restore).await?;
     Ok(pending.into_iter().map(|it| it.subject).collect())

@@ -1,4 +1,6 @@
-//! Asks a service which fields of a backup its program lacks, for the plan of a restore.
+//! Warns in the plan of a restore if the running program would drop fields of the backup.
+//!
+//! Only the service knows its types, so the backup is sent to a node for a trial load.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -8,7 +10,7 @@ use crate::backup::stream::Pieces;
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Session};
 
-/// A node that loads backups on request. Only a service with a `Replicated` state does.
+/// A node that can load a backup on trial. Only a service with a `Replicated` state can.
 pub(super) struct Loader<'a> {
     session: Session<'a>,
     node: String,
@@ -20,7 +22,7 @@ struct Answer {
 }
 
 impl<'a> Loader<'a> {
-    /// The first such node of the session. No backup is sent to find it.
+    /// Finds the first such node of the session, by a request without a backup.
     pub(super) async fn find(session: &'a Session<'_>) -> Option<Self> {
         let session = session.with_whole_hosts().ok()?;
 

@@ -1,4 +1,5 @@
-//! Reads the `meta.json` that the file snapshot store of hashicorp/raft writes beside each `state.bin`.
+//! Verifies a snapshot that is imported from hashicorp/raft, using the `meta.json` that its file
+//! snapshot store writes beside each `state.bin`.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Read};
@@ -8,7 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use crc::{CRC_64_XZ, Crc};
 use serde::Deserialize;
 
-/// The file lists the members, and little else.
+/// Bounds the file, which lists the members and little else.
 const META_BYTES_MAX: u64 = 1 << 20;
 /// Go's `crc64.ECMA`, which despite its name is not `CRC_64_ECMA_182`.
 static CRC64: Crc<u64> = Crc::<u64>::new(&CRC_64_XZ);

@@ -1,4 +1,5 @@
-//! Describes a restore to the cluster directory, so that the same command continues it from any machine.
+//! Derives the key that identifies a restore in the cluster directory, so that the same command
+//! resumes it from any machine.
 
 use std::path::Path;
 
@@ -9,10 +10,12 @@ use crate::backup::catalog::Manifests;
 use crate::cluster::NewRestore;
 use crate::printable;
 
-/// The cluster directory has a limit too, and the status shows the command in one line.
+/// Bounds the stored command line, because the cluster directory has a limit too, and `status`
+/// shows it in one line.
 const COMMAND_BYTES_MAX: usize = 1_000;
 
-/// The path is not part of the key, because the folder may be copied or mounted elsewhere.
+/// The request that begins or resumes the restore from `source`. The path is not part of the key,
+/// because the folder may be copied or mounted elsewhere.
 pub(super) fn of_folder(
     source: &Path,
     manifests: &Manifests,

@@ -1,4 +1,8 @@
-//! Restores the backup of a cluster. The directory places the groups that do not exist, so the hosts may be any.
+//! `restore` for hosts: restores many groups from a folder or a bucket.
+//!
+//! It plans which backup each group gets (`plan`), reserves the groups so that clients cannot use
+//! them (`reservations`), and uploads the backups (`work`). The directory places the groups that do
+//! not exist, so the cluster may have different hosts than the backup's.
 
 use std::path::Path;
 use std::time::Duration;
@@ -24,9 +28,10 @@ use crate::cli::terminal::{complain, say_text};
 use crate::cli::time::{self, PointInTime};
 use crate::cluster::{NewRestore, RestoreStep, UPGRADE_NEEDED};
 
-/// The cluster directory reserves nothing until each host has told its version, which takes a new host a moment.
+/// How long to wait until every host has reported its version. The cluster directory reserves
+/// nothing before that.
 const VERSIONS_KNOWN_WITHIN: Duration = Duration::from_secs(3);
-/// The guarantees that a restore lacks in [`Mode::Unreserved`].
+/// The warning for [`Mode::Unreserved`].
 const UNRESERVED: &str = "these hosts cannot reserve groups, which needs a cluster directory that has heard from every host. Keep \
      clients away until the restore succeeds: writes in that time are lost. No progress is kept, so a repeated command restores \
      every group again";
@@ -68,7 +73,8 @@ pub(super) async fn restore(
         ));
     }
 
-    // A continued restore has changed groups already, and each further one that it restores serves again.
+    // Skip the check when resuming: groups have been changed already, and each further one that is
+    // restored can serve again.
     if !is_continued {
         Box::pin(check_voters(options, &inventory, &catalog, &plan.jobs)).await?;
     }
@@ -175,7 +181,7 @@ async fn connect<'a>(
             .iter()
             .any(|(id, _)| !listed.contains_key(id))
         {
-            // Each group that needs it will say so.
+            // Without a directory, each group that needs one fails with its own error.
             directory = DirectoryClient::require(session, &[]).await.ok();
         }
     }
@@ -201,7 +207,8 @@ async fn reserve<'a>(
             return Ok(Mode::Reserved(reservations, reserved?));
         }
         if began.elapsed() >= VERSIONS_KNOWN_WITHIN {
-            // A silent host is no reason to publish empty groups: the operator can start or remove it.
+            // Fail if the restore would create groups, because clients would see them empty. The
+            // operator can start or remove the silent host.
             if plan.jobs.iter().any(|job| job.existing.is_none()) {
                 reserved?;
             }
@@ -226,7 +233,8 @@ fn announce(plan: &Plan<'_>, times: &str) {
     }
 }
 
-/// The account of the restore, with all that is known before its work.
+/// Creates the tally for the restore, with the warnings and the finished groups that are known in
+/// advance.
 fn tally_of(plan: &Plan<'_>, catalog: &Catalog, done_before: usize) -> Tally {
     let tally = Tally::of(
         "groups restored",
@@ -254,7 +262,8 @@ fn tally_of(plan: &Plan<'_>, catalog: &Catalog, done_before: usize) -> Tally {
     tally
 }
 
-/// Adds the consequence for clients to a failure. A restore that has changed nothing and holds nothing is ended.
+/// Adds to a failure how many groups stay unavailable. Ends the restore instead if it has changed
+/// nothing and reserves nothing.
 async fn leave_unfinished(
     reservations: &Reservations<'_>,
     id: u64,

@@ -1,4 +1,7 @@
-//! Restores a group from a file or from standard input. The modules restore from a folder or a bucket.
+//! `restore`: replaces the state of groups with backups.
+//!
+//! This file restores one group from a file or from standard input. `one_group` and `many_groups`
+//! first choose the backups in a folder or a bucket, for lone nodes and for hosts.
 
 mod cancel;
 mod dropped_fields;
@@ -39,7 +42,8 @@ use crate::cli::backup_input::{BackupInput, is_standard_stream};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::terminal::{progress_of_bytes, say_text, thousands};
 
-/// A backup is described without a comparison if no node responds in this time.
+/// How long a dry run waits for a node's status. After that, it describes the backup without
+/// comparing it with the group.
 const COMPARE_WITHIN: Duration = Duration::from_secs(5);
 
 impl RestoreOptions {
@@ -120,8 +124,8 @@ async fn restore(
 
     let raw = match raw_above {
         Some(above) => input.describe_raw(above).map(Some),
-        // A corrupt file need not enter the log. A pipe can be read only once, so only the leader verifies it, which it
-        // does before the state changes.
+        // Verify a file first, to keep a corrupt one out of the log. A pipe can be read only once,
+        // so only the leader verifies it, before the state changes.
         None => input.verify_if_rewindable().map(|()| None),
     };
     let raw = raw.or_fail(cannot)?;
@@ -151,7 +155,7 @@ async fn restore(
     };
 
     let upload = Box::pin(async {
-        // A group is replaced only for a file that has been verified.
+        // Replace a stopped group only for a regular file, which has been verified.
         if is_regular_file(file)
             && let Some(group) = stopped::find(session).await
         {
@@ -177,13 +181,14 @@ async fn check(
 ) -> Result<(), Failure> {
     header.backup = options.apply(header.backup);
 
-    // A drill makes such a dry run to be sure that it does not talk to production.
+    // Succeed here, because a drill uses such a dry run to make sure that it is not talking to
+    // production.
     if is_foreign(&header, target) && !options.any_cluster {
         say_text(&"the restore needs --any-cluster, and only then is the group checked");
         return Ok(());
     }
 
-    // The restore replaces such a group, so it needs no leader.
+    // The restore replaces a stopped group, so that needs no leader.
     if is_regular_file(file) && stopped::find(session).await.is_some() {
         return Ok(());
     }

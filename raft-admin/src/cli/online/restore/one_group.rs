@@ -1,4 +1,5 @@
-//! Restores lone nodes from the destination of their schedule. The backup is chosen as for each group of a cluster.
+//! `restore` for lone nodes, from the destination of their backup schedule. The backup is chosen by
+//! the same rules as for each group of a cluster.
 
 use std::path::Path;
 
@@ -23,7 +24,7 @@ struct Target {
     group: u64,
     /// `None` until it has had a leader.
     running: Option<Running>,
-    /// The interval of its schedule, in seconds. `None` if it tells none.
+    /// The interval of its backup schedule, in seconds. `None` if it reports none.
     interval: Option<u64>,
 }
 
@@ -156,7 +157,8 @@ async fn choose_backup(
     }
 }
 
-/// Whether a whole interval lies between a backup and the `wanted` time. A lone leader writes in each, also if nothing has changed.
+/// Whether a whole interval lies between a backup and the `wanted` time. That means a missing
+/// backup, because a lone leader writes one in every interval, even if nothing has changed.
 fn has_gap(backup: u64, wanted: u64, interval: u64) -> bool {
     let interval = interval.max(1);
     (wanted / interval).saturating_sub(backup / interval) > 1

@@ -59,7 +59,7 @@ impl RestoreOptions {
         self.client.selection()
     }
 
-    /// Marks the checks that the restore is to skip.
+    /// Applies `--any-cluster` and `--any-kind`, which turn off checks of the backup.
     pub(super) fn apply(&self, mut backup: BackupDescription) -> BackupDescription {
         if self.any_cluster {
             backup = backup.for_any_cluster();

@@ -1,4 +1,5 @@
-//! Decides which groups a restore changes, and which backup each one gets.
+//! Plans a restore of many groups: which groups it changes, and which backup each one gets. It
+//! changes nothing, so a dry run prints the same plan.
 
 use std::collections::BTreeMap;
 
@@ -30,16 +31,19 @@ pub(super) struct Plan<'a> {
 
 pub(super) struct Job<'a> {
     pub(super) saved: SavedGroup,
-    /// `None` if the files are missing. The group is reserved all the same, so that no client creates it empty.
+    /// `None` if the files are missing. The group is still reserved, so that no client creates it
+    /// empty.
     pub(super) backup: Option<Backup>,
     /// The group that has the name or the id now.
     pub(super) existing: Option<&'a Group>,
-    /// The group has no name and was destroyed, so neither the restore nor a client can create it.
+    /// Whether the group has no name and was destroyed, so that neither the restore nor a client
+    /// can create it again.
     is_id_spent: bool,
 }
 
 impl<'a> Plan<'a> {
-    /// A continued restore has only its `pending` groups, with the backups that it has chosen at first.
+    /// Builds the plan. A resumed restore covers only its `pending` groups, with the backups that
+    /// it chose at first.
     pub(super) async fn new(
         options: &RestoreOptions,
         catalog: &Catalog,
@@ -80,7 +84,7 @@ impl<'a> Plan<'a> {
             .await
             .or_fail(|| "nothing was done".into())?;
 
-        // The cluster knows of a restore before its manifest does.
+        // The directory records a restore before the manifest does.
         for history in histories.values_mut().flatten() {
             let last = own_record(inventory, &history.group).and_then(|it| it.last_restore);
             history.group.restored_at = history.group.restored_at.or(last.map(|it| it.index));
@@ -103,7 +107,8 @@ impl<'a> Plan<'a> {
         };
         let source = question.narrow(&mut histories).map_err(Failure::new)?;
 
-        // A name counts more than an id, because a name that was created again has a new one.
+        // Match existing groups by name before id, because a name that was created again has a new
+        // id.
         let existing = inventory
             .groups
             .values()
@@ -146,12 +151,14 @@ impl<'a> Plan<'a> {
             plan.keep_groups_restored_first(inventory);
         }
 
-        // These are reserved only so that a repeated command returns to them. They serve again as soon as they have failed.
+        // Conflicting groups go first. They are reserved only so that a repeated command returns to
+        // them, and serve again as soon as they have failed.
         sort_by_key(&mut plan.jobs, |job| job.conflict().is_none());
         Ok(plan)
     }
 
-    /// The jobs whose groups the restore reserves. The reservation of a spent id would last until the operator cancels it.
+    /// The jobs whose groups the restore reserves. Omits ids that can never be used again, whose
+    /// reservation would last until the operator cancels it.
     pub(super) fn jobs_to_reserve(&self) -> impl Iterator<Item = &Job<'a>> {
         self.jobs.iter().filter(|job| !job.is_id_spent)
     }
@@ -200,8 +207,9 @@ impl<'a> Plan<'a> {
         self.warnings.entry(reason).or_default().push(title(group));
     }
 
-    /// After the loss of a cluster, an operator may restore the most urgent groups first. The restore of the others must not
-    /// discard the writes that those have had meanwhile.
+    /// Drops the jobs of groups that were already restored from the same backup. After losing a
+    /// cluster, an operator may restore the most urgent groups first. Restoring the rest must not
+    /// discard their new writes.
     fn keep_groups_restored_first(&mut self, inventory: &Inventory<'_>) {
         let last_restore = |job: &Job<'_>| {
             inventory
@@ -281,7 +289,8 @@ async fn running(
         add(record.id, record.bootstrap_id.clone(), record.last_restore);
     }
 
-    // Without a cluster directory only each group itself knows. That costs requests, and matters only among several clusters.
+    // Without a cluster directory, only each group knows its bootstrap id. Asking costs requests,
+    // so do it only if there are several histories to choose from.
     if inventory.directory.is_none() && histories.values().any(|it| it.len() > 1) {
         for group in inventory.groups.values() {
             if let Ok(leader) = group.leader(session, fleet).await
@@ -294,7 +303,8 @@ async fn running(
     running
 }
 
-/// Fails with the two times between which the operator must choose.
+/// Fails if any name has an ambiguous history. The error gives the two `--at` values between which
+/// the operator must choose.
 fn check_unambiguous(ambiguous: &[(&History, &Backup)]) -> Result<(), Failure> {
     let Some(last) = ambiguous.iter().map(|(_, it)| it.time).max() else {
         return Ok(());
@@ -334,7 +344,8 @@ fn title(group: &SavedGroup) -> String {
         .unwrap_or_else(|| group.id.to_string())
 }
 
-/// The cluster's record of the very group that was backed up. `None` if that belongs to a lost or a different cluster.
+/// The cluster's record of the exact group that was backed up. `None` if the backup is of a lost or
+/// a different cluster.
 fn own_record<'a>(inventory: &'a Inventory<'_>, saved: &SavedGroup) -> Option<&'a GroupRecord> {
     let record = inventory.records.groups.get(&saved.id)?;
     (record.bootstrap_id == saved.bootstrap_id).then_some(record)

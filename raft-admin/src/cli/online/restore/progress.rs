@@ -17,7 +17,7 @@ use crate::health::ClusterReport;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Shows the progress of the upload in `bar`.
+/// Turns the file into a request body that shows its progress in `bar`.
 pub(super) fn body_of(file: Pieces, bar: &ProgressBar) -> Body {
     let sent = bar.clone();
     sent.set_position(0);
@@ -40,7 +40,8 @@ pub(super) async fn follow(
     session.tell(&restored, &results::restored(&restored))
 }
 
-/// Shows at a terminal what the group does after it has got the whole backup, until it is dropped.
+/// Runs until it is dropped. Once the upload is complete, shows on a terminal what the group is
+/// still doing.
 async fn show_rest(session: &Session<'_>, bar: &ProgressBar) {
     loop {
         sleep(LOOK_EVERY).await;
@@ -52,7 +53,7 @@ async fn show_rest(session: &Session<'_>, bar: &ProgressBar) {
     }
 }
 
-/// The work that is left for a group that has got the whole backup.
+/// Describes what a group still has to do after it has received the whole backup.
 fn rest(cluster: &ClusterReport) -> String {
     let Some(leader) = cluster.leader() else {
         return "the group has no leader".into();
