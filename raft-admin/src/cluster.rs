@@ -1,4 +1,5 @@
-//! A cluster of hosts that places its own groups.
+//! The cluster directory and placement: creating groups by name, and spreading their replicas over
+//! the hosts.
 //!
 //! The [`Directory`] records which hosts and groups exist. It is an ordinary Raft group of which every host has a replica, so
 //! look-ups are local. [`place`] says where a group belongs, and each leader moves its own group there.

@@ -1,4 +1,7 @@
-//! A group on a command line and in a message: its id, or its name.
+//! Refers to a group by id or by name, on a command line and in messages.
+//!
+//! A named group's id has 16 digits, so messages show the name. Clients may choose names and
+//! operators paste suggested commands, so names are quoted for the shell.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,7 +13,8 @@ use raft_core::internal::cluster::INTERNAL_LABEL;
 use crate::group_name::is_name_of;
 use crate::printable;
 
-/// A group as an operator refers to it. `Display` writes one word of a shell's command line, which refers to the same group.
+/// A group as an operator refers to it. `Display` writes it as one shell word that refers to the
+/// same group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum GroupRef {
     Id(u64),
@@ -22,7 +26,7 @@ pub(crate) enum GroupRef {
     },
 }
 
-/// The properties by which a group is selected.
+/// A group's id and label, which a [`GroupRef`] or a selection is matched against.
 #[derive(Clone, Copy)]
 pub(crate) struct Candidate<'a> {
     pub(crate) id: u64,
@@ -92,7 +96,7 @@ impl fmt::Display for GroupRef {
             name.parse::<u64>().is_ok() || name.starts_with('-') || name.contains('=');
         let prefix = if is_ambiguous { "name=" } else { "" };
 
-        // Operators paste the commands in a message, and a service's clients may choose the names.
+        // Quote the name: a service's clients may choose it, and operators paste it into a shell.
         let is_plain = |char: char| char.is_alphanumeric() || "-_./:@".contains(char);
         if name.chars().all(is_plain) {
             write!(f, "{prefix}{name}")
@@ -123,7 +127,7 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// The words that stand for the group in a list, in place of its long id.
+    /// How a list shows the group instead of its long id. `None` if it has no name.
     pub(crate) fn title(self) -> Option<String> {
         if self.label == INTERNAL_LABEL {
             return Some("(directory)".into());
@@ -142,7 +146,7 @@ impl fmt::Display for Candidate<'_> {
     }
 }
 
-/// The first few ids, and the number of the others.
+/// Lists the first few items, followed by the number of the others.
 pub(crate) fn some_of(ids: &[impl ToString]) -> String {
     const SHOWN: usize = 10;
     let shown: Vec<String> = ids.iter().take(SHOWN).map(ToString::to_string).collect();

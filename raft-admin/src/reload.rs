@@ -1,4 +1,4 @@
-//! New settings for a running node from its configuration file.
+//! Applies a changed configuration file to a running node.
 //!
 //! A program reads its file again when it gets the signal SIGHUP. If the settings of the node are all that may
 //! change, this takes one line:
@@ -24,7 +24,7 @@ use crate::api::with_values;
 use crate::cli::failure::Failure;
 use crate::cli::terminal::say;
 
-/// The result of reading a configuration file again. It prints as one line.
+/// The result of reloading a configuration file. It is displayed as one line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reloaded {
     /// The settings that have changed, for example `snapshot_entries 100000 -> 1000000`.
@@ -33,11 +33,11 @@ pub struct Reloaded {
     pub needs_restart: Vec<String>,
 }
 
-/// Gives the running node the settings of its configuration file. Those that are fixed while it runs stay as they
-/// are, and the others change.
+/// Applies the settings in `file` to a running node. Settings that need a restart keep their
+/// values, and are listed in the result.
 ///
 /// # Errors
-/// [`SetConfigError`]. Then no setting has changed.
+/// [`SetConfigError`], in which case no setting has changed.
 pub async fn reload(node: &Node, file: &Config) -> Result<Reloaded, SetConfigError> {
     let present = node.config();
     let differs = present.changes_to(file);
@@ -53,8 +53,8 @@ pub async fn reload(node: &Node, file: &Config) -> Result<Reloaded, SetConfigErr
     })
 }
 
-/// Calls [`reload`] with what `read` returns, each time this process gets the signal SIGHUP, and prints the result.
-/// Ends when the node stops. Call it within a Tokio runtime.
+/// Calls [`reload`] with the result of `read` each time this process gets SIGHUP, and prints the
+/// outcome. Ends when the node stops. Call it within a Tokio runtime.
 ///
 /// Only Unix has this signal. On Windows, this prints that it cannot reload, and ends.
 #[cfg(unix)]
@@ -62,7 +62,7 @@ pub fn reload_on_hangup<E: Error>(
     node: Node,
     read: impl Fn() -> Result<Config, E> + Send,
 ) -> impl Future<Output = ()> + Send {
-    // From here on the signal no longer ends the process.
+    // Register the handler before returning, so that the signal no longer ends the process.
     let hangups = signal(SignalKind::hangup());
     async move {
         let mut hangups = match hangups {
@@ -94,7 +94,7 @@ pub async fn reload_on_hangup<E: Error>(node: Node, _read: impl Fn() -> Result<C
     ));
 }
 
-/// The result in one line.
+/// Formats the outcome of a reload as one line.
 pub fn line(node: u64, reloaded: &Result<Reloaded, Failure>) -> String {
     match reloaded {
         Ok(reloaded) => format!("node {node}: {reloaded}"),
@@ -130,6 +130,6 @@ fn with_some_of(present: &Config, file: &Config, changes: &[&SettingChange]) -> 
     let values = changes
         .iter()
         .map(|change| (change.name.to_owned(), value(change.name)));
-    // The values were settings before, so they have the right form.
+    // This cannot fail, because the values come from a valid `Config`.
     with_values(present, Map::from_iter(values)).unwrap_or_else(|_| present.clone())
 }

@@ -1,4 +1,7 @@
-//! The replicas of this process. The admin API has one task for each job, which applies its rule to all of them.
+//! The replicas of this process: one lone node, or all those of a host.
+//!
+//! The admin API's background tasks work on this type, so each is written once for both, and a host
+//! needs no task for each group.
 
 use std::sync::Arc;
 

@@ -1,3 +1,3 @@
-//! The signals by which people and service managers stop a program.
+//! The signals by which operators and service managers stop a program.
 
 pub use raft_http::signals::stop_signal;

@@ -4,7 +4,8 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-/// Creates a file that only its owner may read, from its first moment on. Never opens an existing file.
+/// Creates a file that only its owner may read, from the moment it exists. Fails if the file exists
+/// already.
 ///
 /// On Windows the file inherits the permissions of its directory, and a warning says so.
 pub(crate) fn create(path: &Path) -> io::Result<File> {

@@ -1,10 +1,13 @@
-//! Runs the asynchronous part of a command.
+//! Runs the asynchronous part of a command from synchronous code.
+//!
+//! The embedding program may or may not be inside a Tokio runtime, so each command gets its own
+//! thread and runtime.
 
 use futures_util::future::LocalBoxFuture;
 
 use super::failure::{Failure, OrFail as _};
 
-/// Runs a command to its end, also if the caller is within a Tokio runtime.
+/// Runs a command to its end, even if the caller is inside a Tokio runtime.
 pub(super) fn block_on<T: Send, F: Future<Output = T>>(
     command: impl FnOnce() -> F + Send,
 ) -> Result<T, Failure> {

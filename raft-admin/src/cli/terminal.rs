@@ -1,4 +1,6 @@
-//! Text, tables and progress bars for a terminal.
+//! Output for command-line programs: text, tables and progress bars.
+//!
+//! Unlike `println!`, these functions do not panic if the output is closed.
 
 use std::fmt;
 use std::io::Write as _;
@@ -15,7 +17,7 @@ pub struct Table {
     rows: Vec<Vec<String>>,
 }
 
-/// Writes a line to the standard output. Continues if the output is closed.
+/// Writes a line to standard output. Does nothing if the output is closed.
 pub fn say(words: fmt::Arguments<'_>) {
     let mut out = std::io::stdout().lock();
     let _ = writeln!(out, "{words}").and_then(|()| out.flush());
@@ -33,25 +35,25 @@ pub(crate) fn say_json(value: &impl serde::Serialize) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Writes a line to the standard error, with control characters other than line feeds escaped.
+/// Writes a line to standard error, escaping all control characters except line feeds.
 pub fn complain(words: fmt::Arguments<'_>) {
     let words = printable::lines(&words.to_string());
     let _ = writeln!(std::io::stderr().lock(), "{words}");
 }
 
-/// The text with its control characters escaped, including line feeds and those that reverse the direction of writing.
+/// Escapes the control characters in `text`, including line feeds and bidirectional overrides.
 pub fn escaped(text: &str) -> String {
     printable::line(text)
 }
 
-/// The name by which this program was started, for commands that it prints.
+/// The name by which this program was started, for use in the commands that it suggests.
 pub fn program() -> String {
     let called = std::env::args_os().next().map(PathBuf::from);
     let name = called.as_deref().and_then(Path::file_name);
     name.map_or("raftctl".into(), |name| name.to_string_lossy().into_owned())
 }
 
-/// A progress bar for `total` steps. It is drawn on the standard error, and only at a terminal.
+/// A progress bar for `total` steps. It is drawn on standard error, and only if that is a terminal.
 pub fn progress(what: &'static str, total: u64) -> ProgressBar {
     let bar = ProgressBar::new(total).with_message(what);
     bar.with_style(style(STEPS))
@@ -69,13 +71,13 @@ pub(crate) fn redrawn_text() -> ProgressBar {
     ProgressBar::with_draw_target(None, screen).with_style(style("{msg}"))
 }
 
-/// Replaces the bar by a text, for work whose end cannot be foreseen.
+/// Replaces the bar with a text and the elapsed time, for work of unknown length.
 pub fn show_text(bar: &ProgressBar, text: String) {
     bar.set_style(style(TEXT));
     bar.set_message(text);
 }
 
-/// A test checks the templates. If one were wrong, the bar would have the default look.
+/// Parses a template. A test checks them all, so the fallback to the default style is never used.
 fn style(template: &str) -> ProgressStyle {
     ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar())
 }

@@ -1,4 +1,7 @@
-//! The value of `restore --at`, and the times in the plan of a restore.
+//! Parses `restore --at`, and formats the times in the plan of a restore.
+//!
+//! A time without an offset is in UTC. The plan also shows local time, so that an operator who
+//! meant that notices the mistake.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,7 +15,8 @@ const INVALID: &str =
     "write a time such as 2026-03-01T14:30:00Z or '2026-03-01 15:30 +0100', or `latest`";
 const FUTURE: &str = "a time without an offset is in UTC, and this one is in the future. For local time add the offset, such as +01:00";
 
-/// A time that chooses among backups. There is no relative form, because an interrupted command is repeated later.
+/// The time to restore to. There is no relative form, because an interrupted command must mean the
+/// same when it is repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PointInTime {
     /// The newest backup, whichever group it is of.
@@ -90,7 +94,8 @@ fn local(seconds: u64) -> Option<DateTime<FixedOffset>> {
     (time.offset().local_minus_utc() != 0).then_some(time)
 }
 
-/// The time as if it were in UTC, and its offset east of UTC if it has one. Both are in seconds.
+/// Parses a time. Returns its value as if it were in UTC, and its offset east of UTC if it has one.
+/// Both are in seconds.
 fn parse(text: &str) -> Option<(u64, Option<i64>)> {
     let text = text.trim().to_ascii_uppercase();
     let (day, rest) = text.split_once(['T', ' '])?;

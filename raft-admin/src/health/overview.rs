@@ -1,4 +1,7 @@
-//! The verdict for each node, and the effect of removing it: the JSON of `GET /cluster` and of `raftctl status`.
+//! Builds the JSON of `GET /cluster` and `raftctl status`: each node's condition, and the effect of
+//! removing or replacing it.
+//!
+//! These are computed here so that the web UI needs no health rules of its own.
 
 use raft_cluster::health::{ClusterReport, Health};
 use raft_cluster::internal::health::{Fault, Verdict, can_lose};
@@ -6,7 +9,7 @@ use serde::Serialize;
 
 use crate::api::NodeView;
 
-/// A [`ClusterReport`] with everything that the web UI would otherwise have to judge by itself.
+/// A [`ClusterReport`], extended with the verdict on each node.
 #[derive(Debug, Serialize)]
 pub(crate) struct Overview {
     pub(crate) cluster_name: Option<String>,
@@ -21,7 +24,7 @@ struct JudgedNode {
     #[serde(flatten)]
     view: NodeView,
     condition: Condition,
-    /// The rest of a sentence that begins with the node. `None` if the node is up.
+    /// The node's fault, as a predicate to follow its name. `None` if the node is up.
     fault: Option<String>,
     /// The effect of removing or demoting the node. `None` without a report of the leader.
     if_removed: Option<Effect>,
@@ -34,7 +37,7 @@ struct JudgedNode {
 enum Condition {
     /// No fault is known.
     Up,
-    /// The node runs, and the group cannot rely on it.
+    /// The node runs, but the group cannot rely on it.
     Faulty,
     /// Neither the leader nor the node that was asked reaches it.
     Down,
@@ -45,11 +48,11 @@ enum Condition {
 /// The effect of a membership change on the fault tolerance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Effect {
-    /// `false` if the change would stop a group that commits now.
+    /// `false` if the change would stop a group that can currently commit.
     pub(crate) allowed: bool,
-    /// How many more voters may fail afterwards.
+    /// The number of further voter failures that the group survives afterwards.
     pub(crate) tolerance: u64,
-    /// The effect, for people.
+    /// A human-readable description.
     pub(crate) text: String,
 }
 
@@ -69,7 +72,7 @@ impl Overview {
             }
         });
 
-        // Another node may be one whose configuration has the wrong name.
+        // Prefer the best informed node, because another one may be configured with the wrong name.
         let of_newest = report
             .newest()
             .and_then(|newest| newest.cluster_name.clone());
@@ -125,7 +128,7 @@ impl Effect {
         let mut leader = verdict.leader.clone();
         for voters in &mut leader.voter_sets {
             voters.retain(|voter| *voter != id);
-            // This voter is not a member, so it has no fault.
+            // A placeholder for the new voter. It is not a member, so it has no fault.
             voters.push(u64::MAX);
         }
         let tolerance = Verdict::new(&leader, nodes).tolerance(&[]).unwrap_or(0);

@@ -1,4 +1,5 @@
-//! Starts the long-lived tasks of the admin API, so that none ends unnoticed.
+//! Spawns the admin API's long-lived tasks, and restarts any that panics, so that none ends
+//! unnoticed.
 
 use std::sync::{Arc, Weak};
 
@@ -7,7 +8,8 @@ use crate::erased::keep_running;
 use crate::health::TASK_PANICKED;
 
 impl Admin {
-    /// Spawns `run` for the API `api`. A panic becomes an event and a problem in the status, and `run` starts again.
+    /// Spawns `run` with a weak handle to `api`. After a panic it records an event, which the
+    /// status reports as a problem, and starts `run` again.
     pub(super) fn spawn<A, F>(
         &self,
         task: &'static str,

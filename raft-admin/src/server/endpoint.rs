@@ -1,4 +1,7 @@
-//! Describes this process, and sends requests to the admin APIs of the other ones.
+//! This process's identity in the admin API, and its HTTP client for the admin APIs of other nodes.
+//!
+//! Routes and tasks use it to ask other nodes and to forward requests. It adds this node's
+//! credentials, and gives up on a node that has frozen.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -36,12 +39,12 @@ use crate::http::host_and_port;
 use crate::http::watchdog::{SUSPECT_ANSWERS_WITHIN, Silence, silence, while_alive};
 use crate::http::{AsLocalOperator, ConnectTo, HttpClient, OpenConnections, StreamCounts};
 
-/// Describes this process, and reaches the admin APIs of the other ones.
+/// The identity of this process, and its client for other nodes' admin APIs.
 pub(crate) struct Endpoint {
     pub(super) reservations: Reservations,
     pub(super) id: NodeId,
     pub(super) cluster: ClusterId,
-    /// The name of the cluster, if the service has given it.
+    /// The name of the cluster, if the service has set one.
     pub(super) cluster_name: Option<String>,
     /// The version of this program.
     pub(super) version: String,
@@ -51,25 +54,25 @@ pub(crate) struct Endpoint {
     pub(super) urls: Urls,
     pub(super) unsupported_peers: UnsupportedPeers,
     local_operators: LocalOperators,
-    /// The transport of a lone node, if it takes the addresses that others announce.
+    /// The transport of a lone node, if it should get the addresses that other nodes announce.
     transport: Option<Weak<dyn Transport>>,
     /// The hosts with which this one has no working Raft link. Empty on a lone node.
     pub(super) links_down: watch::Sender<BTreeSet<u64>>,
     /// Held while the files are measured, so that a stalled disk blocks only one thread.
     measuring: Arc<Mutex<()>>,
-    /// The HTTP server, as soon as it has passed a request on.
+    /// The HTTP server's connection counts. Set by the first request.
     connections: OnceLock<OpenConnections>,
     client: HttpClient,
     credentials: Option<Arc<Credentials>>,
     /// The time at which the current rejection of the TLS files was first seen, in milliseconds since 1970.
     rejected_since: parking_lot::Mutex<Option<u64>>,
-    /// Reads the certificates again when they change, until the API is dropped.
+    /// Reloads the certificates when they change, until the API is dropped.
     _follows_files: JoinSet<()>,
-    /// It has the token for requests to other nodes.
+    /// The access rule, which also has the token for requests to other nodes.
     access: Access,
 }
 
-/// Learns from a request which server serves this API.
+/// Middleware that learns from the first request which HTTP server serves this API.
 pub(super) async fn learn_server(
     (State(endpoint), connections): (State<Arc<Endpoint>>, OpenConnections),
     mut request: Request,
@@ -83,8 +86,8 @@ pub(super) async fn learn_server(
     next.run(request).await
 }
 
-/// Runs before the check of the operate permission. The routes of a service never have this, because a host of 0.1.8 forwards
-/// any client's request to those.
+/// Middleware that lets a local node of 0.1.8 pass the check of the operate permission. Never apply
+/// it to a service's own routes, because a host of 0.1.8 forwards any client's request to those.
 pub(super) async fn admit_older_node(
     State(endpoint): State<Arc<Endpoint>>,
     mut request: Request,
@@ -103,11 +106,11 @@ pub(super) async fn admit_older_node(
     next.run(request).await
 }
 
-/// The code with which a request fails if it has certainly not arrived.
+/// The error code of a request that has certainly not arrived.
 pub(super) const UNSENT: &str = "not_leader";
-/// The longest answer of another node.
+/// The size limit of another node's response.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
-/// The other metrics are more important than the size of the files.
+/// The timeout for measuring files, so that a slow disk does not delay the other metrics.
 const MEASURED_WITHIN: Duration = Duration::from_secs(1);
 
 impl Endpoint {
@@ -148,7 +151,7 @@ impl Endpoint {
         self.transport.as_ref()?.upgrade()
     }
 
-    /// The beginning and the end of the time for which the API's certificate is valid, in seconds since 1970.
+    /// The validity period of the API's certificate, as start and end in seconds since 1970.
     pub(super) fn certificate(&self) -> Option<(u64, u64)> {
         let time = self.credentials.as_ref()?.validity()?;
         Some((time.start, time.end))
@@ -193,7 +196,8 @@ impl Endpoint {
         self.connections.get().and_then(OpenConnections::streams)
     }
 
-    /// Passes a request on to the admin API of another node, and waits as long as that node is alive.
+    /// Forwards a request to another node's admin API with this node's credentials, and waits for
+    /// as long as that node is alive.
     pub(super) async fn pass_on(&self, to: NodeId, request: Request) -> Result<Response, Problem> {
         let url = request.uri().to_string();
         let api = url.rsplit_once('/').map_or(url.as_str(), |(api, _)| api);
@@ -205,7 +209,8 @@ impl Endpoint {
         relayed.await
     }
 
-    /// Sends a request as it is. It waits until `silence` is ready, or the admin API at the URL `api` is frozen.
+    /// Sends a request unchanged. Gives up when `silence` completes, or when the admin API at the
+    /// URL `api` is frozen.
     pub(super) async fn relay(
         &self,
         api: &str,
@@ -229,14 +234,15 @@ impl Endpoint {
         Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, "unknown", &text))
     }
 
-    /// Waits until the link with a host is down, and its admin API at the URL `api` does not answer `within` this time.
+    /// A future that completes when the link to a host is down, and its admin API at the URL `api`
+    /// does not answer `within` this time.
     pub(super) fn silence_of_host(&self, host: u64, api: &str, within: Duration) -> Silence {
         silence(&self.client, api, self.links_down.subscribe(), host, within)
     }
 
     /// Replaces the credentials of a client with those of this node.
     pub(super) fn in_own_name(&self, mut request: Request) -> Request {
-        // This node has checked the rights of the client, and answers for it.
+        // This node has checked the client's permission, and vouches for it.
         request.headers_mut().remove(AUTHORIZATION);
         request.headers_mut().remove(ORIGIN);
         request.headers_mut().remove(REFERER);
@@ -257,9 +263,9 @@ impl Endpoint {
         })
     }
 
-    /// Asks another node for a path of its API, and waits for the whole answer.
+    /// Calls a route of another node's API, and waits for the whole response.
     ///
-    /// The error is a text for people.
+    /// The error is a human-readable message.
     pub(super) async fn ask<T: DeserializeOwned>(
         &self,
         node: &Location,
@@ -331,7 +337,8 @@ impl Endpoint {
     }
 }
 
-/// The problem of a request without an answer. Its timeout may end before that of the connection, which would name DNS.
+/// The error for a request that has timed out. It adds any DNS problem, because this timeout may
+/// fire before the connection's own error could name it.
 fn timed_out(url: &str, within: Duration) -> Problem {
     let text = format!("{url} has not answered within {within:?}");
     let parsed = url.parse().unwrap_or_default();

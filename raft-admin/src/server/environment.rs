@@ -1,4 +1,5 @@
-//! Lets a cluster's directory reach the other hosts through their admin APIs.
+//! Implements the cluster directory's `Environment`: it reaches other hosts through their admin
+//! APIs, and records the directory's events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

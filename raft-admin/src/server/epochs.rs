@@ -1,4 +1,8 @@
-//! The recovery epochs that the nodes of one group announce.
+//! Tracks the recovery epochs that a group's nodes announce, to learn whether a recovery has left
+//! this node out.
+//!
+//! A higher epoch alone does not prove that. An operator may have recovered a copy of the data as a
+//! drill, and the real group must keep serving then.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,20 +18,21 @@ pub(super) struct Epochs {
     heard: Mutex<Heard>,
 }
 
-/// The first and the last time at which a node has announced a recovery epoch, by node and epoch. Two processes may
-/// use one node id.
+/// The first and the last time that each node announced each recovery epoch. A node id may appear
+/// with two epochs, because two processes may use it.
 type Heard = BTreeMap<(u64, u64), (Instant, Instant)>;
 
-/// No group is as large.
+/// Bounds the table. No group is that large.
 const HEARD_MAX: usize = 1000;
-/// The time for which an announced recovery epoch counts: three rounds of announcements. So a group is ready again
-/// without a restart when a node that was recovered by mistake has been stopped.
+/// How long an announced recovery epoch counts: three rounds of announcements. So a group becomes
+/// ready again by itself once a node that was recovered by mistake has been stopped.
 const EPOCH_LASTS: Duration = Duration::from_secs(90);
 
 impl Epochs {
-    /// Records the recovery epoch that `node` has just announced. `own` is the report of this node.
+    /// Records the recovery epoch that `node` has just announced. `own` is this node's report.
     ///
-    /// Returns whether the URLs in that announcement count. Those of a recovered copy would replace the members' URLs.
+    /// Returns whether to accept the URLs in that announcement. Those of a recovered copy would
+    /// replace the real members' URLs.
     pub(super) fn learn(&self, node: u64, epoch: u64, own: &NodeReport) -> bool {
         let (mut epochs, now) = (self.heard(), Instant::now());
         let first = epochs.get(&(node, epoch)).map(|(first, _)| *first);

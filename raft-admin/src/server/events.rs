@@ -1,4 +1,5 @@
-//! The events of a node, as lines of JSON.
+//! Keeps the recent events of a node or a host, for `raftctl events` and the web UI, and streams
+//! new ones as lines of JSON.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -20,7 +21,7 @@ use crate::erased::{boxed, keep_running};
 use crate::health::{FAULTY_DIGEST, TASK_PANICKED, describe_healing};
 use crate::http::OpenStream;
 
-/// The last events of a node.
+/// The recent events of a node or a host, in a bounded buffer.
 #[derive(Debug, Default)]
 pub(super) struct RecentEvents {
     events: Mutex<VecDeque<Kept>>,
@@ -32,7 +33,7 @@ pub(super) struct RecentEvents {
 struct Kept {
     /// The number of events that were added before this one.
     number: usize,
-    /// Unlike the time in the report, this does not follow a step of the wall clock.
+    /// Unlike the time in the report, this is monotonic.
     at: Instant,
     report: EventReport,
 }
@@ -85,7 +86,8 @@ impl RecentEvents {
         Self::collect(host.id(), host.events(), told_of_host)
     }
 
-    /// Takes no handle, because that would keep the node running.
+    /// Spawns the task that collects `events`. It takes the stream and no node handle, because a
+    /// handle would keep the node running.
     fn collect<E: Clone + Send + 'static>(
         id: NodeId,
         events: EventStream<E>,
@@ -95,7 +97,8 @@ impl RecentEvents {
         let keeper = Arc::downgrade(&recent);
         let mut added = recent.added.subscribe();
 
-        // The stream outlasts a panic, because a new one would need a handle.
+        // Share the stream with any restart after a panic, because opening a new one would need a
+        // handle.
         let source = Arc::new(tokio::sync::Mutex::new((events, tell)));
         let start = move || {
             let source = Arc::clone(&source);
@@ -122,7 +125,7 @@ impl RecentEvents {
         recent
     }
 
-    /// All of them, the latest last.
+    /// All kept events, oldest first.
     pub(super) fn all(&self) -> Vec<EventReport> {
         self.after(0).0
     }
@@ -198,7 +201,7 @@ impl RecentEvents {
         body
     }
 
-    /// The events after the first `seen` ones, as far as they are still here, and the number of all events.
+    /// The kept events after the first `seen` ones, and the number of events ever added.
     fn after(&self, seen: usize) -> (Vec<EventReport>, usize) {
         let events = self.events.lock();
         let added = *self.added.borrow();
@@ -221,7 +224,8 @@ fn make_room(events: &mut VecDeque<Kept>) {
     events.remove(oldest.unwrap_or_default());
 }
 
-/// A node reports every failed attempt to reach a peer. One event for each outage is enough.
+/// Suppresses repeated events about an unreachable peer. A node reports every failed attempt, and
+/// one event for each outage is enough.
 #[derive(Debug, Default)]
 struct LostPeers(BTreeMap<NodeId, Instant>);
 
@@ -243,7 +247,7 @@ fn json_line(event: &EventReport) -> Vec<u8> {
     line
 }
 
-/// `group` is `None` for a lone node.
+/// The kind and the text of a node's event. `group` is `None` for a lone node.
 fn told(event: &NodeEvent, group: Option<u64>) -> (&'static str, String) {
     use NodeEvent::{
         BackupRestored, DiskFull, DiskHasRoom, IncarnationSuperseded, InvalidMessageDropped,
@@ -324,7 +328,7 @@ fn told(event: &NodeEvent, group: Option<u64>) -> (&'static str, String) {
     }
 }
 
-/// `None` for routine events, of which a host has too many.
+/// The report for a host's event. `None` for routine events, of which a host has too many.
 fn told_of_host(event: &HostEvent) -> Option<EventReport> {
     match event {
         HostEvent::Stopped {
@@ -411,9 +415,10 @@ fn room(free: u64, outcome: &str) -> String {
 
 const STOPPED: &str = "stopped";
 const RECENT_EVENTS: usize = 200;
-/// Much longer than the pause before a task's restart, so that the status is steady while the task keeps panicking.
+/// How long a panic is reported. It is much longer than the pause before a task's restart, so that
+/// the status is steady while the task keeps panicking.
 const PANIC_COUNTS_FOR: Duration = Duration::from_secs(60);
-/// Attempts to reach a peer have much shorter pauses.
+/// Failures to reach a peer within this time belong to one outage. The retries come much faster.
 const SAME_OUTAGE: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

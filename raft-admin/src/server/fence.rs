@@ -1,23 +1,28 @@
-//! Keeps a node that a recovery has given up from acknowledging writes.
+//! Keeps a node that a recovery has left out from acknowledging writes.
+//!
+//! After a recovery from quorum loss, the old nodes may come back and elect a leader among
+//! themselves. That split brain would accept writes that the real group never sees.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::api::Problem;
 
-/// Tells a service's own routes whether a recovery has continued the group without this node. Its writes would then be
-/// lost. Pass a clone to [`AdminOptions::fence`](super::AdminOptions::fence), and check it before each write.
+/// Tells a service's own routes whether the group was recovered without this node, in which case
+/// writes here would be lost. Pass a clone to [`AdminOptions::fence`](super::AdminOptions::fence),
+/// and check it before each write.
 ///
-/// It closes within seconds of an announcement by a recovered node, and opens 90 s after the last one. A node that the
-/// recovered nodes cannot reach is never fenced, so keep the old nodes off in any case.
+/// The fence closes within seconds of an announcement by a recovered node, and opens 90 s after the
+/// last one. A node that the recovered nodes cannot reach is never fenced, so keep the old nodes
+/// switched off in any case.
 #[derive(Clone, Debug, Default)]
 pub struct Fence(Arc<AtomicBool>);
 
 impl Fence {
-    /// Checks that this node may take a write.
+    /// Checks that this node may accept a write.
     ///
     /// # Errors
-    /// A [`Problem`] with the status 503 if the node was given up.
+    /// A [`Problem`] with the status 503 if a recovery has left the node out.
     pub fn check(&self) -> Result<(), Problem> {
         match self.0.load(Ordering::Relaxed) {
             false => Ok(()),

@@ -1,4 +1,5 @@
-//! The recent throughput and latency of a node or a host, so that the charts of the web UI are filled when it is opened.
+//! Samples the throughput and commit latency of a node or a host, so that the web UI's charts
+//! already have data when it is opened.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -33,15 +34,16 @@ pub(super) struct HistoryReport {
     /// The current time since 1970, by the clock of the node's machine.
     now: u64,
     interval: u128,
-    /// The latest last.
+    /// Oldest first.
     samples: Vec<Sample>,
 }
 
-/// The interval that ends at `at`. Times are in milliseconds.
+/// The measurements of the interval that ends at `at`. Times are in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 struct Sample {
     at: u64,
-    /// `None` if the node knew no leader when the interval began: what it learns then was committed earlier.
+    /// `None` if the node knew no leader when the interval began, because the commits that it then
+    /// learns of happened earlier.
     entries_per_second: Option<f64>,
     /// The latencies are `None` unless this node has committed entries as the leader.
     commit_p50: Option<f64>,
@@ -119,8 +121,8 @@ impl Samples {
     }
 }
 
-/// A quantile of the durations that were counted between two states of a histogram, in milliseconds. It is interpolated
-/// within its bucket, as Prometheus does, so that both show the same.
+/// A quantile of the durations recorded between two snapshots of a histogram, in milliseconds. It
+/// is interpolated within its bucket, as Prometheus does, so that both show the same value.
 fn quantile(before: &Histogram, after: &Histogram, share: f64) -> Option<f64> {
     let rank = share * after.count().saturating_sub(before.count()) as f64;
     let (mut start, mut below) = (0.0, 0.0);

@@ -1,4 +1,5 @@
-//! The admin API of a host, with what it offers to a service's own routes.
+//! The handle to a host's admin API. Besides the routes, it gives a service's own handlers the
+//! directory, the fences, and request forwarding to other hosts.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -22,8 +23,9 @@ use super::tasks;
 use crate::api::Problem;
 use crate::cluster::Directory;
 
-/// The admin API of a host, for a service that also needs its fences and its request forwarding. A clone is a handle to the
-/// same API. Its background tasks end with the host, or with the last handle and router.
+/// The admin API of a host, for a service that also needs its directory, its fences or its request
+/// forwarding. Clones refer to the same API. Its background tasks end when the host stops, or when
+/// the last handle and router are dropped.
 #[derive(Clone)]
 pub struct HostAdmin {
     api: HostApi,
@@ -75,31 +77,37 @@ impl HostAdmin {
         self.api.directory.as_ref()
     }
 
-    /// The fence of this host's replica of a group. Get it for each write.
+    /// The fence of this host's replica of a group. Call this for each write, and do not keep the
+    /// result.
     pub fn fence(&self, group: GroupId) -> Fence {
         self.api.recoveries.fence(group)
     }
 
-    /// For a middleware: runs `next`, unless the replica of `group` runs only on different hosts. Then one of those gets the
-    /// request, at the same path of the server that has its admin API. The leader is preferred. Bodies are streamed, and
-    /// upgrades such as WebSockets pass through. If no replica is found, `next` runs, and should fail with [`Self::absence`].
+    /// Routes a request to a replica of `group`. Call it from a middleware.
     ///
-    /// If a host fails, the next one gets a request that has certainly not arrived, or that has a safe method such as `GET`.
-    /// Mark a `GET` that changes something with the extension [`Right::Write`]. Any other request arrives at most once. A
-    /// failure is a [`Problem`] with the code `unavailable`, or `unknown` if the request may have had an effect.
+    /// If this host runs a replica, `next` runs. Otherwise the request is proxied to a host that
+    /// does, preferably the leader, at the same path on the server that has its admin API. Bodies
+    /// are streamed, and upgrades such as WebSockets pass through. If no replica is found, `next`
+    /// runs, and should fail with [`Self::absence`].
     ///
-    /// **Check the client's permission first.** Until [`Self::receive`] has run there, the other host sees the address and the
-    /// certificate of this one.
+    /// If a host fails, the request is retried on the next one only if it has certainly not
+    /// arrived, or has a safe method such as `GET`. Mark a `GET` that changes something with the
+    /// extension [`Right::Write`]. Any other request arrives at most once. A failure is a
+    /// [`Problem`] with the code `unavailable`, or `unknown` if the request may have had an effect.
+    ///
+    /// **Check the client's permission first.** Until [`Self::receive`] has run on the other host,
+    /// that host sees this host's address and certificate instead of the client's.
     pub async fn forward(&self, group: GroupId, mut request: Request, next: Next) -> Response {
         self.receive(&mut request);
         self.finder.forward(&self.api, group, request, next).await
     }
 
-    /// Restores a request that a different host has forwarded to what its client has sent, with the client's address and
-    /// certificate. [`Self::forward`] does this too. Call it earlier if those decide the group or the permission.
+    /// Restores a forwarded request to what its client sent, including the client's address and
+    /// certificate. [`Self::forward`] does this too. Call it earlier if those decide the group or
+    /// the permission.
     ///
-    /// The sender is believed if it has the certificate of a node of this cluster, or is local under [`Access::Loopback`].
-    /// Do not apply this to the routes of the admin API.
+    /// The forwarding host is trusted if it has the certificate of a node of this cluster, or is
+    /// local under [`Access::Loopback`]. Do not apply this to the routes of the admin API.
     pub fn receive(&self, request: &mut Request) {
         routes::open_envelope(request, &self.access, self.api.cluster);
     }
@@ -110,8 +118,9 @@ impl HostAdmin {
         routes::name_leader(&self.api, group, response);
     }
 
-    /// The error for a request to a group of which this host runs no replica. Its status is 404 if the group is known not to
-    /// exist. It is 503 if the group runs elsewhere, or if that cannot be told because hosts do not answer.
+    /// The error for a request to a group of which this host runs no replica. Its status is 404 if
+    /// the group is known not to exist. It is 503 if the group runs elsewhere, or may do so on a
+    /// host that does not answer.
     pub fn absence(&self, group: GroupId) -> impl Future<Output = Problem> + Send + '_ {
         locate::absence(&self.api, group).boxed()
     }

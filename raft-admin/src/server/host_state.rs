@@ -1,4 +1,7 @@
-//! The part of the admin API that only a host has: its report and its verdict.
+//! The state of a host's admin API, on top of the [`Admin`] that a lone node has too.
+//!
+//! It builds the host's report and verdict, and finds the replica or the other host that a request
+//! needs.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -35,7 +38,7 @@ pub(crate) struct HostShared {
     readiness: Mutex<HostProbe>,
 }
 
-/// A report must not grow with the number of groups.
+/// Limits the groups that a report names, because it must not grow with the number of groups.
 const NAMED_GROUPS_MAX: usize = 10;
 
 impl std::ops::Deref for HostShared {
@@ -56,7 +59,8 @@ impl HostShared {
         let now = Instant::now();
         Arc::new(Self {
             admin,
-            // Only the start waits for the disk here, so that the first report has it.
+            // Read this from disk once at the start, so that the first report has it. A task keeps
+            // it current.
             unnamed_loss: watch::Sender::new(host.unnamed_loss()),
             usage: UsageMeter::new(options.state_bytes.clone()),
             readiness: Mutex::new(HostProbe::new(answers, now)),
@@ -155,7 +159,7 @@ impl HostShared {
         })
     }
 
-    /// The report of this host, with what only its API knows.
+    /// This host's report, including the fields that only its API knows.
     pub(super) async fn report(&self) -> Result<HostReport, StopReason> {
         let status = self.host.status().await?;
 
@@ -180,7 +184,7 @@ impl HostShared {
         Ok(report)
     }
 
-    /// The one verdict that the probe, the reports and the metrics show.
+    /// The host's verdict. The probe, the reports and the metrics all use this one, so they agree.
     pub(super) fn verdict(&self, status: &HostStatus) -> HostVerdict {
         let mut verdict = HostVerdict::of(status);
         verdict.without_backup = self.backups.borrow().without_backup(status.groups.leader);
@@ -210,7 +214,7 @@ impl HostShared {
             if verdict.given_up <= NAMED_GROUPS_MAX {
                 verdict.given_up_groups.push(node.identity().group.get());
             }
-            // The replicas that were given up may have elected a leader among themselves.
+            // The replicas that a recovery has left out may have elected a leader among themselves.
             let leader = node.watch().borrow().leader;
             verdict.given_up_leaders += usize::from(leader == Some(node.id()));
             fenced_with_leader += usize::from(leader.is_some());

@@ -1,4 +1,7 @@
-//! The folder in which a node keeps the last backups that the destination has not taken. It has the layout of a destination.
+//! The folder in a node's data directory for last backups that could not be written to the
+//! destination, and their expiry.
+//!
+//! It has the layout of a destination, so `raftctl restore` can read it.
 
 use std::path::{Path, PathBuf};
 use std::sync::Weak;
@@ -27,12 +30,12 @@ pub(super) fn folder(replicas: &Replicas) -> Option<PathBuf> {
     Some(data?.join(FOLDER))
 }
 
-/// The time at which a file expires that is written now, for people.
+/// When a file that is written now will expire, in RFC 3339.
 pub(super) fn expiry(replicas: &Replicas) -> String {
     rfc3339((now() / 1000).saturating_add(age_max(replicas).as_secs()))
 }
 
-/// The time for which a file stays, which is that of a replica that is set aside.
+/// How long a file is kept: as long as a replica that is set aside.
 fn age_max(replicas: &Replicas) -> Duration {
     match replicas {
         Replicas::Lone(_) => HostLimits::default().set_aside_age_max,
@@ -40,7 +43,8 @@ fn age_max(replicas: &Replicas) -> Duration {
     }
 }
 
-/// Erases the expired files, so that deleted groups neither fill the disk nor stay on it. Runs until the API is dropped.
+/// Erases expired files, so that deleted groups neither fill the disk nor stay on it permanently.
+/// Runs until the API is dropped.
 pub(super) async fn expire(admin: Weak<Admin>) {
     while let Some(admin) = admin.upgrade() {
         let found = folder(&admin.replicas);

@@ -1,4 +1,5 @@
-//! The members of the cluster as this process has last seen them, which a service keeps across restarts.
+//! The cluster's members as this process last saw them. A service stores them, so that it can find
+//! its peers again after a restart.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ use tokio::sync::watch;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LastMembers {
-    /// Whether a host has seen them. The URLs of a lone node lead to its group, and so are of no use to a host.
+    /// Whether a host has recorded them. A lone node's URLs lead to its one group, so they are of
+    /// no use to a host.
     pub is_of_host: bool,
     /// The sets of voters that each need a majority; two during a change. A host has one, with the hosts that are not retired.
     /// Empty if no members are known.
@@ -18,6 +20,6 @@ pub struct LastMembers {
     pub urls: BTreeMap<u64, String>,
 }
 
-/// The admin API starts with this value, and keeps it current.
+/// The admin API starts from this value, and keeps it current.
 #[doc(hidden)]
 pub type KnownMembers = watch::Sender<LastMembers>;

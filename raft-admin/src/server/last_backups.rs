@@ -1,8 +1,12 @@
-//! Where a schedule exists, a group is backed up before it is destroyed or restored. If that fails or hangs, the node keeps the
-//! backup on its own disk. If that fails too, the state stays.
+//! Backs a group up before it is destroyed or overwritten by a restore, if a backup schedule
+//! exists.
 //!
-//! Each backup is a task that outlasts its callers, so that a client which gives up early and repeats its request gets further.
-//! A task that hangs is never cancelled, because its thread would stay blocked. It keeps its permit, which bounds those threads.
+//! If the destination fails or hangs, the node keeps the backup on its own disk. If that fails too,
+//! the operation is rejected.
+//!
+//! Each backup is a task that outlasts its callers, so that a client that times out and retries
+//! makes progress. A hung task is never cancelled, because its thread would stay blocked. It keeps
+//! its permit, which bounds the number of such threads.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -38,7 +42,8 @@ struct Hook {
     runtime: Handle,
     backup: LastBackup,
     tasks: Tasks,
-    /// Those that write to the node's disk, which a destination that hangs must not hold up.
+    /// The backups to the node's own disk. They have separate permits, so that a hung destination
+    /// cannot block them.
     local_tasks: Tasks,
 }
 
@@ -58,7 +63,7 @@ enum Progress {
     Ended(Result<String, String>),
 }
 
-/// Makes the rule apply to every caller in this process.
+/// Installs the hook on the node or host, so that it applies to every caller in this process.
 pub(super) fn install(admin: &Arc<Admin>, config: BackupConfig) {
     let hook = Arc::new(Hook {
         admin: Arc::downgrade(admin),
@@ -82,7 +87,7 @@ impl LossHook for Hook {
         within: Duration,
     ) -> BoxFuture<'static, Result<(), String>> {
         Box::pin(async move {
-            // The caller's executor may have no timers.
+            // Run on the API's runtime, because the caller's executor may have no timers.
             let runtime = self.runtime.clone();
             let (reply, outcome) = oneshot::channel();
             let save = async move {
@@ -92,7 +97,8 @@ impl LossHook for Hook {
             let mut waiting = JoinSet::new();
             waiting.spawn_on(boxed(save), &runtime);
 
-            // A program may outlive the runtime of its admin API, and then has no schedule any more.
+            // A cancelled task counts as success: a program that outlives its admin API's runtime
+            // has no schedule any more.
             match waiting.join_next().await {
                 Some(Err(error)) if error.is_panic() => Err("its task has panicked".to_owned()),
                 _ => outcome.await.unwrap_or(Ok(())),
@@ -102,7 +108,8 @@ impl LossHook for Hook {
 }
 
 impl Hook {
-    /// Reports what became of the state. Fails if it must not be lost.
+    /// Saves the state, and records an event about where it went. Fails if the state could not be
+    /// saved.
     async fn save(self: Arc<Self>, key: Key, within: Duration) -> Result<(), String> {
         let (group, loss) = key;
         let Some(admin) = self.admin.upgrade() else {
@@ -160,7 +167,8 @@ impl Hook {
         outcome.map(drop)
     }
 
-    /// Returns the location. `None` if the node has no disk, or if the replica does not run, so that its host sets it aside.
+    /// Writes the backup to the node's own disk, and returns its location. `None` if the node has
+    /// no disk, or if the replica does not run, in which case its host sets it aside.
     async fn keep_on_disk(
         self: &Arc<Self>,
         admin: &Arc<Admin>,
@@ -230,7 +238,8 @@ impl Hook {
     }
 }
 
-/// A replica that is starting cannot be backed up yet, but it would commit the destruction afterwards.
+/// Waits while the replica is starting. It cannot be backed up yet, but it would commit the
+/// destruction once it runs.
 async fn await_start(replicas: &Replicas, group: GroupId) {
     const LOOK_EVERY: Duration = Duration::from_millis(50);
 
@@ -242,7 +251,8 @@ async fn await_start(replicas: &Replicas, group: GroupId) {
     }
 }
 
-/// The replica, also if its host hides it from clients. Such a state must not pass for the group's at the destination.
+/// The running replica, even if its host hides it from clients as a rival. A rival's state must not
+/// be written to the destination as the group's.
 fn running(replicas: &Replicas, group: GroupId) -> Option<Node> {
     match replicas {
         Replicas::Lone(_) => replicas.node(group),
@@ -264,7 +274,8 @@ async fn title_if_at_risk(admin: &Admin, group: GroupId) -> Option<String> {
     }
 }
 
-/// Fails if the last step was too slow, because the state may be lost by now.
+/// Records the start of the next step. Fails if the previous one missed its deadline, because the
+/// state may be gone by now.
 fn begin_step(
     progress: &watch::Sender<Progress>,
     step: &'static str,
@@ -285,7 +296,8 @@ impl Tasks {
         }
     }
 
-    /// Starts `work` unless a task has this key, and waits while that task meets its deadlines.
+    /// Starts `work` unless a task with this key is running, and waits for that task as long as it
+    /// meets its deadlines.
     async fn run<F>(
         &self,
         key: Key,
@@ -320,7 +332,7 @@ impl Tasks {
         }
     }
 
-    /// `None` as soon as all permits belong to tasks that hang.
+    /// Waits for a permit. `None` as soon as all permits belong to hung tasks.
     async fn permit(&self) -> Option<OwnedSemaphorePermit> {
         const LOOK_EVERY: Duration = Duration::from_secs(1);
 

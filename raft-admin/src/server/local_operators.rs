@@ -1,4 +1,9 @@
-//! The cases in which the [local token](raft_http::internal::LocalToken) needs the help of the admin API.
+//! The two cases in which the [local token](raft_http::internal::LocalToken) needs help from the
+//! admin API.
+//!
+//! Without access rules, a local client proves with that token that it runs as the node's user.
+//! `HttpServer` offers the token by itself, but in a program's own server this module must. It also
+//! admits local nodes of 0.1.8, which send no token.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -23,7 +28,7 @@ pub(super) struct LocalOperators {
     /// The tasks that offer the token for a server that is not an `HttpServer`.
     offer_for_ipv4: OnceCell<JoinSet<Infallible>>,
     offer_for_ipv6: OnceCell<JoinSet<Infallible>>,
-    /// It has no credentials, unlike the client of the endpoint.
+    /// A client without credentials, unlike that of the endpoint.
     plain_client: OnceLock<HttpClient>,
 }
 
@@ -39,9 +44,10 @@ impl LocalOperators {
         request
     }
 
-    /// During the rolling upgrade from 0.1.8, a node of that release proves nothing. But the system knows which process has opened a connection.
+    /// Admits a request from a local node of 0.1.8 during the rolling upgrade. Such a node sends no
+    /// token, but the operating system knows which process has opened a connection.
     ///
-    /// This is slow, so it is only for a request that would be rejected otherwise.
+    /// This is slow, so use it only for a request that would otherwise be rejected.
     pub(super) async fn admit_older_node(
         &self,
         mut request: Request,
@@ -71,7 +77,9 @@ impl LocalOperators {
         request
     }
 
-    /// Only a connection shows where such a server listens. `raftctl` reads before it changes anything, and nodes retry.
+    /// Starts offering the token. That must wait for a request, because only a connection shows
+    /// where the server listens. The delay is harmless: `raftctl` reads before it changes anything,
+    /// and nodes retry.
     async fn offer_token(&self, client: SocketAddr, own_url: Option<Uri>) {
         let offer = match client.ip().to_canonical().is_ipv4() {
             true => &self.offer_for_ipv4,

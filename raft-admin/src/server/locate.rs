@@ -1,4 +1,8 @@
-//! Finds a host that runs a replica of a group, and tells a group that does not exist from one that is unreachable.
+//! Finds a host that runs a replica of a group, and distinguishes a group that does not exist from
+//! one that is unreachable.
+//!
+//! The difference matters to clients: 404 says that the data is gone, and 503 that they should
+//! retry. So 404 is returned only when it is certain.
 
 use std::collections::BTreeSet;
 
@@ -25,8 +29,8 @@ pub(super) enum Whereabouts {
     Nowhere,
 }
 
-/// Asks all other hosts at the same time, except the `failed` ones. The first one whose replica knows a leader and is fit to
-/// serve wins.
+/// Asks all other hosts concurrently, except the `failed` ones. Returns the first whose replica
+/// knows a leader and is fit to serve, or else any that has a replica.
 pub(super) async fn search(
     api: &HostShared,
     group: GroupId,
@@ -77,7 +81,8 @@ async fn status_at(api: &HostShared, host: u64, group: GroupId) -> Result<NodeRe
 /// The error for a request to a group of which this host runs no replica. Its status is 404 only if the group is known not
 /// to exist.
 pub(super) async fn absence(api: &HostShared, group: GroupId) -> Problem {
-    // The caller may have come by a name, and this host's copy of the directory may lag.
+    // The caller may have resolved a name in a stale copy of the directory, and the name may now
+    // have another group.
     let record = api.directory.as_ref().and_then(|it| it.cached(group));
     let may_have_name =
         may_be_named(group.get()) && record.is_none_or(|it| it.state != RecordState::Destroyed);
@@ -120,13 +125,14 @@ async fn absence_of_id(api: &HostShared, group: GroupId) -> Problem {
         Err(_) => {}
     }
 
-    // The directory learns of a pinned group a moment late. So the hosts have the first word.
+    // Ask the hosts first, because the directory learns of a pinned group a moment late.
     let whereabouts = search(api, group, &BTreeSet::new()).await;
     if !matches!(whereabouts, Whereabouts::Found(_))
         && let Some(directory) = &api.directory
     {
-        // The group may just have been destroyed, and a forgotten one may have returned. Only the record of a committed
-        // destruction has no voters.
+        // Refresh a record that may be stale: the group may just have been destroyed, or a
+        // forgotten one may have returned. Only the record of a committed destruction, which has no
+        // voters, is final.
         let may_be_outdated = directory.cached(group).is_some_and(|record| {
             let seems_gone =
                 whereabouts == Whereabouts::Nowhere || record.state == RecordState::Destroyed;

@@ -15,11 +15,12 @@ use crate::autopilot::Autopilot;
 use crate::backup::BackupConfig;
 use crate::cluster::DirectoryOptions;
 
-/// The options of a [`router`](super::router). An [`Access`] alone will do, too.
+/// The options of a [`router`](super::router). An [`Access`] converts into them, with defaults for
+/// the rest.
 ///
-/// With the URLs, every node answers every request: it forwards those that only the leader can carry out to
-/// the leader, and `GET /cluster` shows all nodes. The nodes tell each other their URLs, so each needs its own
-/// and that of any other node.
+/// Set [`url`](Self::url) and [`others`](Self::others) so that any node can answer any request: it
+/// then forwards to the leader where needed, and `GET /cluster` shows all nodes. The nodes exchange
+/// their URLs, so each needs only its own and that of one other node.
 #[derive(Clone, Debug)]
 pub struct AdminOptions {
     pub(super) access: Access,
@@ -48,7 +49,7 @@ pub struct AdminOptions {
 pub(super) struct StateBytes(pub(super) Arc<dyn Fn(GroupId) -> u64 + Send + Sync>);
 
 impl AdminOptions {
-    /// Gives access by this rule.
+    /// Creates the options with this access rule.
     pub fn new(access: Access) -> Self {
         Self {
             access,
@@ -89,8 +90,8 @@ impl AdminOptions {
         self
     }
 
-    /// The name and version of a library on which the results of commands depend, such as `SQLite 3.50.4`. Members that
-    /// name different ones are a problem in the cluster's health. The default is none.
+    /// The name and version of a library that the results of commands depend on, such as `SQLite
+    /// 3.50.4`. The health reports a problem if members differ. The default is none.
     #[must_use]
     pub fn engine(mut self, engine: impl Into<String>) -> Self {
         self.engine = Some(engine.into());
@@ -123,7 +124,7 @@ impl AdminOptions {
         self
     }
 
-    /// The API closes this fence while it knows that a recovery has given this node up.
+    /// Sets the fence that the API closes while it knows that a recovery has left this node out.
     #[must_use]
     pub fn fence(mut self, fence: Fence) -> Self {
         self.fence = fence;
@@ -146,20 +147,21 @@ impl AdminOptions {
         self
     }
 
-    /// The certificates with which this node authenticates to the other nodes. They are needed if the URLs
-    /// begin with `https`. In any case the API warns before they expire. `None` changes nothing.
+    /// The certificates with which this node authenticates to the other nodes. They are needed if
+    /// the URLs begin with `https`. The API also warns before they expire. `None` changes nothing.
     #[must_use]
     pub fn credentials(mut self, credentials: impl Into<Option<Arc<Credentials>>>) -> Self {
         self.credentials = credentials.into().or(self.credentials);
         self
     }
 
-    /// Lets a new node, which was given no initial membership, ask the [other nodes](Self::others) to add it. It joins
-    /// as a learner, and becomes a voter when it has caught up, also after a restart. The priority 97 marks such a
-    /// learner: it stays a learner if an operator gives it a different priority, or aborts its promotion.
+    /// Lets a new node, which has no initial membership, ask the [other nodes](Self::others) to add
+    /// it. It joins as a learner, and becomes a voter when it has caught up, even across a restart.
+    /// The priority 97 marks such a learner: it stays a learner if an operator gives it a different
+    /// priority, or aborts its promotion.
     ///
-    /// `address` is where the other nodes will reach it. A member never asks, and neither does a node that
-    /// was removed, until its data is deleted.
+    /// `address` is where the other nodes will reach it. A member never asks to join. Nor does a
+    /// node that was removed, until its data is deleted.
     #[must_use]
     pub fn join(mut self, address: impl Into<String>) -> Self {
         self.joins_at = Some(address.into());
@@ -191,12 +193,14 @@ impl AdminOptions {
         self
     }
 
-    /// Tells a host the size of a group's own files in bytes, for moves and for the list of the largest groups. Without it, a
-    /// group counts as its newest snapshot and the later entries, which is too little if that snapshot is a placeholder.
+    /// Sets a function that returns the size in bytes of a group's state machine files. A host uses
+    /// it for moves, and for the list of the largest groups. Without it, a group's size is that of
+    /// its newest snapshot and the later entries, which is too little if that snapshot is a
+    /// placeholder.
     ///
-    /// The function may block. It is called for each group that the host leads, at most every 4 s, and only while somebody
-    /// reads that list. It is also called twice a second for the groups that move, or are next to. A lone node
-    /// ignores it.
+    /// The function may block. It is called for each group that the host leads, at most every 4 s,
+    /// and only while somebody reads that list. It is also called twice a second for groups that
+    /// are moving or about to move. A lone node ignores it.
     #[must_use]
     pub fn state_bytes(mut self, size_of: impl Fn(GroupId) -> u64 + Send + Sync + 'static) -> Self {
         self.state_bytes = Some(StateBytes(Arc::new(size_of)));

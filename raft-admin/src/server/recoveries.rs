@@ -1,4 +1,7 @@
-//! The groups of this process that were recovered, with it or without it. Other groups need no memory here.
+//! Tracks the groups of this process for which a recovery was announced, and sets their fences.
+//!
+//! A replica that hears of a later recovery epoch was probably left out. It is fenced after one
+//! more round of polling has ruled out a drill (see `epochs`). Other groups need no memory here.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,15 +29,18 @@ pub(super) struct Recoveries {
 struct Recovery {
     epochs: Epochs,
     fence: Fence,
-    /// Whether the last round has found the replica to be of the newest epoch. `None` before the first round.
+    /// Whether the last round found the replica to be in the newest epoch. `None` before the first
+    /// round.
     was_current: Option<bool>,
 }
 
 /// The consequences of an announced epoch.
 pub(super) struct Learnt {
-    /// Whether the group is new here. The caller must then watch it until [`Recoveries::forget_if_over`].
+    /// Whether the group was not tracked before. The caller must then watch it until
+    /// [`Recoveries::forget_if_over`] returns true.
     pub(super) is_new: bool,
-    /// Whether the URLs in the announcement count. Those of a recovered copy would replace the members' URLs.
+    /// Whether to accept the URLs in the announcement. Those of a recovered copy would replace the
+    /// real members' URLs.
     pub(super) urls_count: bool,
 }
 
@@ -62,7 +68,8 @@ impl Recoveries {
             .map_or(0, |it| it.epochs.newest(own))
     }
 
-    /// Whether a later epoch was announced, and no round has shown it to be that of a copy. This precedes the fence.
+    /// Whether a later epoch was announced, and no round has shown it to be a drill. This becomes
+    /// true before the fence closes.
     pub(super) fn seems_given_up(&self, group: GroupId) -> bool {
         self.heard
             .lock()
@@ -70,7 +77,7 @@ impl Recoveries {
             .is_some_and(|it| it.was_current != Some(true))
     }
 
-    /// The groups whose replica on this host was given up.
+    /// The groups whose fence is closed.
     pub(super) fn fenced(&self) -> Vec<GroupId> {
         let all = self.heard.lock();
         let fenced = all.iter().filter(|(_, it)| it.fence.check().is_err());
@@ -97,14 +104,16 @@ impl Recoveries {
         if let Some(recovery) = self.heard.lock().get_mut(&GroupId::new(own.group)) {
             let is_current = recovery.epochs.newest(own) <= own.recovery_epoch;
             let was_current = recovery.was_current.replace(is_current);
-            // Only a whole round after the news tells a recovery from a recovered copy.
+            // Close the fence only in the second round, because it takes a whole round to rule out
+            // a drill.
             recovery
                 .fence
                 .set(!is_current && was_current == Some(false));
         }
     }
 
-    /// Forgets the group, unless a later epoch than `own` was announced recently. Returns whether it has.
+    /// Stops tracking the group, unless a later epoch than `own` was announced recently. Returns
+    /// whether it has stopped.
     pub(super) fn forget_if_over(&self, group: GroupId, own: u64) -> bool {
         let mut all = self.heard.lock();
         let goes_on = (all.get(&group)).is_some_and(|it| it.epochs.has_later_than(own));

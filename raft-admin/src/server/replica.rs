@@ -1,4 +1,7 @@
-//! The admin API of one replica.
+//! The context in which a route or a task works on one replica.
+//!
+//! A lone node and a host share the routes of a group. Each handler extracts an [`Api`], which
+//! pairs the addressed replica with the process-wide [`Admin`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +16,7 @@ use super::state::{Admin, Surveys};
 use crate::api::{NodeReport, Problem};
 use crate::health::Unmigrated;
 
-/// The admin API as it applies to one replica, for a request or a job.
+/// One replica together with the process's admin API, for the duration of a request or a job.
 #[derive(Clone)]
 pub(crate) struct Api {
     pub(super) node: Node,
@@ -21,8 +24,8 @@ pub(crate) struct Api {
     pub(super) surveys: Arc<Surveys>,
 }
 
-/// The extension that tells the routes which replica a request is for. Only a handler rejects the request with the error, so
-/// a client without permission does not learn it.
+/// The request extension that names the addressed replica. Its error is returned only by a handler,
+/// after the permission check, so that an unauthorized client does not learn it.
 pub(super) type Addressed = Result<Api, Problem>;
 
 impl std::ops::Deref for Api {
@@ -58,14 +61,17 @@ impl Api {
         Some(Self::new(admin, admin.replicas.node(group)?))
     }
 
-    /// The state of the process, if its events, history and backups are those of this replica alone.
+    /// The process-wide state, if this is a lone node. Only then are its events, history and
+    /// backups those of this replica alone.
     pub(super) fn lone(&self) -> Option<&Admin> {
         self.replicas.is_lone().then_some(&self.admin)
     }
 
-    /// The reason why the database of a lone node serves no client. Always `None` on a host, which one tenant must not hold up.
+    /// Why a lone node's database serves no client. Always `None` on a host, which must not become
+    /// unready because of one tenant.
     pub(super) fn unmigrated(&self) -> Option<Unmigrated> {
-        // Before the failure, which an attempt reports before it ends the wait.
+        // Read this before the failure, because an attempt records its failure before it clears the
+        // flag.
         let is_pending = self.lone()?.awaits_migrations.load(Ordering::Acquire);
 
         match self.migration_failures.of(self.node.identity().group) {
@@ -80,7 +86,7 @@ impl Api {
             .url_of_group(node, self.node.identity().group.get())
     }
 
-    /// The report of this node, with what only its API knows.
+    /// This node's report, including the fields that only its API knows.
     pub(super) async fn report(&self) -> Result<NodeReport, StopReason> {
         let status = self.node.status().await?;
         Ok(self.report_of(&status))

@@ -1,8 +1,9 @@
-//! Keeps two commands from taking members away from one group at the same time, each relying on the other's member.
+//! Keeps two concurrent commands from each taking a member away from one group. Each would count on
+//! the other's member, and together they could destroy the quorum.
 //!
-//! A command reserves the group on its own node, and then surveys the other nodes, which tell their reservations. Of two such
-//! commands, at least one sees the other. A node reads its reservation before its report. So if a command has ended, the
-//! report shows its effect.
+//! A command first reserves the group on its own node, and then surveys the other nodes, which
+//! report their reservations. So of two such commands, at least one sees the other. A node reads
+//! its reservation before its report, so if a command has ended, the report shows its effect.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,7 @@ use crate::health::ClusterReport;
 #[derive(Debug, Default)]
 pub(crate) struct Reservations(Mutex<BTreeSet<GroupId>>);
 
-/// One command's wish to have a group to itself. Dropping it frees the group.
+/// One command's claim on a group. Dropping it frees the group.
 pub(super) struct Reservation<'a> {
     all: &'a Reservations,
     group: GroupId,
@@ -40,7 +41,8 @@ impl Reservations {
 }
 
 impl Reservation<'_> {
-    /// Reserves the group, and then awaits `ask`. The error tells people of a different command that has a reservation.
+    /// Reserves the group, and then awaits `ask`. Fails with a message if another command has a
+    /// reservation.
     pub(super) async fn survey(
         &mut self,
         ask: impl Future<Output = ClusterReport>,
@@ -61,7 +63,8 @@ impl Reservation<'_> {
             return Ok(cluster);
         };
 
-        // If both kept their reservations, or both gave way, neither might ever go on.
+        // The node with the higher id backs off. If both kept their reservations, or both gave way,
+        // neither might ever proceed.
         if rival < self.node {
             self.release();
         }

@@ -1,4 +1,6 @@
-//! The state that the handlers and tasks of the admin API share. It keeps nothing for an ordinary group of a host.
+//! The process-wide state that the admin API's handlers and tasks share.
+//!
+//! It keeps nothing for each group, so that a host's idle groups cost no memory here.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,18 +36,18 @@ pub(crate) struct Admin {
     pub(super) known_members: KnownMembers,
     /// Notified when the membership of a lone node changes.
     pub(super) membership_changed: Arc<Notify>,
-    /// Those of a lone node. A host remembers none beyond a request.
+    /// A lone node's cached surveys. A host keeps none beyond a request.
     pub(super) surveys: Option<Arc<Surveys>>,
     /// Whether this is a lone node that asks to be added to its group.
     pub(super) joins: bool,
-    /// Whether this is a lone node that has yet to find out whether its migrations succeed.
+    /// Whether this is a lone node that has yet to learn whether its migrations succeed.
     pub(super) awaits_migrations: AtomicBool,
 }
 
 /// The last answers of the other nodes of one group.
 #[derive(Default)]
 pub(super) struct Surveys {
-    /// The part of each node's last view that stays of interest while the node is silent.
+    /// The fields of each node's last view that are still shown while the node is silent.
     pub(super) known: watch::Sender<BTreeMap<u64, NodeView>>,
     /// The time of the last survey, and its views.
     pub(super) last: watch::Sender<Option<(Instant, Vec<NodeView>)>>,
@@ -66,7 +68,7 @@ pub(super) struct BackupMeter {
     pub(super) groups_failed: usize,
     /// The log index of the last restore that a lone node has led. Hosts record theirs in the cluster directory.
     pub(super) restored_at: u64,
-    /// The marks that a host has last seen in its destination.
+    /// The marker files that a host last saw in its destination.
     pub(super) marks: Vec<String>,
 }
 
@@ -139,8 +141,8 @@ impl Admin {
         both.is_some_and(|(directory, bootstrap_id)| directory.is_rival(group, bootstrap_id))
     }
 
-    /// Waits for `work`, unless the lone node or the host stops first. A task that waits holds a handle of it, and that
-    /// keeps its data directory locked against the next start.
+    /// Waits for `work`, unless the lone node or the host stops first. A waiting task holds a
+    /// handle, which would keep the data directory locked against the next start.
     pub(super) async fn while_running<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             done = work => Some(done),
@@ -158,7 +160,8 @@ impl std::ops::Deref for Admin {
 }
 
 impl BackupMeter {
-    /// The greatest possible age of a host's backups at the time `now`, in seconds. A round accepts any backup of its interval.
+    /// An upper bound on the age of a host's backups at the time `now`, in seconds. It counts from
+    /// the start of the interval, because a round accepts any backup from its interval.
     pub(super) fn age(&self, now: u64) -> Option<u64> {
         let round = self.newest?;
         let interval_began = round - round % self.every?.as_secs().max(1);

@@ -1,4 +1,7 @@
-//! Collects the reports of all nodes.
+//! A *survey* asks all nodes of a group for their views, and assesses the group's health from them.
+//!
+//! The leader alone does not know enough, such as whose disk is full. A node that does not answer
+//! gets a view with the error and its last known details.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -103,7 +106,8 @@ async fn ask_all(api: &Api) -> ClusterReport {
     let own = own_view(api).await;
     let members = own.report.iter().flat_map(|report| &report.members);
     let mut ids: BTreeSet<u64> = members.map(|member| member.id).collect();
-    // The other nodes that a lone node knows wait to be added. Most hosts have nothing to do with this group.
+    // A lone node also asks known non-members, which may be waiting to be added. A host does not,
+    // because most hosts have nothing to do with this group.
     if api.replicas.is_lone() {
         ids.extend(api.urls.nodes());
     }
@@ -151,7 +155,8 @@ async fn view_of(api: &Api, id: u64) -> NodeView {
     })
 }
 
-/// Asks node `id` for its view, and remembers its version and its clock. The error is a text for people.
+/// Asks node `id` for its view, and remembers its version and its clock. The error is a
+/// human-readable message.
 async fn ask_for_view(api: &Api, id: u64, node: &Location) -> Result<NodeView, String> {
     let sent = now();
     let mut view: NodeView = api
@@ -168,7 +173,8 @@ async fn ask_for_view(api: &Api, id: u64, node: &Location) -> Result<NodeView, S
             "its replica is not of the group that the cluster directory has recorded".into(),
         );
     }
-    // The machine of a former member may run a different cluster by now. That is no second one of this name.
+    // A former member's machine may now run a cluster with a different name. Do not report that as
+    // a split brain.
     if let Some(report) = &view.report
         && report.bootstrap_id.is_some()
         && (report.cluster != own.cluster.to_string() || report.group != own.group.get())
@@ -197,8 +203,9 @@ async fn ask_for_view(api: &Api, id: u64, node: &Location) -> Result<NodeView, S
     Ok(view)
 }
 
-/// How far a `clock` is ahead of the one by which the request was `sent` and the response `received`. Only what the round trip
-/// cannot explain counts, so clocks that agree give `None`.
+/// How far a remote `clock` is ahead of the local one, by which the request was `sent` and the
+/// response `received`. Only the part that the round trip cannot explain counts, so clocks that
+/// agree give `None`.
 fn clock_ahead(clock: u64, sent: u64, received: u64) -> Option<i64> {
     let ahead = i128::from(clock) - i128::from(clock.max(sent).min(received));
     i64::try_from(ahead).ok().filter(|ahead| *ahead != 0)

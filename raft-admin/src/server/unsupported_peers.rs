@@ -1,4 +1,4 @@
-//! Warns of peers from whose release no rolling upgrade leads to this one.
+//! Warns of peers whose release is too old for a rolling upgrade to this one.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,7 @@
-//! The URLs of the nodes' admin APIs, as far as this node knows them.
+//! The table of the nodes' admin API URLs, which `tasks::announce` fills by gossip.
+//!
+//! A node's URL may change when it restarts. So each entry has the start time of its node, and the
+//! later one wins.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,7 +33,8 @@ pub(super) struct Urls {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Entry {
     pub(super) url: String,
-    /// The start of the node's API, by the clock of its machine. A later announcement replaces an earlier one.
+    /// When the node's API started, by the clock of its machine. An entry with a later time
+    /// replaces one with an earlier time.
     since: u64,
     /// Whether the URL is that of a host, which serves each group below it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -38,7 +42,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// The entry as a lone node of `group` needs it.
+    /// The entry as a lone node of `group` needs it: a host's URL then points to that group.
     pub(super) fn for_group(&self, group: u64) -> Self {
         Self {
             url: match self.is_host {
@@ -61,7 +65,8 @@ impl Entry {
 
 /// The number of URLs that a node remembers. No group is as large.
 const KNOWN_MAX: usize = 1000;
-/// The time of a URL that is only recalled, so that any announcement replaces it.
+/// The time of a URL that comes from storage and not from an announcement. Any announcement
+/// replaces it.
 const RECALLED: u64 = 0;
 
 impl Urls {
@@ -96,7 +101,7 @@ impl Urls {
         known.get(&node).is_some_and(|it| it.since != RECALLED)
     }
 
-    /// Uses a URL that the node once had, unless one is known.
+    /// Adds a URL that the node once had, unless one is known.
     pub(super) fn recall(&self, node: u64, url: String, is_host: bool) {
         let entry = Entry {
             url,
@@ -141,7 +146,8 @@ impl Urls {
         let mut known = self.known();
         for (node, entry) in news {
             if self.own == Some(node) {
-                // It is from an earlier start. If the clock of this machine was ahead then, it seems to be a later one.
+                // This is our own entry from an earlier start. If the clock was ahead then, it
+                // looks newer, so move our time past it.
                 let own = known.get_mut(&node).filter(|own| **own != entry);
                 if let Some(own) = own {
                     own.since = own.since.max(entry.since.saturating_add(1));
@@ -174,10 +180,10 @@ pub(super) struct Location {
 const LOOK_UP_WITHIN: Duration = Duration::from_secs(2);
 
 impl Location {
-    /// The locations behind a configured URL. One name can stand for many nodes, as a headless service of Kubernetes
-    /// does, so each address of the host is a location.
+    /// The locations behind a configured URL. One name can stand for many nodes, as a headless
+    /// service of Kubernetes does, so each address of the host is a location.
     ///
-    /// The error is a text for people.
+    /// The error is a human-readable message.
     pub(super) async fn all_of(url: &str) -> Result<Vec<Self>, String> {
         let parsed: Uri = url.parse().map_err(|error| format!("{url}: {error}"))?;
         let (host, port) = host_and_port(&parsed).map_err(|error| format!("{url}: {error}"))?;

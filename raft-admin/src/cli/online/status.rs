@@ -1,4 +1,4 @@
-//! Prints the health of a group, its nodes and its members.
+//! `status` for one group: prints its health, and tables of its nodes and members.
 
 use std::io::{Write as _, stdout};
 use std::time::{Duration, UNIX_EPOCH};
@@ -29,7 +29,7 @@ pub(super) async fn show(session: &Session<'_>) -> Result<(), Failure> {
     }
 }
 
-/// Shows the status again and again, also through an outage. Ends when the output is closed.
+/// Shows the status repeatedly, even through an outage. Ends when the output is closed.
 pub(super) async fn watch(session: &Session<'_>) -> Result<(), Failure> {
     let look = async || {
         let survey = session.survey().await?;
@@ -99,7 +99,7 @@ fn restores(survey: &Survey<'_>) -> String {
     text
 }
 
-/// The nodes of the group, and the other URLs that were asked in vain.
+/// A table of the group's nodes, and of any other URLs that did not answer.
 fn nodes(survey: &Survey<'_>) -> Table {
     let mut table = Table::new([
         "node",
@@ -141,7 +141,8 @@ fn nodes(survey: &Survey<'_>) -> Table {
     table
 }
 
-/// Whether the other nodes know this URL as that of a node which does not answer them either. Its row tells of the failure already.
+/// Whether this URL belongs to a known node that does not answer, whose row already shows the
+/// failure.
 fn is_of_silent_node(survey: &Survey<'_>, url: &str) -> bool {
     let nodes = survey.report.nodes.iter();
     nodes

@@ -1,4 +1,7 @@
-//! The command `token`.
+//! `token`: prints a node's local token.
+//!
+//! A node without access rules requires that token for changes, and offers it only to its own user
+//! and root on its own machine.
 
 use axum::http::Uri;
 use clap::Args;
@@ -33,10 +36,12 @@ impl Token {
     }
 }
 
-/// The error is the end of a sentence about the node.
+/// Gets the token, and checks that the node accepts it. The caller puts the node's host in front of
+/// the error.
 async fn fetch(url: &Uri) -> Result<LocalToken, &'static str> {
     let (client, api) = (HttpClient::new(), url.to_string());
-    // This comes first, because in a server of a program's own, the offer begins with the first request.
+    // Probe first, because in a program's own HTTP server the node offers its token only after the
+    // first request.
     let of_anybody = Probed::as_anybody(&client, &api).await;
     if of_anybody == Probed::Granted {
         return Err("needs no token: it runs a release up to 0.1.8");

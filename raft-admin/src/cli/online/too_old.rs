@@ -1,4 +1,4 @@
-//! Recognises a node from which no upgrade leads to this release.
+//! Recognizes a node whose release is too old for this `raftctl`, by a route that it lacks.
 
 use axum::http::StatusCode;
 

@@ -1,4 +1,5 @@
-//! Commands for scripts: whether a node is safe to stop, and waiting for a state of the group.
+//! `can-stop` and `wait`, the two steps of a scripted rolling restart: check that a node is safe to
+//! stop, and wait until the group or the node has recovered.
 
 use std::time::Duration;
 
@@ -155,7 +156,8 @@ impl State {
 }
 
 impl Goal {
-    /// A wait for one node is a step of a rollout, which the fault that it is to fix must not halt.
+    /// The state to wait for. With `--node` the default is only `available`, because that is a step
+    /// of a rollout, and the fault that the rollout fixes must not halt it.
     fn state(&self) -> State {
         match (self.state, self.node) {
             (Some(state), _) => state,
@@ -194,8 +196,9 @@ impl Goal {
         ))
     }
 
-    /// As [`Self::missing`], and the node must have applied `commit`, which the first call without a different reason sets. The verdict
-    /// shows no backlog if the node's disk is full.
+    /// As [`Self::missing`], and the node must also have applied the index `commit`. That is set to
+    /// the leader's commit index when the other conditions first hold. The check is needed because
+    /// the verdict shows no backlog while the node's disk is full.
     fn missing_since(&self, cluster: &ClusterReport, commit: &mut Option<u64>) -> Option<String> {
         if let Some(missing) = self.missing(cluster) {
             return Some(missing);
@@ -208,7 +211,7 @@ impl Goal {
         (applied < commit).then(|| format!("node {id} {}", Fault::Applying))
     }
 
-    /// The reason why the group has not reached this goal. `None` if it has.
+    /// Why the group has not reached this goal. `None` if it has.
     fn missing(&self, cluster: &ClusterReport) -> Option<String> {
         let health = &cluster.health;
         if let Some(unmet) = self.unmet("the group", health.state, Some(health.tolerance)) {
@@ -232,7 +235,7 @@ impl Goal {
             ));
         }
 
-        // The leader has vouched for the vote, but may not have noticed a restart yet.
+        // Check the node's own report too, because the leader may not have noticed its restart yet.
         let own = cluster.nodes.iter().find(|node| node.id == id)?;
         let own = own.report.as_ref()?;
         let reason = readiness(own, true, verdict.leader.recovery_epoch).err()?;

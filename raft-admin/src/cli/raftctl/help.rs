@@ -1,4 +1,4 @@
-//! The overview that `--help` prints. Clap itself has only one heading for all commands.
+//! Groups the commands under headings in `--help`, because clap itself lists them all under one.
 
 use clap::Command;
 use clap::builder::Styles;

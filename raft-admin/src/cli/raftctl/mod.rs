@@ -1,4 +1,4 @@
-//! The whole command line of `raftctl`.
+//! The parser of `raftctl`, which joins all commands into one program.
 
 mod help;
 
@@ -55,10 +55,11 @@ impl Raftctl {
     #[doc(hidden)]
     pub const SECTIONS: [(&str, &[&str]); help::SECTIONS.len()] = help::SECTIONS;
 
-    /// Carries out the command line of this process, as the program `name`. The offline commands open every store that the
-    /// process has registered. Blocks, so do not call it in an async task.
+    /// Parses this process's command line and runs it, as the program `name`. The offline commands
+    /// can open every store that the process has registered. It blocks, so do not call it in an
+    /// async task.
     ///
-    /// Ends the process after `--help`, and with the exit code 2 for an invalid command line.
+    /// Exits the process after `--help`, and with the exit code 2 for an invalid command line.
     pub fn main(name: &'static str) -> ExitCode {
         let mut parser = Self::parser(name);
         let options = Self::from_arg_matches(&parser.get_matches_mut())
@@ -73,10 +74,10 @@ impl Raftctl {
         }
     }
 
-    /// Carries out a command that [`Parser`] has read, as the program `name`. Blocks.
+    /// Runs a command that [`Parser`] has parsed, as the program `name`. It blocks.
     ///
     /// # Errors
-    /// [`Failure`] says what was not done, and gives the remedy.
+    /// [`Failure`] says what was not done, and how to fix that.
     pub fn run(self, name: &str) -> Result<(), Failure> {
         match self.command {
             Command::Online(command) => command.run(),

@@ -1,5 +1,7 @@
-//! The metrics of a node. This is the only list of them, apart from those that only a [host](super::host) has:
-//! [`prometheus`](super::prometheus) and the facade publish it.
+//! Defines the metrics of a node.
+//!
+//! [`prometheus`](super::prometheus) and the facade both publish this one list, so they cannot
+//! differ. The metrics that only a host has are in [`host`](super::host).
 
 use std::time::Duration;
 
@@ -17,7 +19,7 @@ use crate::server::survey::recent_survey;
 pub(super) struct Metric {
     pub(super) name: &'static str,
     pub(super) help: &'static str,
-    /// One value, or one for each member. None if the node does not know it.
+    /// One value, or one for each member. Empty if the node does not know the value.
     pub(super) samples: Vec<(Labels, Value)>,
 }
 
@@ -381,7 +383,8 @@ fn of_verdict(group: &ClusterReport) -> Vec<Metric> {
     ]
 }
 
-/// Texts are labels of one constant sample, so that an upgrade interrupts no other series.
+/// A constant metric with the cluster's name and the version as labels. As labels of other metrics,
+/// they would interrupt every series at an upgrade.
 pub(super) fn info(api: &Endpoint) -> Metric {
     let id = || api.cluster.to_string();
     let labels = vec![

@@ -1,4 +1,5 @@
-//! Publishes the metrics of a node through the facade `metrics`, for programs with an exporter for it.
+//! Publishes the metrics through the `metrics` crate, for programs that already have an exporter
+//! for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;
@@ -20,7 +21,7 @@ use crate::server::state::Admin;
 /// A metric with the labels of one sample.
 type Name = (&'static str, Labels);
 
-/// The metrics that the recorder has got.
+/// What has been published so far.
 #[derive(Default)]
 struct Published {
     /// The node, and the group of a lone node.
@@ -90,8 +91,8 @@ impl Published {
             }
         }
 
-        // A recorder keeps the last value for ever. The number of failures that a former leader could tolerate would
-        // raise false alarms.
+        // Reset the gauges that have vanished, because a recorder keeps the last value permanently.
+        // A former leader's failure tolerance would raise false alarms.
         for (name, own) in self.gauges.difference(&gauges) {
             gauge!(*name, self.labels(own)).set(f64::NAN);
         }
@@ -106,7 +107,8 @@ impl Published {
     }
 }
 
-/// The durations that were counted since `before`, in seconds, and how often. Each is the middle of its bucket.
+/// The durations recorded since `before`, as pairs of seconds and count. Each duration is the
+/// middle of its bucket.
 fn news(before: &Histogram, now: &Histogram) -> Vec<(f64, usize)> {
     let (mut begin, mut counted) = (Duration::ZERO, 0);
     let buckets = before.buckets().zip(now.buckets());

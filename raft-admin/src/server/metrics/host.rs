@@ -1,4 +1,5 @@
-//! The metrics of a host. None has a sample for each group.
+//! The metrics of a host. They are totals, so that the number of series does not grow with the
+//! number of groups.
 
 use raft_core::host::{Finding, GroupState, HostCounters, HostStatus, LinkState, PeerHost};
 use raft_core::node::StopReason;

@@ -1,4 +1,4 @@
-//! The metrics of a node in the text format of Prometheus, version 0.0.4.
+//! Serves `GET /metrics` in the Prometheus text format, version 0.0.4.
 
 use std::fmt::{self, Write as _};
 
@@ -29,7 +29,7 @@ pub(crate) async fn metrics_of_host(
 
 const FORMAT: &str = "text/plain; version=0.0.4";
 
-/// All samples. Each has these labels.
+/// Renders all samples, adding `labels` to each.
 fn text(metrics: &[Metric], labels: &str) -> String {
     let mut text = String::new();
     for metric in metrics {

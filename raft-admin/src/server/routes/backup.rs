@@ -1,4 +1,4 @@
-//! Snapshots, backups and restores.
+//! The routes that take a snapshot, download a backup, and upload one for a restore.
 
 use std::io::{self, BufReader};
 use std::time::Duration;
@@ -44,14 +44,14 @@ pub(super) async fn snapshot(api: Api) -> Result<Json<Told<SnapshotTaken>>, Prob
     Ok(Json(Told { result, message }))
 }
 
-/// Sends the state with every write that was answered before the request.
+/// Sends a backup that has every write acknowledged before the request.
 pub(super) async fn backup(api: Api) -> Result<impl IntoResponse, Problem> {
     if let Some(directory) = &api.directory {
         directory.restores().check(api.node.identity().group)?;
     }
 
     match api.node.read_barrier(ReadMode::Linearizable).await {
-        // A client would repeat the request after the error of a read.
+        // Report this as a snapshot error, because a client would retry after a read error.
         Err(ReadError::Diverged) => return Err(SnapshotError::Diverged.into()),
         barrier => barrier?,
     };
@@ -115,7 +115,8 @@ pub(super) async fn restore(
     Ok(Json(Told { result, message }))
 }
 
-/// Takes the first line of a backup, and fails as its restore would before the upload.
+/// Takes the first line of a backup, and fails if its restore would be rejected. That saves the
+/// upload.
 pub(super) async fn check_restore(api: Api, line: Bytes) -> Result<Json<Value>, Problem> {
     let backup = Header::read(&mut line.as_ref())
         .map_err(|error| Problem::new(StatusCode::BAD_REQUEST, "refused", &error))?
@@ -127,8 +128,9 @@ pub(super) async fn check_restore(api: Api, line: Bytes) -> Result<Json<Value>, 
     Ok(Json(json!({})))
 }
 
-/// Passes the parts of an upload on. After the restore has failed, it discards them for a while: if the
-/// connection were closed, a client that is still sending would get a broken pipe instead of the reason.
+/// Forwards the parts of an upload to `parts`. After the restore has failed, it keeps discarding
+/// them for a while: if the connection were closed, a client that is still sending would get a
+/// broken pipe instead of the error.
 async fn receive_parts(body: Body, parts: mpsc::Sender<io::Result<Bytes>>) {
     let mut body = body.into_data_stream().map_err(io::Error::other);
     loop {
@@ -162,7 +164,7 @@ async fn check_space_of_peers(api: &Api, backup: &BackupDescription) -> Result<(
     Ok(checked.map_err(RestoreError::from)?)
 }
 
-/// The free space and the `disk_reserve` of a member, in bytes. `None` if it does not tell them.
+/// The free space and the `disk_reserve` of a member, in bytes. `None` if it does not report them.
 async fn disk(api: &Api, member: NodeId) -> Option<(u64, u64)> {
     let node = Location::from(api.url(member.get())?);
     let get = |path| (Method::GET, path);
@@ -177,7 +179,8 @@ async fn disk(api: &Api, member: NodeId) -> Option<(u64, u64)> {
     Some((report.disk_free?, reserve))
 }
 
-/// The library's errors name its functions as overrides. An operator needs the options of `raftctl`.
+/// Rewords a restore error for an operator. The library's own text suggests its functions as
+/// overrides, and an operator needs the options of `raftctl`.
 fn for_operator(api: &Api, error: RestoreError, backup: &BackupDescription) -> Problem {
     let text = match error {
         RestoreError::Foreign(foreign) => format!(
@@ -205,5 +208,5 @@ fn for_operator(api: &Api, error: RestoreError, backup: &BackupDescription) -> P
 }
 
 const PARTS_AHEAD: usize = 4;
-/// The time that a client has to notice the answer to an upload that it has not completed.
+/// How long a client that is still uploading has to notice the error response.
 const DISCARD_WITHIN: Duration = Duration::from_secs(30);

@@ -1,4 +1,5 @@
-//! Asks the hosts whether one of them is safe to stop.
+//! Serves the check whether a host is safe to stop. It collects the hosts' replica lists, and
+//! `actions::host_stop` decides.
 
 use std::collections::BTreeMap;
 
@@ -95,7 +96,7 @@ async fn ask_group(api: &HostShared, group: &Listed, id: u64) -> Option<StopVerd
 
     let host = api.location_of_host(leader).ok()?;
     let path = format!("/groups/{group}/can-stop?node={id}");
-    // The leader itself waits for its members.
+    // Allow extra time, because the leader itself waits for its members.
     let within = 2 * ANSWER_WITHIN;
     api.ask(&host, (Method::GET, &path), &(), within).await.ok()
 }

@@ -1,4 +1,4 @@
-//! Changes the membership, the leader and the settings.
+//! The routes that change a group's membership, its leader and its settings.
 
 use axum::Json;
 use axum::http::{StatusCode, Uri};
@@ -37,7 +37,7 @@ pub(super) async fn members(
     let status = node.status().await?;
     let raft = &status.raft;
     let leads = raft.leadership.leader == Some(own);
-    // A change by an old view will be refused, and must not cost the leadership.
+    // A change based on a stale view will be rejected, so it must not trigger the transfer below.
     let is_current = request
         .unchanged_since
         .is_none_or(|entry| entry == raft.membership_at);
@@ -52,8 +52,9 @@ pub(super) async fn members(
         check_removal(&api, &request, &mut reservation).await?;
     }
 
-    // The next leader can tell the caller best how the change has ended. But if a further voter leaves, the best successor may
-    // be that one, which would hand back. Then the core chooses one that stays.
+    // A leader that is leaving first transfers the leadership and forwards the request, because its
+    // successor can report how the change ends. It does not if other voters leave too: the best
+    // successor may be one of them, and would hand back. The core then chooses one that stays.
     let mut leaving = request.remove.iter().chain(&request.demote);
     let leaves = leaving.clone().any(|id| *id == own.get());
     let takes_others = leaving.any(|id| *id != own.get() && raft.membership.is_voter((*id).into()));
@@ -92,7 +93,8 @@ pub(super) async fn members(
     Ok(Json(Told { result, message }).into_response())
 }
 
-/// `None` unless the change only drains a member. `before` has its former priority.
+/// The success message if the change only drains a member. `before` has the member's former
+/// priority.
 fn drain_message(
     change: &ChangeRequest,
     before: &NodeReport,
@@ -108,7 +110,7 @@ fn drain_message(
     (*change == drain).then(|| results::node_drained(id, Priority::new(member.priority), group))
 }
 
-/// An abort would ignore every other part of the change.
+/// Rejects an abort that is combined with a change, because the change would be ignored.
 fn check_abort(request: &ChangeRequest) -> Result<(), Problem> {
     let alone = ChangeRequest {
         abort: true,
@@ -131,7 +133,7 @@ pub(super) async fn transfer(
     let to = request.to.map(NodeId::new);
     let to = to.map_or(TransferTarget::Best, TransferTarget::Node);
     let leader = match node.transfer_leadership(to).await {
-        // A repeated request is done already.
+        // The target already leads, as after a repeated request.
         Err(TransferLeadershipError::Failed(TransferError::IsLeader)) => node.id(),
         transferred => transferred?,
     };

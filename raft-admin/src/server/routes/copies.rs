@@ -1,4 +1,5 @@
-//! Lists, brings back and drops the replicas that a host has set aside.
+//! The routes for the replicas that a host has set aside, and the task that erases them when they
+//! expire.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use crate::api::{CopyList, CopyReport, GroupReport, Problem};
 use crate::server::host_state::{HostApi, HostShared};
 
 const NUMBER: &str = "the number of a copy, as GET /copies lists it";
-/// The expired copies are looked at once in their lifetime, within these bounds.
+/// The pause between checks for expired copies is the copies' lifetime, clamped to these bounds.
 const EXPIRY_PAUSE_MIN: Duration = Duration::from_secs(1);
 const EXPIRY_PAUSE_MAX: Duration = Duration::from_secs(600);
 
@@ -68,7 +69,8 @@ pub(crate) async fn expire_copies(api: Weak<HostShared>) {
     }
 }
 
-/// Erases the expired copies whose groups work on other hosts. The host itself knows only the groups of its replicas.
+/// Erases the expired copies of groups that work on other hosts. The host cannot do that by itself,
+/// because it knows only the groups of its own replicas.
 async fn drop_expired_copies(api: &HostApi) -> Result<(), GroupError> {
     let mut after = 0;
     loop {

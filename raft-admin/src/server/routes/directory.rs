@@ -1,4 +1,5 @@
-//! The routes of a cluster's directory. Every host answers them itself.
+//! The routes of the cluster directory. Each host answers them from its own replica, without
+//! forwarding.
 
 use axum::extract::{FromRequestParts, RawPathParams, State};
 use axum::http::Uri;
@@ -19,7 +20,7 @@ use crate::server::host_state::HostApi;
 
 pub(super) type Reply<T> = Result<Json<T>, Problem>;
 
-/// The directory of the host that has the request.
+/// Extracts this host's directory. Rejects the request if the program keeps none.
 pub(super) struct Own(pub(super) Directory);
 
 #[derive(Default, Deserialize)]

@@ -1,4 +1,5 @@
-//! The conditions of a list of groups that the admin API checks itself, because a host's query lacks them.
+//! The filters for a list of groups that the admin API applies itself, because the host's own query
+//! does not support them.
 
 use axum::http::Uri;
 use unicode_normalization::UnicodeNormalization as _;
@@ -12,7 +13,7 @@ pub(super) const BEHIND_ON: &str = "behind_on";
 pub(super) struct Filter {
     /// A part of the label, after [`folded`].
     text: String,
-    /// A member that the leader finds behind.
+    /// A member that the leader must report as behind.
     behind_on: Option<u64>,
 }
 
@@ -35,7 +36,7 @@ impl Filter {
     }
 }
 
-/// The nearest query that a host of 0.1.8 understands.
+/// Rewrites a path to the closest query that a host of 0.1.8 understands.
 pub(super) fn for_previous_release(path: &str) -> String {
     path.replace(&format!("&{TEXT}="), "&label=")
         .replace(&format!("&{BEHIND_ON}="), "&behind=true&member=")
@@ -46,7 +47,7 @@ fn folded(text: &str) -> String {
     let mut folded = String::with_capacity(text.len());
     for char in text.nfkd().flat_map(char::to_lowercase) {
         match char {
-            // The combining marks of other scripts may be their vowels.
+            // Drop only Latin accents. In other scripts, combining marks may be vowels.
             '\u{300}'..='\u{36f}' => {}
             // Unicode does not decompose these.
             'đ' => folded.push('d'),

@@ -1,4 +1,8 @@
-//! Passes requests on to the leader, or to the node that a request names, and retries them through an election.
+//! Middleware that lets a client send an admin request to any node.
+//!
+//! It forwards the request to the leader or to the node that `?node=` names, and retries it through
+//! an election. A header counts the hops, so that nodes with stale views cannot forward in a
+//! circle.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -21,15 +25,15 @@ use crate::http::{HOPS, Retry};
 use crate::server::endpoint::Endpoint;
 use crate::server::replica::Api;
 
-/// How many nodes have passed a request on, in a header.
+/// The number of nodes that have forwarded a request, from its header.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Hops(u8);
 
-/// To the leader, and to its successor if the leader has to hand over first.
+/// One hop to the leader, and one to its successor if the leader has to hand over first.
 const HOPS_MAX: u8 = 2;
 const PROBLEM_BYTES_MAX: usize = 1 << 20;
 
-/// Repeats a request for as long as it has no effect for lack of a leader that is ready.
+/// Retries a request for as long as it fails without effect for lack of a ready leader.
 pub(super) async fn retry(api: Api, request: Request, next: Next) -> Response {
     let retry = Hops::of(request.headers()).retry();
     let (head, body) = request.into_parts();
@@ -56,8 +60,8 @@ pub(super) async fn retry(api: Api, request: Request, next: Next) -> Response {
     }
 }
 
-/// Holds a request back until a leader confirms a read. This takes the place of [`retry`] for an upload, which can be
-/// sent only once.
+/// Delays a request until a leader confirms a read. This replaces [`retry`] for an upload, which
+/// can be sent only once.
 pub(super) async fn await_leader(api: Api, request: Request, next: Next) -> Response {
     let retry = Hops::of(request.headers()).retry();
     while !retry.left().is_zero()
@@ -78,7 +82,7 @@ fn may_succeed_later(api: &Api, problem: &Problem) -> bool {
     }
 }
 
-/// Passes the request on if another node leads.
+/// Forwards the request if another node leads.
 pub(super) async fn to_leader(api: Api, request: Request, next: Next) -> Response {
     let leader = api.node.watch().borrow().leader;
     let hops = Hops::of(request.headers());
@@ -90,7 +94,7 @@ pub(super) async fn to_leader(api: Api, request: Request, next: Next) -> Respons
     }
 }
 
-/// Passes the request on if its query names another node: `?node=3`.
+/// Forwards the request if its query names another node: `?node=3`.
 pub(super) async fn to_named(api: Api, request: Request, next: Next) -> Response {
     let path = route_of(request.uri());
     to_node(&api, |node| url_at(&api, node, &path), request, next).await
@@ -170,11 +174,11 @@ pub(super) async fn pass_on(
 impl Hops {
     pub(super) fn of(headers: &HeaderMap) -> Self {
         let value = headers.get(HOPS).and_then(|value| value.to_str().ok());
-        // A header that nobody can read ends the chain.
+        // An unreadable header stops further forwarding.
         Self(value.map_or(0, |value| value.parse().unwrap_or(HOPS_MAX)))
     }
 
-    /// Only the client's own node retries, so that the times do not add up.
+    /// Only the node that the client has contacted retries, so that the timeouts do not add up.
     fn retry(self) -> Retry {
         Retry::within(if self.is_direct() {
             Retry::TIMEOUT
@@ -196,14 +200,14 @@ impl Hops {
         u16::from(self.0).saturating_add(1).into()
     }
 
-    /// The URL of `path` at `node`. `None` if that is this node, if its URL is not known, or if the request was
-    /// passed on too often.
+    /// The URL of `path` at `node`. `None` if that is this node, if its URL is not known, or if the
+    /// request was forwarded too often.
     fn url(self, api: &Api, node: NodeId, path: &str) -> Option<String> {
         let may_pass = self.may_pass() && node != api.node.id();
         url_at(api, node, path).filter(|_| may_pass)
     }
 
-    /// Passes a request on that was read already. `None` if it cannot be.
+    /// Forwards a request whose body was already parsed. `None` if it cannot be forwarded.
     pub(super) async fn pass_on_json(
         self,
         api: &Api,

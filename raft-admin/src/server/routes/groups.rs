@@ -1,4 +1,5 @@
-//! Lists, creates, restarts and deletes the replicas of a host, and finds the one that a request is for.
+//! The routes that list, create, restart and delete a host's replicas, and the middleware that
+//! finds the replica for `/groups/{group}/...`.
 
 use axum::Json;
 use axum::extract::{FromRequestParts, RawPathParams, Request, State};
@@ -155,7 +156,8 @@ pub(super) async fn destroy(
     }))
 }
 
-/// A group with a name must not return after its destruction was acknowledged, so this host must not act alone.
+/// Whether the destruction must go through the group's log. A named group must not come back after
+/// its destruction was acknowledged, so this host may not act alone.
 async fn must_commit_destruction(
     api: &HostShared,
     directory: &Directory,
@@ -169,7 +171,8 @@ async fn must_commit_destruction(
         return Ok(directory.ready_id().is_none() && is_name_of(group, &summary.info.label));
     };
 
-    // A group whose state machines have stopped commits nothing. If all its voters are heard, none misses the destruction.
+    // A group whose state machines have stopped cannot commit. Acting alone is safe then if all its
+    // voters are reachable, because none misses the destruction.
     let has_silent_voter = api
         .roster()
         .iter()
@@ -187,7 +190,8 @@ pub(super) async fn discard(
 ) -> Result<Json<Deleted>, Problem> {
     let erases = is_set(&uri, ERASE)?;
     let mut reservation = api.reservations.prepare(group, api.id.get());
-    // The group loses nothing with a rival. But only that has its own writes, so its copy is needed.
+    // Discarding a rival costs the group nothing. Erasing one still needs the check, because only
+    // the rival has its own writes.
     let is_unchecked =
         is_set(&uri, ACCEPT_LOSS)? || (!erases && is_confirmed_rival(&api, group).await?);
     if !is_unchecked {
@@ -200,8 +204,9 @@ pub(super) async fn discard(
         false => api.host.discard(group).await,
     };
     match done {
-        // A copy must not hold up the repair of a group that has its data elsewhere. The replica has stopped by now, so no
-        // check on a different host counts on it.
+        // If no copy can be made, erase the replica rather than block the repair of a group that
+        // has its data elsewhere. The replica has stopped by now, so no other host's check counts
+        // on it.
         Err(GroupError::NotSetAside { .. })
             if check_discard(&api, group, &mut reservation).await.is_ok() =>
         {

@@ -1,4 +1,5 @@
-//! Reports the state of a host and of the other hosts, and moves its leaderships.
+//! The routes that report the state of one host or of all hosts, and that move a host's
+//! leaderships.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -153,7 +154,8 @@ pub(super) async fn is_ready(State(api): State<HostApi>) -> Answer {
     }
 }
 
-/// Ends the wait for a host that has frozen. The transfers of a working one continue.
+/// The timeout for one host's rebalance, in case it has frozen. The transfers of a working host
+/// continue after it.
 const REBALANCED_WITHIN: Duration = Duration::from_secs(600);
 /// A probe needs no credentials, so it does not tell the reason.
 const HAS_STOPPED: &str = "the host has stopped: its log has the reason";

@@ -1,5 +1,8 @@
-//! Checks whether a request would cost a group its quorum, or the last copy of its data. The parameter `accept_loss` skips
-//! each check.
+//! Safety checks that reject a request if it would cost a group its quorum, or the last copy of its
+//! data.
+//!
+//! No single node knows enough for that, so each check surveys the group's other nodes. The
+//! parameter `accept_loss` skips it.
 
 use std::time::Duration;
 
@@ -17,10 +20,12 @@ use crate::server::reservations::Reservation;
 use crate::server::survey::{ANSWER_WITHIN, own_view, survey};
 use crate::server::urls::Location;
 
-/// A replica that has just stopped may have led. Its successor must be elected, and hear its followers.
+/// How long to retry a check. A replica that has just stopped may have led, and its successor must
+/// be elected and hear from its followers.
 const SETTLES_WITHIN: Duration = Duration::from_secs(3);
 
-/// Fails unless the group could lose this host, whether or not its replica runs. Keep `reservation` until the replica has stopped.
+/// Fails unless the group can do without this host's replica, whether or not that runs. Keep
+/// `reservation` until the replica has stopped.
 pub(super) async fn check_discard(
     api: &HostShared,
     group: GroupId,
@@ -78,14 +83,16 @@ pub(super) async fn is_confirmed_rival(api: &HostShared, group: GroupId) -> Resu
     Ok(!directory.own_rivals(&ids).await?.is_empty())
 }
 
-/// Whether this replica runs, and neither it nor any other one has more than the initial membership.
+/// Whether the group never got past its creation: this replica runs, and no replica has more than
+/// the initial membership.
 fn is_failed_creation(cluster: &ClusterReport, own: u64) -> bool {
     let reports = || cluster.nodes.iter().filter_map(|it| it.report.as_ref());
     let is_empty = |it: &NodeReport| it.last <= LogIndex::FIRST.get() && it.rebuilding.is_none();
     reports().any(|it| it.id == own) && reports().all(is_empty)
 }
 
-/// Fails unless a quorum of the group runs, and has come as far as the copy.
+/// Fails unless a quorum of the group is running and has committed at least as much as the copy
+/// has.
 pub(super) async fn check_drop(api: &HostShared, copy: &ReplicaCopy) -> Result<(), Problem> {
     let cluster = survey_of_group(api, copy.group).await;
     let reason = match Verdict::of(&cluster.nodes) {
@@ -104,8 +111,9 @@ pub(super) async fn check_drop(api: &HostShared, copy: &ReplicaCopy) -> Result<(
     )))
 }
 
-/// Fails if a group that commits or serves would stop doing so without the voters that leave. The leader itself does not know
-/// whether the disks of the others work, or their migrations. Keep `reservation` until the change has begun.
+/// Fails if the group would stop committing or serving without the voters that leave. The leader
+/// cannot check that alone, because it does not know the state of the others' disks and migrations.
+/// Keep `reservation` until the change has begun.
 pub(super) async fn check_removal(
     api: &Api,
     change: &ChangeRequest,
@@ -133,14 +141,15 @@ pub(super) async fn check_removal(
         return Err(rejected(&harm));
     }
 
-    // This does not advise `accept_loss`, with which the leader would still keep the voter.
+    // This error does not suggest `accept_loss`, because the leader would still keep the voter.
     match loss_of_service(&verdict, &leaving) {
         Some(text) => Err(Problem::new(StatusCode::CONFLICT, "refused", &text)),
         None => Ok(()),
     }
 }
 
-/// The reason to keep the voters that leave, if only they can serve. The leader itself waits for voters that only catch up.
+/// The error if only the leaving voters can serve clients. It ignores voters that are merely
+/// catching up, because the leader waits for those.
 fn loss_of_service(verdict: &Verdict<'_>, leaving: &[u64]) -> Option<String> {
     let voters = verdict.leader.voter_sets.concat();
     let (go, stay): (Vec<u64>, Vec<u64>) = voters.iter().partition(|id| leaving.contains(id));
@@ -171,7 +180,8 @@ fn harm_of_removal(verdict: &Verdict<'_>, leaving: &[u64]) -> Option<String> {
     })
 }
 
-/// Asks every known node, because a stopped or outdated replica cannot tell the members.
+/// Surveys the group by asking every known node, because a stopped or outdated replica does not
+/// know the members.
 async fn survey_of_group(api: &HostShared, group: GroupId) -> ClusterReport {
     let mut others = api.urls.nodes();
     others.retain(|id| *id != api.id.get());

@@ -104,7 +104,8 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .layer(middleware_with(endpoint, learn_server))
 }
 
-/// Further guarded routes of a host, whose clients must be known as those of its admin API are.
+/// Adds the admin API's middleware to a service's further guarded routes, so that it recognizes
+/// their clients in the same way.
 pub(super) fn added_to_host(api: &HostApi, guarded: Router) -> Router {
     guarded
         .route_layer(middleware_with(Arc::clone(&api.endpoint), admit_older_node))

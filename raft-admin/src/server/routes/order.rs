@@ -1,4 +1,7 @@
-//! The order of a list of groups: by id, or by label.
+//! Sorting and pagination for lists of groups, by id or by label.
+//!
+//! A page begins after a position, not at an offset, so that the pages of several hosts can be
+//! merged.
 
 use axum::http::Uri;
 
@@ -11,7 +14,7 @@ pub(super) struct Order {
     after: Option<Position>,
 }
 
-/// The place of a group in a list.
+/// The sort key of a group.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
     /// Empty in the order of ids.
@@ -48,7 +51,7 @@ impl Order {
         }
     }
 
-    /// The position after which a page lacks groups. `None` for the last page.
+    /// The position up to which a page is complete. `None` for the last page.
     pub(super) fn end_of(&self, page: &GroupList) -> Option<Position> {
         let id = page.next?;
         if self.is_by_label {
@@ -60,7 +63,8 @@ impl Order {
         })
     }
 
-    /// Adds those of `groups` to a page that belong on it. It keeps its first `limit` groups.
+    /// Merges into `page` those `groups` that come after the start position, and keeps the first
+    /// `limit`.
     pub(super) fn extend(&self, page: &mut GroupList, groups: Vec<GroupReport>, limit: usize) {
         let later = groups
             .into_iter()

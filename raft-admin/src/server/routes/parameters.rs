@@ -1,5 +1,8 @@
-//! The parameters of the routes that change something. Each rejects a body that it would ignore, and a destructive one also such a
-//! query parameter, because the caller may have meant a different node, or a condition.
+//! Parses query parameters, and rejects those that a route would ignore.
+//!
+//! An ignored parameter is dangerous: the caller may have meant a different node, or a condition.
+//! So each route that changes something rejects an unexpected body, and a destructive one also
+//! rejects unknown query parameters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
@@ -52,7 +55,8 @@ fn taken_by(route: &str) -> Option<&'static [&'static str]> {
     }
 }
 
-/// Runs before a request is passed on, because the next node may be of a release that checks nothing.
+/// Middleware that applies these checks. It runs before a request is forwarded, because the next
+/// node may be of a release that checks nothing.
 pub(super) async fn reject_unused(request: Request, next: Next) -> Result<Response, Problem> {
     if request.method() != Method::POST {
         return Ok(next.run(request).await);
@@ -62,7 +66,8 @@ pub(super) async fn reject_unused(request: Request, next: Next) -> Result<Respon
     if let Some(names) = taken_by(route) {
         check_query(request.uri(), names)?;
     } else if value::<u64>(request.uri(), "host", "a number").is_ok_and(|it| it.is_some()) {
-        // This route ignores unknown parameters. But with the word of `raftctl --host`, the wrong node would act.
+        // Other unknown parameters are ignored here. But `host` is what `raftctl` calls the node,
+        // and ignoring it would make the wrong node act.
         return Err(invalid(
             "nothing was done: this route has no parameter \"host\". Name a node with `node`",
         ));

@@ -1,4 +1,5 @@
-//! Tells who chooses the members of a hosted group, and rejects a change that the cluster would undo.
+//! Reports whether placement or an operator chooses a hosted group's members, and rejects a manual
+//! change that placement would undo.
 
 use axum::http::StatusCode;
 use serde::Serialize;
@@ -16,7 +17,7 @@ pub(super) struct HostedGroup {
     #[serde(skip)]
     pub(super) reference: GroupRef,
     is_placed: bool,
-    /// Says who chooses the members, for people.
+    /// A message that says who chooses the members.
     message: String,
 }
 
@@ -72,8 +73,9 @@ pub(super) async fn check_lasts(
         return Ok(());
     }
 
-    // This host's copy may lack a `pin` that has just ended. A directory that is not ready moves nothing and pins nothing, so
-    // then only a manual change can repair the group.
+    // Refresh first, because this host's copy may lack a recent `pin`. Allow the change if the
+    // directory is not ready: it then neither moves nor pins, so only a manual change can repair
+    // the group.
     if directory.refresh().await.is_err() || directory.ready_id().is_none() {
         return Ok(());
     }

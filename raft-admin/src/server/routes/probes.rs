@@ -1,6 +1,7 @@
-//! Reports to load balancers and orchestrators whether a node runs, and whether it is ready.
+//! The liveness and readiness probes, for load balancers and orchestrators.
 //!
-//! A probe needs no credentials, so it never tells why a node has stopped: a state machine's error may quote a command.
+//! A probe needs no credentials, so it never says why a node has stopped: a state machine's error
+//! may quote a command.
 
 use std::time::Duration;
 

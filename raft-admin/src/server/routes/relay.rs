@@ -1,4 +1,5 @@
-//! Passes a request on to the host that its header names, for a client that cannot reach that host itself.
+//! Relays a request to the host that its `raft-relay-to` header names, for a client that cannot
+//! reach that host itself.
 //!
 //! Unlike `?node=`, this applies to every route that needs a permission.
 
@@ -21,7 +22,8 @@ struct Destination {
     path: String,
 }
 
-/// Runs before the routes of a group remove their prefix from the path.
+/// Records the destination. It must run before the routes of a group strip their prefix from the
+/// path.
 pub(super) async fn note_destination(
     State(api): State<HostApi>,
     mut request: Request,
@@ -42,7 +44,8 @@ pub(super) async fn note_destination(
     next.run(request).await
 }
 
-/// Must run after the check of the permission, because the request goes on with the credentials of this host.
+/// Relays the request. It must run after the permission check, because the request continues with
+/// this host's credentials.
 pub(super) async fn to_destination(mut request: Request, next: Next) -> Result<Response, Problem> {
     let Some(Destination { api, host, path }) = request.extensions_mut().remove() else {
         return Ok(next.run(request).await);
@@ -52,7 +55,8 @@ pub(super) async fn to_destination(mut request: Request, next: Next) -> Result<R
         return Ok(next.run(request).await);
     }
 
-    // A proxy between the hosts could resolve any other path to a route that needs a greater permission.
+    // Allow only plain paths. A proxy between the hosts could normalize any other into a route that
+    // needs a greater permission.
     let is_plain = path
         .chars()
         .take_while(|it| *it != '?')

@@ -77,7 +77,8 @@ pub(super) async fn events(api: Api, streams: Streams) -> Result<impl IntoRespon
 
 /// Reports this node alone.
 pub(super) async fn own(api: Api) -> Json<NodeView> {
-    // Before the report, which then shows the effect of a command that has ended.
+    // Read this before the report, so that the report shows the effect of any command that has
+    // released its reservation.
     let reserved = api.reservations.contains(api.node.identity().group);
     let view = own_view(&api).await;
     Json(NodeView {

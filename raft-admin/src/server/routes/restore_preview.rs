@@ -1,4 +1,5 @@
-//! Describes a restore before its upload.
+//! Describes a backup for the web UI before it is uploaded, and warns if it is of a different
+//! group.
 
 use axum::Json;
 use axum::body::Bytes;
@@ -18,7 +19,8 @@ pub(super) struct RestorePreview {
     is_of_different_group: bool,
 }
 
-/// Takes the beginning of a backup. Any replica can answer, so this also works beside a leader of the previous release.
+/// Takes the beginning of a backup file. Any replica can answer, so this also works with a leader
+/// of the previous release.
 pub(super) async fn preview(
     api: Api,
     beginning: Bytes,

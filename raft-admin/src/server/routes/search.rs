@@ -1,4 +1,7 @@
-//! Searches the groups of all hosts. The directory adds those of which no replica answers.
+//! `GET /search`: finds groups on all hosts, for the web UI.
+//!
+//! Every host is asked for one page from the same position, and the pages are merged. The directory
+//! adds the groups of which no replica answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +44,8 @@ pub(super) struct SearchResult {
 struct FoundGroup {
     #[serde(flatten)]
     report: GroupReport,
-    /// The host of the matching replica that knows most. `None` if the group is from the directory.
+    /// The host of the best informed matching replica. `None` if the group comes from the
+    /// directory.
     host: Option<u64>,
     /// Whether a restore has reserved the group, so that it answers 503.
     is_restoring: bool,
@@ -62,7 +66,7 @@ struct Search {
 #[derive(Default)]
 struct Merged {
     groups: BTreeMap<u64, FoundGroup>,
-    /// The position after which some page is incomplete.
+    /// The position up to which all pages are complete.
     end: Option<Position>,
 }
 
@@ -112,7 +116,8 @@ pub(super) async fn search(
 
 async fn list_at(api: &HostShared, host: u64, path: String) -> (u64, Option<GroupList>) {
     let mut page = page_at(api, host, &path).await;
-    // This host has checked the query, so only one that lacks a parameter rejects it.
+    // This host has validated the query, so a rejection means that the other host is of the
+    // previous release.
     if matches!(&page, Err(problem) if problem.status() == StatusCode::BAD_REQUEST) {
         page = page_at(api, host, &for_previous_release(&path)).await;
     }
@@ -167,7 +172,7 @@ impl Search {
         })
     }
 
-    /// The further filters, of which a replica must meet one.
+    /// The extra filters for `problem`. A replica matches if it meets any one of them.
     fn alternatives(&self) -> &'static [&'static str] {
         match self.problem {
             None => &[""],

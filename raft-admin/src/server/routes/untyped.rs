@@ -1,4 +1,6 @@
-//! Hides the types of handlers and middleware from axum, which would compile its whole stack of services for each.
+//! Type-erased versions of axum's routing functions, which shorten the build.
+//!
+//! Axum would otherwise compile its whole stack of services once for each handler and middleware.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Compares the states of the members, and ends the report of their healings.
+//! The routes that compare the members' states, and that dismiss the report of healed members.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::parameters::value;
 use crate::api::{Dismissed, Problem};
 use crate::server::replica::Api;
 
-/// The time that the members have for their digests, unless the request names one.
+/// The default time that the members have to compute their digests.
 const WITHIN: Duration = Duration::from_secs(10 * 60);
 
 pub(super) async fn verify(api: Api, uri: Uri) -> Result<Json<Verification>, Problem> {

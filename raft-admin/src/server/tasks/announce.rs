@@ -1,5 +1,9 @@
-//! Each node announces the URL of its admin API to all nodes that it knows, and learns theirs from the answers, so
-//! a node that joins later is soon known to all.
+//! Spreads the URLs of the nodes' admin APIs by gossip.
+//!
+//! The membership has only Raft addresses, but forwarding and surveys need URLs. So each node
+//! periodically announces all URLs that it knows to all nodes that it knows, and learns theirs from
+//! the responses. Announcements also carry recovery epochs, by which a node learns that it must be
+//! fenced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -29,7 +33,7 @@ use crate::server::urls::{Entry, Location};
 /// The message with which nodes tell each other what they know.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Announcement {
-    /// The node that says this.
+    /// The sender.
     from: u64,
     cluster: String,
     /// The group of a lone node. Absent between hosts.
@@ -49,8 +53,9 @@ pub(crate) struct Announcement {
     library: Option<String>,
 }
 
-/// The pause between two rounds while the URL of a member is unknown, this node is new or it seems to be given up, and
-/// after news, which others may lack.
+/// The pause between rounds while there is something to find out or spread: a member's URL is
+/// unknown, this node is new or seems to be left out by a recovery, or it has just learned of a
+/// node.
 const SEARCH_EVERY: Duration = Duration::from_secs(1);
 /// The pause between two rounds otherwise.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(30);
@@ -59,9 +64,9 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// The role in which this process announces itself.
 #[derive(Clone, Copy)]
 pub(super) enum Announcer<'a> {
-    /// A lone node, or a host towards lone nodes, which understand only their own group.
+    /// A lone node, or a host that speaks to lone nodes, which understand only their own group.
     Replica(&'a Api),
-    /// A host towards other hosts.
+    /// A host that speaks to other hosts.
     Host(&'a Arc<Admin>),
 }
 
@@ -95,7 +100,8 @@ impl Announcer<'_> {
         for entry in own.known.values_mut() {
             *entry = entry.for_group(identity.group.get());
         }
-        // While this node asks to join, a member may have its id. The URL of that member counts.
+        // While this node is asking to join, a member may already have its id. Do not overwrite
+        // that member's URL.
         if api.joins && api.is_new().await {
             own.known.remove(&own.from);
         } else {
@@ -280,7 +286,8 @@ async fn round_of_host(admin: &Arc<Admin>, host: &Host) -> Option<Round> {
     announce_to_lone_nodes(admin, host, &status.peers).await;
     let (_, errors) = announce_once(Announcer::Host(admin)).await;
     let has_url = |peer: &PeerHost| admin.urls.is_announced(peer.id.get());
-    // Without a group, no peer shows that a configured host is still missing.
+    // A host without groups has no peers, so only an error shows that a configured host is still
+    // missing.
     let has_urls =
         status.peers.iter().all(has_url) && (errors.is_empty() || !status.peers.is_empty());
     Some(Round {
@@ -312,7 +319,8 @@ pub(super) async fn announce_once(api: Announcer<'_>) -> (Vec<Location>, Vec<Str
     (nodes, errors)
 }
 
-/// Returns the node that has answered. `None` if that is this one.
+/// Sends the announcement to one node, and records its response. Returns that node, or `None` if it
+/// is this one.
 async fn tell(
     api: Announcer<'_>,
     own: &Announcement,

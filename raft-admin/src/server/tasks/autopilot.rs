@@ -1,7 +1,7 @@
-//! Shows the groups that this process leads to the autopilot, and carries its decisions out.
+//! Runs the autopilot on the groups that this process leads, and carries out its decisions.
 //!
-//! The decisions are the same for a lone node and a host. The evidence differs: a lone leader watches its followers, and a
-//! host asks the other hosts.
+//! The decisions are the same for a lone node and a host. The evidence differs: a lone leader
+//! watches its followers, and a host asks the other hosts.
 
 use std::sync::Weak;
 

@@ -1,4 +1,5 @@
-//! Runs the [`Schedule`] of backups, and reports its results.
+//! The task that runs the backup [`Schedule`], retries after failures, and reports the results as
+//! events and metrics.
 
 use std::io;
 use std::sync::{Arc, Weak};
@@ -17,7 +18,7 @@ use crate::replicas::Replicas;
 use crate::server::events::News;
 use crate::server::state::Admin;
 
-/// The longest pause between two looks at the wall clock, which may be stepped.
+/// The longest sleep between rounds, because the wall clock may be stepped.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 /// The time within which a round begins after a restore.
 const LOOK_FOR_RESTORES_EVERY: Duration = Duration::from_secs(5);
@@ -62,7 +63,8 @@ pub(super) async fn run(weak: Weak<Admin>, config: BackupConfig) {
         if failures > 0 {
             sleep(pause).await;
         } else {
-            // The backups of a restored group have the state that the operator has rejected.
+            // Wake up early after a restore, because the existing backups have the state that the
+            // operator has replaced.
             let _ = timeout(pause, until_restored(&weak, restores)).await;
         }
     }
@@ -84,7 +86,8 @@ async fn until_restored(admin: &Weak<Admin>, since: Option<u64>) {
     }
 }
 
-/// A lone node begins a round as soon as it leads. `None` if it has stopped, or the API is dropped.
+/// Waits until a lone node leads. Returns at once for a host. `None` if the node has stopped, or
+/// the API is dropped.
 async fn when_it_may_lead(admin: &Weak<Admin>) -> Option<Arc<Admin>> {
     let id = admin.upgrade()?.id;
     let mut leadership = match &admin.upgrade()?.replicas {
@@ -95,7 +98,8 @@ async fn when_it_may_lead(admin: &Weak<Admin>) -> Option<Arc<Admin>> {
         return admin.upgrade();
     }
 
-    // A new leader is neither overdue for its time as a follower, nor failing because it once was.
+    // Reset the meter, so that a new leader is not reported as overdue for its time as a follower,
+    // or for failures of an earlier term.
     admin.upgrade()?.backups.send_modify(|meter| {
         meter.round_ended = None;
         meter.groups_failed = 0;
@@ -161,7 +165,8 @@ async fn write_mark(
         return Ok(());
     };
     let report = directory.report().await;
-    // The new cluster that is about to be restored from this destination has no groups.
+    // Write no marker for a cluster without groups: it may be about to be restored from this
+    // destination.
     let Some(id) = report.group.filter(|_| report.groups > 0) else {
         admin.backups.send_modify(|meter| meter.marks.clear());
         return Ok(());

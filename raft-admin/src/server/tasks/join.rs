@@ -1,8 +1,9 @@
 //! Lets a new node join its group.
 //!
-//! A node with empty stores and without an initial membership waits until a group adds it. With
-//! [`AdminOptions::join`](crate::server::AdminOptions::join) it asks for that itself, at the nodes whose URLs it was
-//! given. They pass the request on to the leader. [`crate::join`] decides what it asks for.
+//! A node with empty stores and no initial membership waits until a group adds it. With
+//! [`AdminOptions::join`](crate::server::AdminOptions::join) it asks for that itself, at the nodes
+//! whose URLs it was given. They forward the request to the leader. `raft_cluster::internal::join`
+//! decides what it asks for.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -23,9 +24,9 @@ use crate::server::urls::Location;
 
 /// The pause between two attempts.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
-/// The time for a look at the group.
+/// The timeout for reading the group's state.
 const LOOK_WITHIN: Duration = Duration::from_secs(5);
-/// The time for one change. If it takes longer, it goes on without a caller.
+/// The timeout of one change. A change that takes longer continues without its caller.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 
 /// Asks until the node has joined, or the API is dropped.
@@ -45,7 +46,7 @@ pub(crate) async fn run(admin: Weak<Admin>, group: GroupId, address: String) {
     }
 }
 
-/// Returns whether there is nothing more to do. The error is a text for people.
+/// Returns whether the node has nothing more to do. The error is a human-readable message.
 async fn attempt(api: &Api, address: &str) -> Result<bool, String> {
     let mut has_read = false;
     while let Ok(own) = api.report().await {
@@ -83,8 +84,8 @@ async fn ask(api: &Api, own: &NodeReport, address: &str) -> Result<(), String> {
     })
 }
 
-/// Leaves out the strangers among `nodes`. Fails if this node would choose between two clusters by asking one of the rest (rule
-/// 412). Those need not know of each other.
+/// Drops the strangers from `nodes`. Fails if the rest belong to two clusters, because asking one
+/// would choose between them. The two need not know of each other.
 async fn of_one_cluster(api: &Api, nodes: Vec<Location>) -> Result<Vec<Location>, String> {
     let look = |node| api.ask::<ClusterReport>(node, (Method::GET, "/cluster"), &(), LOOK_WITHIN);
     let answers = join_all(nodes.iter().map(look)).await;
@@ -93,7 +94,8 @@ async fn of_one_cluster(api: &Api, nodes: Vec<Location>) -> Result<Vec<Location>
         .map(|answer| answer.map(|cluster| cluster.nodes).unwrap_or_default());
     let mut answers = Vec::from_iter(nodes.into_iter().zip(views));
 
-    // A stranger takes the members for strangers too, so only the nodes that the operator has named can tell.
+    // From a stranger's side the members are the strangers, so trust only the nodes that the
+    // operator has named.
     let is_named = |node: &Location| api.urls.others.contains(&node.url);
     let strangers: Vec<String> = answers
         .iter()

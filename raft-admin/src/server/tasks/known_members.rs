@@ -1,6 +1,7 @@
 //! Keeps the [`LastMembers`] current, and recalls their URLs after a restart.
 //!
-//! The configuration of a member that has joined names only the one through which it did, and that of the first names none.
+//! The configuration alone may not lead back to the cluster: that of a member that has joined names
+//! only the node through which it did, and that of the first node names none.
 
 use std::future::pending;
 use std::sync::{Arc, Weak};
@@ -43,7 +44,8 @@ pub(super) async fn run(admin: Weak<Admin>) {
             .await
             .is_ok()
         {
-            // The change may give its vote back to a member that has lost its disk, and with it all URLs.
+            // Announce at once: the change may restore the vote of a member that has lost its disk,
+            // and all URLs with it.
             changed.notify_one();
         }
     }
@@ -107,10 +109,10 @@ fn note(admin: &Admin, voter_sets: Vec<Vec<u64>>, members: &[u64]) {
     }
 }
 
-/// Uses the last URLs of those `members` that have not announced one since the start.
+/// Falls back to the stored URLs of those `members` that have not announced one since the start.
 ///
-/// Former members are left out. So a node that was recovered without them does not announce that to them by itself, and a copy of it
-/// in a drill leaves the real cluster alone.
+/// Former members are omitted. So a node that was recovered without them does not contact them by
+/// itself, and a copy of it in a drill leaves the real cluster alone.
 pub(super) fn recall(admin: &Admin, members: impl Iterator<Item = u64>) {
     let is_host = !admin.replicas.is_lone();
     let unknown = members.filter(|id| admin.urls.url(*id).is_none());

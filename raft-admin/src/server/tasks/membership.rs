@@ -1,4 +1,5 @@
-//! Changes a membership on behalf of a task.
+//! Makes a membership change for a background task, with a timeout, because no operator is there to
+//! abort it.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! Runs the migrations of a lone node's database without waiting for a request.
 //!
-//! Otherwise a node whose migration will fail would pass for ready, and a rollout would go on to the last node. And a node that is not
-//! ready gets no request, so it would never notice that the rows were corrected. A host does none of this: its idle tenants stay closed.
+//! Otherwise a node whose migration will fail would look ready, and a rolling upgrade would
+//! continue to the last node. Also, an unready node gets no requests, so it would never notice that
+//! the rows were corrected. A host does none of this, so that its idle tenants stay closed.
 
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
@@ -15,19 +16,21 @@ use crate::health::Unmigrated;
 use crate::server::replica::Api;
 use crate::server::state::Admin;
 
-/// The time for each step of an attempt. A migration that takes longer goes on, and the next attempt waits for it.
+/// The timeout of each step of an attempt. A migration that takes longer continues, and the next
+/// attempt waits for it.
 const STEP_WITHIN: Duration = Duration::from_secs(10);
 /// The pause while the node is unready only because no attempt has had a result.
 const PENDING_PAUSE: Duration = Duration::from_millis(200);
 /// The shortest pause otherwise.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
-/// Each change of the rows lets a failed migration run again, on all members. So a pause is this many times as long as its attempt.
+/// A pause is this many times as long as the preceding attempt. That limits the load, because each
+/// change of the rows lets a failed migration run again, on all members.
 const PAUSE_FACTOR: u32 = 10;
 
-/// The memory between two attempts.
+/// The state that is kept between attempts.
 #[derive(Default)]
 struct Attempts {
-    /// Whether one has shown that the migrations succeed, or that they fail.
+    /// Whether an attempt has shown that the migrations succeed, or that they fail.
     has_result: bool,
     last_error: String,
 }

@@ -1,4 +1,7 @@
-//! Fences the replicas of groups that were recovered without them. For that, a host announces which of its groups are recovered.
+//! Fences the replicas of groups that were recovered without them.
+//!
+//! A host announces the epochs of its recovered groups. A replica that hears of a later epoch than
+//! its own starts a task, which polls the other members and keeps its fence up to date.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -16,7 +19,8 @@ use crate::server::state::Admin;
 use crate::server::survey::ANSWER_WITHIN;
 use crate::server::urls::Location;
 
-/// The number of recovered groups in one announcement. An abandoned host polls the members of each.
+/// The maximum number of recovered groups in one announcement. It bounds the work of a host that
+/// was left out, which polls the members of each.
 const ANNOUNCED_MAX: usize = 1000;
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
@@ -54,8 +58,8 @@ pub(super) async fn hear(api: &Arc<Admin>, node: u64, epochs: BTreeMap<u64, u64>
     has_later
 }
 
-/// Records the epoch that `node` has announced to the replica with the report `own`. Returns whether the URLs in that
-/// announcement count.
+/// Records the epoch that `node` has announced to the replica with the report `own`. Returns
+/// whether to accept the URLs in that announcement.
 pub(super) fn learn(api: &Arc<Admin>, node: u64, epoch: u64, own: NodeReport) -> bool {
     let learnt = api.recoveries.learn(node, epoch, &own);
     if learnt.is_new {

@@ -23,14 +23,15 @@ use crate::erased::{IntoTree as _, sort_by, sort_by_key};
 const RANKED_MAX: usize = 10;
 /// Requests within this time share one measurement.
 const REPORT_LASTS: Duration = Duration::from_secs(4);
-/// A rate is measured since the last request, unless that is longer ago than this.
+/// A rate is measured since the last request, unless that was longer ago than this.
 const RATE_PERIOD_MAX: Duration = Duration::from_secs(30);
-/// The period of a rate otherwise.
+/// The period over which a rate is measured otherwise.
 const RATE_PERIOD_MIN: Duration = Duration::from_secs(1);
 
 pub(super) struct UsageMeter {
     state_bytes: Option<StateBytes>,
-    /// The last result of that function for each group. It serves while a slow disk delays the next one.
+    /// The last result of `state_bytes` for each group. It is used while a slow disk delays the
+    /// next one.
     sizes: Arc<Mutex<Arc<GroupSizes>>>,
     total: Arc<Mutex<TotalSize>>,
     last: Mutex<Option<(Progress, UsageReport)>>,
@@ -176,7 +177,7 @@ impl Progress {
     }
 }
 
-/// The rates are zero.
+/// The usage of each group that the host leads, with all rates set to zero.
 async fn led_groups(host: &Host) -> Result<Vec<GroupUsage>, StopReason> {
     let mut query = GroupQuery::default();
     query.state = Some(GroupState::Leader);

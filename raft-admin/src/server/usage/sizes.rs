@@ -1,4 +1,5 @@
-//! Remembers the sizes of a host's files, so that a request does not visit those of idle groups.
+//! Caches the sizes of a host's files, so that a request does not have to visit the files of every
+//! idle group.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Asks the leaders whether they would accept their backups, so that a restore does not stop halfway.
+//! Asks the leaders in advance whether they would accept their backups, so that a restore does not
+//! stop halfway.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -17,7 +18,8 @@ use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::Inventory;
 use crate::cli::online::too_old::{lacks_route, too_old};
 
-/// Fails if a group that lacks a voter cannot be restored. Whether it can depends on its state machine, which its leader knows.
+/// Fails if any group with a missing voter cannot be restored. That depends on the group's state
+/// machine, so its leader is asked.
 pub(super) async fn check_voters(
     options: &RestoreOptions,
     inventory: &Inventory<'_>,
@@ -39,7 +41,8 @@ pub(super) async fn check_voters(
         &tally,
         doubtful,
         async |fleet: &Fleet, job: &&Job<'_>| {
-            // One reason is enough, and each may take an election timeout. A file that cannot be read fails only its own group, later.
+            // Stop asking after the first failure, because each may take an election timeout. An
+            // unreadable file fails only its own group, later.
             if !tally.has_failures()
                 && let Some((group, backup)) = job.existing.zip(job.backup.as_ref())
                 && let Some(mut header) = catalog.header(backup).await
@@ -62,7 +65,7 @@ pub(super) async fn check_voters(
 
 /// Fails if the session's group would reject the backup, or has no leader in time.
 pub(super) async fn check_group(session: &Session<'_>, header: &Header) -> Result<(), Failure> {
-    // A timeout of the request would pass for an answer.
+    // No request timeout: it would be mistaken for the leader's answer.
     let session = &session.without_timeout();
     let at_node = async |node: &str| match ask(session, node, header).await {
         // The question changes nothing, so it may be repeated.
@@ -88,7 +91,8 @@ pub(super) async fn ask(session: &Session<'_>, leader: &str, header: &Header) ->
         {
             Err(Miss::Refused(too_old(leader)))
         }
-        // A dry run also works for an operator who may only read, and so may not ask this.
+        // Ignore other errors, so that a dry run also works for an operator who has only the read
+        // permission.
         Err(Miss::Refused(failure)) if !is_rejection(&failure) => Ok(()),
         answer => answer.map(drop),
     }
@@ -117,6 +121,7 @@ fn lacks_voter(inventory: &Inventory<'_>, job: &Job<'_>) -> bool {
     let voters = Vec::from_iter(members.iter().filter(|it| it.voter).map(|it| it.id));
     let behind = voters.iter().filter(|it| listed.report.behind.contains(it));
 
-    // A restore replaces a group in which too many replicas have stopped.
+    // Skip a group in which half of the voters are behind, because a restore replaces one whose
+    // replicas have stopped.
     (1..voters.len().div_ceil(2)).contains(&behind.count()) || voters.into_iter().any(is_silent)
 }

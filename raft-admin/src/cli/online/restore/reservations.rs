@@ -1,4 +1,5 @@
-//! The client of the restores in the cluster directory. It goes on at a different host if one fails.
+//! A client for the cluster directory's records of restores, which reserve groups while they are
+//! restored. It fails over to another host if one fails.
 
 use std::cell::Cell;
 
@@ -18,9 +19,9 @@ use crate::cluster::{
 
 pub(super) struct Reservations<'a> {
     session: &'a Session<'a>,
-    /// Never empty.
+    /// The hosts' URLs. Never empty.
     urls: Vec<String>,
-    /// The position of the host that is asked next.
+    /// The index of the host to ask next.
     turn: Cell<usize>,
 }
 
@@ -61,7 +62,8 @@ impl<'a> Reservations<'a> {
         }
     }
 
-    /// Begins or continues a restore, and returns its number once all hosts keep clients from these groups.
+    /// Begins or resumes a restore, and returns its number once all hosts keep clients away from
+    /// these groups.
     pub(super) async fn reserve(
         &self,
         new: &NewRestore,
@@ -83,7 +85,7 @@ impl<'a> Reservations<'a> {
         Ok(())
     }
 
-    /// One attempt to get the group that is to take a backup.
+    /// Makes one attempt to get the group that a backup will be loaded into.
     pub(super) async fn prepare(
         &self,
         restore: u64,

@@ -1,4 +1,7 @@
-//! Finds out whether a SQLite file is the whole database. It only reads, because SQLite itself would change the files.
+//! Checks that a SQLite file to import is the whole database, with no commits left in its WAL and
+//! no transaction to roll back.
+//!
+//! The files are read directly, because opening them with SQLite would change them.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read as _};
@@ -33,7 +36,7 @@ pub(super) fn check_whole(file: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Empty if there is no such file.
+/// The first bytes of a file. Empty if there is no such file.
 fn beginning(file: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let read =

@@ -1,4 +1,7 @@
-//! Restores a file into a hosted group whose replicas have stopped. The cluster replaces that group first.
+//! Restores a file into a hosted group whose replicas have stopped.
+//!
+//! Such a group cannot commit a backup. So the cluster first sets its replicas aside, and creates a
+//! new group under its name.
 
 use std::path::Path;
 
@@ -38,7 +41,8 @@ pub(super) async fn find(session: &Session<'_>) -> Option<GroupRecord> {
     record.name.is_some().then_some(record)
 }
 
-/// `read_file` gives the content of `file`, once for each attempt.
+/// Replaces the group, and restores `file` into the new one. `read_file` is called once for each
+/// attempt.
 pub(super) async fn replace(
     session: &Session<'_>,
     options: &RestoreOptions,
@@ -63,7 +67,8 @@ pub(super) async fn replace(
     let pending = PendingGroup::new(saved.subject(), 0);
     let id = reservations.reserve(&new, &[pending]).await?;
 
-    // Hosts restart stopped replicas, so the old group may have a leader for a moment, and stop again during the upload.
+    // Retry from the start: hosts restart stopped replicas, so the old group may have a leader for
+    // a moment, and stop again during the upload.
     let attempt = async || {
         let successor = reservations.prepare(id, &saved.target()).await?;
         let leader = Group::of_record(&successor).leader(&hosts, &fleet).await?;

@@ -1,4 +1,6 @@
-//! Sends a backup to a group's leader, and decides whether it may be sent again.
+//! Uploads a backup to a group's leader, and decides whether a failed upload may be retried.
+//!
+//! A restore is not idempotent: repeating one that has succeeded would erase the writes since then.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -8,13 +10,15 @@ use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Retries, Session};
 use crate::health::ClusterReport;
 
-/// Restores the session's group, also through a change of leader. `read` gives the backup, once for each attempt.
+/// Restores the session's group, even across a change of leader. `read` is called once for each
+/// attempt.
 pub(super) async fn to_leader(
     session: &Session<'_>,
     mut read: impl AsyncFnMut() -> Result<Body, Failure>,
 ) -> Result<Changed, Failure> {
     let at_node = async |node: &str| {
-        // Only the leader itself, and a node that can pass requests on to it, have its report.
+        // Check first that this node reaches the leader, because the upload may be long and a pipe
+        // can be read only once.
         let cluster: ClusterReport = session.get(node, "/cluster").await?;
         if cluster.leader().is_none() {
             let text = format!("{node} does not reach the leader");
@@ -29,10 +33,11 @@ pub(super) async fn to_leader(
     session.at_the_leader_with(retries, at_node).await
 }
 
-/// Sends the backup once. `restore` is the number of the restore that has reserved the group.
+/// Uploads the backup once. `restore` is the number of the restore that has reserved the group.
 ///
-/// The error is [transient](Miss::is_transient) only if a repetition cannot erase writes that followed this attempt's success.
-/// Either the attempt has certainly changed nothing, or the reservation rejects a repetition once the group serves clients.
+/// The error is [transient](Miss::is_transient) only if a retry cannot erase later writes: either
+/// this attempt has certainly changed nothing, or the reservation will reject a retry once the
+/// group serves clients.
 pub(super) async fn attempt(
     session: &Session<'_>,
     node: &str,

@@ -1,4 +1,5 @@
-//! The work of a cluster's restore on each of its groups.
+//! Carries out the plan of a restore for each group: verifies its backup, has the directory prepare
+//! the group, and uploads the backup to its leader.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -36,14 +37,14 @@ pub(super) struct Work<'a> {
     pub(super) catalog: &'a Catalog,
     pub(super) source: &'a Source,
     pub(super) mode: Mode<'a>,
-    /// Set in a dry run, if the hosts can tell which fields a restore drops.
+    /// Set in a dry run, if the hosts can report which fields a restore would drop.
     pub(super) loader: Option<&'a Loader<'a>>,
 }
 
 #[derive(Clone, Copy)]
 pub(super) enum Mode<'a> {
     DryRun,
-    /// With the number of the restore.
+    /// The groups are reserved by the restore with this number.
     Reserved(&'a Reservations<'a>, u64),
     /// The hosts cannot reserve groups, so clients can use them during the restore. No group is created.
     Unreserved,
@@ -57,7 +58,7 @@ impl Work<'_> {
             self.record_destructions(jobs, tally).await;
         }
 
-        // A retry need not verify the file again.
+        // Each job caches its header, so that a retry need not verify the file again.
         let jobs = jobs
             .iter()
             .map(|job| (job.saved.id, (job, OnceCell::new())));
@@ -67,7 +68,8 @@ impl Work<'_> {
         .await;
     }
 
-    /// A name counts once in the tally, so its deleted predecessors appear there only if they fail.
+    /// Records the groups that the backup lists as destroyed. A name counts once in the tally, so
+    /// its earlier groups appear there only if they fail.
     async fn record_destructions(&self, jobs: &[Job<'_>], tally: &Tally) {
         let Inventory { session, fleet, .. } = self.inventory;
 
@@ -105,7 +107,7 @@ impl Work<'_> {
         all.filter(|it| self.source.includes(it.cluster))
     }
 
-    /// The groups that the backup has as destroyed, except those that are restored.
+    /// The groups that the backup lists as destroyed, except those that are being restored.
     fn destroyed(&self, jobs: &[Job<'_>]) -> BTreeMap<u64, &SavedGroup> {
         let mut destroyed = self
             .listed()
@@ -119,10 +121,12 @@ impl Work<'_> {
         destroyed
     }
 
-    /// Keeps the id from being used again. A restore never deletes a group.
+    /// Records a group as destroyed in the directory. Fails if it exists, because a restore never
+    /// deletes a group.
     async fn record_destruction(&self, group: &SavedGroup) -> Attempt {
         let record = self.inventory.records.groups.get(&group.id);
-        // Every cluster gives a name the same ids, so a group with this one is the name's current group.
+        // A name has the same ids in every cluster, so a named record with this id is the name's
+        // current group.
         let is_settled = record.is_some_and(|it| {
             it.state == RecordState::Destroyed || it.name.is_some() || it.last_restore.is_some()
         });
@@ -157,7 +161,7 @@ impl Work<'_> {
         job: &Job<'_>,
         header: &OnceCell<Box<Header>>,
     ) -> Attempt {
-        // No group is created or replaced for a corrupt file.
+        // Verify first, so that no group is created or replaced for a corrupt file.
         let verified = async {
             if let Some(reason) = job.conflict() {
                 return Err(rejected(reason));
@@ -197,7 +201,8 @@ impl Work<'_> {
             .await
             .map_err(rejected)?;
         match upload::attempt(session, &leader.url, restore, Body::from_stream(file)).await {
-            // After a timeout, in contrast, the backup may still become the state.
+            // Release the group only after a definite rejection. After a timeout, the backup may
+            // still be loaded.
             Err(Miss::Refused(failure)) if failure.problem().is_some() => {
                 Err(self.release(job, Miss::Refused(failure)).await)
             }
@@ -205,7 +210,7 @@ impl Work<'_> {
         }
     }
 
-    /// Returns the first line that the leader is to get.
+    /// Verifies the backup, and returns the header to send to the leader.
     async fn verify(&self, job: &Job<'_>, backup: &Backup) -> Result<Box<Header>, Miss> {
         let mut header = self
             .catalog
@@ -216,7 +221,8 @@ impl Work<'_> {
         Ok(Box::new(header))
     }
 
-    /// A backup that cannot be used must not keep clients from a group that they have had before.
+    /// Releases the reservation of an existing group whose backup is unusable, so that clients can
+    /// use it again. Returns `reason`.
     async fn release(&self, job: &Job<'_>, reason: Miss) -> Miss {
         if let Mode::Reserved(reservations, id) = self.mode
             && job.existing.is_some()

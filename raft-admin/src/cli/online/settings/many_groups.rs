@@ -1,4 +1,4 @@
-//! Shows and changes the settings of every replica of many groups.
+//! `settings` for hosts: shows and changes the settings of every replica of many groups.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use crate::cli::online::hosts::inventory::{Group, Inventory, Leader};
 use crate::cli::online::options::{BulkOptions, DryRun};
 use crate::cli::terminal::{Table, say_text};
 
-/// The groups that have a replica with each value of each setting.
+/// For each setting and each of its values, the groups that have a replica with that value.
 type Values = BTreeMap<String, BTreeMap<String, Vec<u64>>>;
 
 pub(crate) async fn settings(
@@ -88,7 +88,8 @@ async fn change(
     values: &SettingValues,
 ) -> Result<(), Failure> {
     let session = inventory.session;
-    // A real run leaves this to the hosts, which may be of a later release.
+    // Validate only in a dry run. A real run leaves that to the hosts, which may be of a later
+    // release.
     if dry_run.is_set {
         with_values(&Config::default(), values.clone()).map_err(Failure::new)?;
     }

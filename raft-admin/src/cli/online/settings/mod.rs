@@ -1,4 +1,4 @@
-//! Shows and changes the settings of running nodes.
+//! `settings`: shows and changes the settings of running nodes.
 
 pub(super) mod many_groups;
 
@@ -78,7 +78,7 @@ pub(super) async fn show(session: &Session<'_>, among: Among) -> Result<(), Fail
     session.tell(&reports, &table)
 }
 
-/// Changes settings of one node, or of all nodes one after the other. Continues if a node refuses.
+/// Changes the settings of one node, or of all nodes in turn. Continues if a node rejects them.
 pub(super) async fn change(
     session: &Session<'_>,
     among: Among,
@@ -121,14 +121,15 @@ fn values_of(settings: &[NewSetting]) -> SettingValues {
     values.collect()
 }
 
-/// Puts the members of a group into the order in which they may get these settings.
+/// Sorts a group's members into the order in which they can safely get these settings.
 fn sort_for_change(
     nodes: &mut [(String, SettingsReport)],
     leader: Option<u64>,
     settings: &SettingValues,
 ) {
     let leads = |report: &SettingsReport| Some(report.node) == leader;
-    // A leader must not send fewer heartbeats than its followers expect at any time.
+    // The leader must never send heartbeats less often than its followers expect. So it goes last
+    // if the interval grows, and otherwise first.
     let becomes_slower = nodes.iter().any(|(_, report)| {
         let present = value(report, HEARTBEAT).and_then(duration);
         leads(report) && settings.get(HEARTBEAT).and_then(duration) > present
@@ -140,7 +141,8 @@ fn sort_for_change(
     }
 }
 
-/// The settings of the nodes, each with the URL of its API. Fails if one of all nodes does not answer.
+/// The nodes' settings, each with the URL of its API. With [`Among::All`], fails if any node does
+/// not answer.
 async fn reports(
     session: &Session<'_>,
     among: Among,
@@ -165,7 +167,7 @@ async fn reports(
                 let url = session.url_of_node(node).await.or(node.url.clone())?;
                 Some((url, for_node(node.id, "/settings")))
             });
-            // If the nodes have told no URLs, those on the command line are all.
+            // If the nodes have announced no URLs, use those on the command line.
             let told = join_all(told).await.into_iter().collect::<Option<Vec<_>>>();
             told.filter(|told| !told.is_empty()).unwrap_or(given)
         }
@@ -209,7 +211,8 @@ fn parsed(text: &str) -> Value {
     }
 }
 
-/// The [`text`] of a value for a table. The API has a number for `auto`.
+/// The [`text`] of a value as a table shows it. The API returns `auto` as a number, which this
+/// turns back.
 fn shown(name: &str, text: String) -> String {
     let config_with = |text: &str| {
         let values = SettingValues::from_iter([(name.to_owned(), parsed(text))]);
@@ -223,7 +226,7 @@ fn shown(name: &str, text: String) -> String {
     }
 }
 
-/// As [`NewSetting`] reads it.
+/// Formats a value as [`NewSetting`] parses it.
 fn text(value: &Value) -> String {
     match value {
         Value::Null => "off".to_owned(),

@@ -1,4 +1,4 @@
-//! Compares the states of the members in many groups.
+//! `verify` for hosts: compares the members' states in each of many groups.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

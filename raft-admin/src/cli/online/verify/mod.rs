@@ -31,7 +31,7 @@ impl Verify {
     async fn verify(&self) -> Result<(), Failure> {
         let session = self.options.open().await?;
         let route = match session.within() {
-            // The result has to arrive before this command gives up.
+            // Leave time for the result to arrive before this command gives up.
             Some(within) => format!("/verify?within={}ms", within.as_millis() * 9 / 10),
             None => "/verify".to_owned(),
         };

@@ -1,5 +1,4 @@
-//! The page that shows the group in a browser. Its files are part of the program, and load nothing from
-//! elsewhere.
+//! Serves the web UI. Its files are compiled into the program, and load nothing from elsewhere.
 
 use axum::Router;
 use axum::extract::OriginalUri;
@@ -11,7 +10,7 @@ use axum::response::{IntoResponse, Redirect};
 
 use super::untyped::get;
 
-/// The page asks only the API that serves it, and no other site can show it in a frame.
+/// The web UI may contact only the API that serves it, and no other site can show it in a frame.
 const POLICY: &str =
     "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'; form-action 'none'";
 

@@ -1,4 +1,7 @@
-//! Sends a request to one host, and tells whether a different one may get it after a failure.
+//! Makes one attempt to forward a request to a host, and decides after a failure whether another
+//! host may be tried.
+//!
+//! That is safe only if the request has certainly not arrived, or changes nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,11 +27,11 @@ pub(super) struct Outgoing {
     head: Parts,
     body: Loan,
     base: Base,
-    /// Whether it may be carried out twice.
+    /// Whether the request changes nothing, so that it may be carried out twice.
     is_safe: bool,
 }
 
-/// The place on the other host to which a request's path is relative.
+/// What a request's path is relative to on the other host.
 #[derive(Clone, Copy)]
 pub(super) enum Base {
     Server,
@@ -37,15 +40,16 @@ pub(super) enum Base {
 
 /// The reason why an attempt has no response.
 pub(super) enum Failure {
-    /// The host has failed, and a different one may get the request.
+    /// The host has failed, and another one may be tried.
     TryNext(String),
     /// The host has failed, and may have carried the request out.
     Unknown(Problem),
-    /// The body is not available.
+    /// The request's body could not be read, or cannot be sent again.
     Body(Problem),
 }
 
-/// The time in which a host whose link is down must answer a health check, if giving it up fails the request.
+/// How long a host whose link is down has to answer a health check, when giving up on it would fail
+/// the request.
 const CONFIRM_WITHIN: Duration = Duration::from_millis(500);
 
 /// Whether a request changes nothing. An `Idempotency-Key` proves nothing, because the handler may ignore it.

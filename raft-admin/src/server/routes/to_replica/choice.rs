@@ -1,4 +1,5 @@
-//! Chooses the host for a request without asking anybody: by the cluster directory, and by earlier responses.
+//! Guesses the best host for a group's request without any network round trip, from the cluster
+//! directory and from earlier responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::cluster::{GroupRecord, HostRecord, RecordState, target};
 
-/// The results of earlier requests.
+/// What earlier requests have shown about groups and hosts.
 #[derive(Debug, Default)]
 pub(super) struct Experience {
     hints: BTreeMap<GroupId, (Hint, Instant)>,

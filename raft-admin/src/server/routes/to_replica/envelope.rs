@@ -1,7 +1,10 @@
-//! Carries the facts of a client's connection to the host that handles its request.
+//! Carries the facts about a client's connection, such as its address and certificate, to the host
+//! that handles its forwarded request.
 //!
-//! The envelope is JSON in a second line of the header `raft-hops`. A host replaces all lines of that header when it forwards,
-//! so it cannot pass on a client's forgery under its own certificate.
+//! The handler there must check permissions as if the client had connected directly. The facts
+//! travel as an *envelope*: JSON in a second line of the header `raft-hops`. A host replaces all
+//! lines of that header when it forwards, so it never passes on a client's forgery under its own
+//! certificate.
 
 use std::net::SocketAddr;
 
@@ -18,7 +21,7 @@ use super::hop_by_hop;
 use crate::http::{AsLocalOperator, ClientCertificate, HOPS, KnownLocalOperator, ServerAddress};
 use crate::server::routes::forward::Hops;
 
-/// An extension of a request that a different host has forwarded. It takes the place of the header.
+/// The request extension that replaces the header `raft-hops` on arrival.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Arrival {
     pub(super) hops: Hops,
@@ -26,7 +29,8 @@ pub(super) struct Arrival {
     pub(super) had_envelope: bool,
 }
 
-/// Unknown fields are ignored, so that it can grow.
+/// The facts about a client's connection. Unknown fields are ignored, so that later releases can
+/// add some.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Envelope {
@@ -60,8 +64,8 @@ const VERSIONS: [(Version, &str); 4] = [
     (Version::HTTP_3, "3"),
 ];
 
-/// Prepares a client's request for the next host. It keeps the client's token, and never gets that of this host, because a
-/// handler could show it.
+/// Adds the envelope to a client's request for the next host. The request keeps the client's token,
+/// and never gets this host's, because a handler could reveal it.
 pub(super) fn seal(request: &mut Request, hops: Hops) {
     if let Some(OriginalUri(original)) = request.extensions_mut().remove() {
         *request.uri_mut() = original;
@@ -73,7 +77,8 @@ pub(super) fn seal(request: &mut Request, hops: Hops) {
 
     let of_connection = hop_by_hop::remove(request.headers_mut());
     let mut envelope = Envelope::of(request, &of_connection);
-    // The local token is valid only here. The next host takes its own, or the word of a host that has a certificate.
+    // The local token is valid only here. The next host accepts its own token instead, or the
+    // envelope of a host with a certificate.
     envelope.is_local_operator |= take_local_token(request) && is_local;
     if envelope.is_local_operator {
         request.extensions_mut().insert(AsLocalOperator::default());
@@ -81,7 +86,8 @@ pub(super) fn seal(request: &mut Request, hops: Hops) {
 
     let headers = request.headers_mut();
     hop_by_hop::renew(headers, &of_connection, can_upgrade);
-    // Otherwise the address of the next host would pass for the name that the client has asked for.
+    // Set `Host`, or the next host's address would be taken for the name that the client has asked
+    // for.
     headers
         .entry(HOST)
         .or_insert(host.unwrap_or(HeaderValue::from_static("")));
@@ -97,7 +103,7 @@ pub(super) fn seal(request: &mut Request, hops: Hops) {
     }
 }
 
-/// Reverses [`seal`]. The envelope is believed only if its connection is that of a host of `cluster`.
+/// Reverses [`seal`]. The envelope is trusted only if the request comes from a host of `cluster`.
 pub(crate) fn open(request: &mut Request, access: &Access, cluster: ClusterId) {
     if !request.headers().contains_key(HOPS) {
         return;

@@ -11,7 +11,8 @@ const ALWAYS: [HeaderName; 5] = [
     UPGRADE,
 ];
 
-/// `Connection` cannot remove the target of a message, or its framing. Hyper frames the body again as these say.
+/// The headers that `Connection` may not remove: the message's target and its framing. Hyper frames
+/// the body again as they say.
 const NEVER: [HeaderName; 3] = [HOST, CONTENT_LENGTH, TRANSFER_ENCODING];
 
 /// Removes these headers, and returns them.
@@ -31,7 +32,8 @@ pub(super) fn remove(headers: &mut HeaderMap) -> HeaderMap {
     removed
 }
 
-/// Asks the next host for those features of the client's connection that pass through this one: upgrades and trailers.
+/// Adds the headers that ask the next host for the connection features that this proxy passes
+/// through: upgrades and trailers.
 pub(super) fn renew(headers: &mut HeaderMap, of_client: &HeaderMap, can_upgrade: bool) {
     let lists = |name, wanted| elements(of_client, &name).any(|it| it.eq_ignore_ascii_case(wanted));
 

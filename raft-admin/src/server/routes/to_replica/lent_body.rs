@@ -1,5 +1,7 @@
-//! Lends the body of a request to one attempt after the other. It is streamed, and only its beginning is kept for the next
-//! attempt.
+//! Lets several forwarding attempts share one request body.
+//!
+//! A body is streamed, so it can normally be read only once. This keeps its first bytes, so that a
+//! request can be retried on another host unless the failed attempt has read more than those.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,7 +21,7 @@ pub(super) struct Loan(Arc<Mutex<Source>>);
 struct Source {
     /// The part that no attempt has read.
     rest: Body,
-    /// The part before it. `None` if that was not kept.
+    /// The part that was already read. `None` if it was too large to keep.
     beginning: Option<Vec<u8>>,
     /// The number of the only attempt that may read.
     attempt: u64,
@@ -45,7 +47,8 @@ impl Loan {
         })))
     }
 
-    /// The whole body, which waits for `start` and is taken from the previous attempt. `None` if too much of it is gone.
+    /// Returns the whole body for a new attempt, and cuts off the previous one. Nothing is read
+    /// before `start` completes. `None` if too much was already read.
     pub(super) fn lend(&self, start: Option<BoxFuture<'static, ()>>) -> Option<Body> {
         let mut source = self.0.lock();
         source.attempt += 1;

@@ -1,4 +1,9 @@
-//! Forwards a request to a service's own routes to a host that runs a replica of its group, as a proxy by RFC 9110.
+//! Proxies a request for a service's own routes to a host that runs a replica of its group,
+//! following RFC 9110.
+//!
+//! A client may send any group's request to any host. `choice` guesses the host, `envelope` passes
+//! on who the client is, `attempt` sends the request, and `reply` returns the response. If the
+//! guess is wrong, the hosts are searched.
 
 mod attempt;
 mod choice;
@@ -46,7 +51,7 @@ struct Target {
 const LEADER: HeaderName = HeaderName::from_static("raft-leader");
 
 impl ReplicaFinder {
-    /// The request's envelope must have been opened.
+    /// Serves the request here or forwards it. Its envelope must have been opened.
     pub(crate) async fn forward(
         &self,
         api: &HostShared,
@@ -80,7 +85,7 @@ impl ReplicaFinder {
     ) -> BoxFuture<'a, Response> {
         Box::pin(async move {
             let Some(target) = self.find(api, group, hops, &BTreeSet::new()).await else {
-                // The route may create the group.
+                // No replica was found. Run the route here, because it may create the group.
                 return next.run(request).await;
             };
 
@@ -103,14 +108,14 @@ impl ReplicaFinder {
                 )
             });
 
-            // Tells the host that has chosen this one to search for a better one.
+            // Tell the forwarding host that it chose wrongly, so that it searches next time.
             let detour = (!hops.is_direct()).then(|| [(HOPS, hops.next())]);
             (detour, response).into_response()
         })
     }
 
-    /// Sends a request of this host to a path below the admin API of a different one, and adds that host to the `tried` ones.
-    /// `None` if no further host runs a replica.
+    /// Sends this host's own request to a path below another host's admin API, and adds that host
+    /// to `tried`. `None` if no further host runs a replica.
     pub(crate) fn send<'a>(
         &'a self,
         api: &'a HostShared,
@@ -169,7 +174,8 @@ impl ReplicaFinder {
         }
     }
 
-    /// Takes the headers that are meant for this host out of a response.
+    /// Removes the routing headers from a response, and remembers where to send the group's next
+    /// request.
     fn learn(&self, api: &HostShared, group: GroupId, host: u64, response: &mut Response) {
         let was_detour = response.headers_mut().remove(HOPS).is_some();
         let leader = response.headers_mut().remove(LEADER);
@@ -200,7 +206,7 @@ impl ReplicaFinder {
         hops: Hops,
         failed: &BTreeSet<u64>,
     ) -> Option<Target> {
-        // Otherwise the request has followed outdated knowledge once already.
+        // Guess only on the first hop. A forwarded request has already followed one wrong guess.
         if hops.is_direct()
             && let Some(target) = self.guess(api, group, failed)
         {

@@ -1,4 +1,5 @@
-//! Passes the response of a different host on to the client: a whole one, a stream, or an upgraded connection.
+//! Returns another host's response to the client, whether it is a whole body, a stream, or an
+//! upgraded connection.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -30,7 +31,8 @@ pub(super) struct Reply {
     is_safe: bool,
 }
 
-/// A body that fails when its sender falls silent. A regular end would pass for a complete body.
+/// A response body that fails when its sender falls silent. If it merely ended, the client would
+/// take it as complete.
 struct Relayed {
     body: Body,
     silence: Fuse<Silence>,
@@ -90,7 +92,8 @@ impl Reply {
         silence: Silence,
     ) -> Result<Response, Problem> {
         let unknown = |text: &str| Problem::new(StatusCode::BAD_GATEWAY, "unknown", &text);
-        // A tunnel leaves the server's count of connections, so only this limit bounds it.
+        // A tunnel does not count as one of the server's connections, so only the stream limit
+        // bounds it.
         let Some(stream) = self.begin_stream()? else {
             return Err(unknown(&TooManyStreams.to_string()));
         };
@@ -111,7 +114,8 @@ impl Reply {
         Ok(response)
     }
 
-    /// `None` if the limit is reached, but the request may have had an effect, of which its client must learn.
+    /// Takes a slot for a stream. At the limit, a safe request fails. Any other gets `None` and
+    /// proceeds, because its client must learn the outcome.
     fn begin_stream(&self) -> Result<Option<OpenStream>, Problem> {
         match self.streams.begin() {
             Err(error) if self.is_safe => Err(Problem::unavailable(&error)),

@@ -1,7 +1,8 @@
-//! Asks the other hosts which replicas they expect here, until this host has entered service.
+//! Polls the other hosts for the replicas that they expect here, until this host has entered
+//! service.
 //!
-//! The links tell that too. But an empty host dials nobody, so it cannot tell a peer that expects nothing from one that has
-//! not reached it.
+//! The links report that too. But an empty host dials nobody, so it cannot distinguish a peer that
+//! expects nothing from one that has not reached it yet.
 
 use std::sync::Weak;
 
@@ -22,7 +23,8 @@ pub(crate) async fn enter_service(api: Weak<HostShared>) {
             return;
         };
         api.readiness().hear(api.id, &answers);
-        // The report checks the readiness, which must not depend on how often a client probes.
+        // Building the report runs the readiness check, whose result must not depend on how often a
+        // client probes.
         if api.report().await.is_err() || api.readiness().is_in_service() {
             return;
         }

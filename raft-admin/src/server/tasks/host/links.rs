@@ -1,4 +1,5 @@
-//! Follows the links with the other hosts, so that no request waits for a silent one.
+//! Tracks which links to other hosts are down, so that forwarded requests avoid those hosts or stop
+//! waiting for them.
 
 use std::collections::BTreeSet;
 use std::sync::Weak;
@@ -9,7 +10,8 @@ use tokio::time::timeout;
 
 use crate::server::host_state::HostShared;
 
-/// A new link begins without an event, and a busy reader may miss one.
+/// The interval for polling besides the events, because a new link begins without one, and a busy
+/// reader may miss one.
 const REFRESH_EVERY: Duration = Duration::from_secs(2);
 
 /// Runs until the API is dropped or the host has stopped.

@@ -1,4 +1,7 @@
-//! Watches the file in which a rebuilt store has recorded that it may have lost whole groups, and retires it once none is missing.
+//! Clears the warning that a host may have lost whole groups to corruption.
+//!
+//! A rebuilt store records that in a file, because it cannot name the groups. This task renames the
+//! file once the directory shows that the host has all its replicas again.
 
 use std::fs;
 use std::io;

@@ -1,6 +1,8 @@
-//! Applies the autopilot's decisions to the groups that a host leads and that have a member on a dead host.
+//! The autopilot on a host: sweeps the groups that the host leads and that have a member on a dead
+//! host, and applies its decision to each.
 //!
-//! It keeps nothing for a single group, and looks at no group while no host is dead.
+//! It handles one page of groups in each check. It keeps no state for each group, and examines none
+//! while no host is dead.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -19,11 +21,11 @@ use crate::cluster::Directory;
 use crate::server::events::News;
 use crate::server::tasks::membership::carry_out;
 
-/// The number of groups of one look.
+/// The number of groups that one check handles.
 const PAGE: usize = 1_024;
 /// The number of concurrent membership changes.
 const CHANGES_MAX: usize = 64;
-/// No change begins later than this after a look, because the dead host may have returned.
+/// No change starts later than this after a check, because the dead host may have returned.
 const FINDINGS_LAST: Duration = Duration::from_secs(10);
 
 /// The autopilot of a host.
@@ -61,7 +63,8 @@ impl Sweep {
         }
     }
 
-    /// Takes one look at the hosts, and handles the next page of groups. Returns the news for operators.
+    /// Checks for dead hosts, and handles the next page of groups. Returns the events for
+    /// operators.
     pub(crate) async fn look(
         &mut self,
         host: &Host,
