@@ -124,10 +124,11 @@ impl Batches {
             return;
         }
         while let Some(batch) = self.batches.front_mut() {
-            let removed = batch
-                .entries
-                .partition_point(|entry| entry.index() <= through);
-            if removed < batch.entries.len() {
+            // A batch that leaves whole is not read: its entries have long left the CPU's caches.
+            if batch.last > through {
+                let removed = batch
+                    .entries
+                    .partition_point(|entry| entry.index() <= through);
                 let bytes = bytes_of(batch.entries.get(..removed).unwrap_or_default());
                 batch.entries.advance(removed);
                 batch.bytes -= bytes;

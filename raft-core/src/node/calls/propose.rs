@@ -15,6 +15,7 @@ use crate::node::handle::{Node, Sent};
 use crate::node::program::Admission;
 use crate::node::requests::call_batch::Handover;
 use crate::node::requests::pending_proposals::Responder;
+use crate::node::requests::reply_queue::ReturnAddress;
 use crate::node::requests::request::Request;
 use crate::node::results::{Applied, ProposeResult};
 use crate::time::Timestamp;
@@ -107,7 +108,8 @@ impl Node {
             admission.await?;
         }
 
-        let (proposal, responder, answer) = self.admit(command, deadline)?;
+        let caller = self.shared.host.replies.return_address();
+        let (proposal, responder, answer) = self.admit(command, deadline, caller)?;
         let request = Request::Propose(proposal, responder, options.conditions);
         let mut sent = self.send_by(request, options.handover);
         if let Sent::InBatch(caller) = &mut sent {
@@ -161,13 +163,14 @@ impl Node {
             decisions.insert(position, admission.await);
         }
 
+        let caller = self.shared.host.replies.return_address();
         let mut batch = Vec::with_capacity(commands.len());
         let admit = |(position, command)| {
             decisions.remove(&position).transpose()?;
             if options.conditions.in_order && batch.len() < position {
                 return Err(ProposeError::Overloaded);
             }
-            let (proposal, responder, answer) = self.admit(command, deadline)?;
+            let (proposal, responder, answer) = self.admit(command, deadline, caller)?;
             batch.push((proposal, responder));
             Ok(answer)
         };
@@ -218,6 +221,7 @@ impl Node {
         &self,
         command: Bytes,
         deadline: Option<Timestamp>,
+        caller: ReturnAddress,
     ) -> Result<(Proposal, Responder, oneshot::Receiver<ProposeResult>), ProposeError> {
         let (bytes, bytes_max) = (command.len(), self.shared.gate.entry_bytes_max());
         if bytes > bytes_max {
@@ -229,7 +233,7 @@ impl Node {
         if !self.shared.gate.enter(bytes) {
             return Err(ProposeError::Overloaded);
         }
-        let (reply, answer) = self.shared.host.replies.channel();
+        let (reply, answer) = caller.channel();
         let proposal = Proposal::command(command).needing(version);
         Ok((proposal, Responder { reply, deadline }, answer))
     }

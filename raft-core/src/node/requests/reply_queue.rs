@@ -22,6 +22,13 @@ pub struct ReplySender<T> {
     origin: Origin,
 }
 
+/// Where a task gets its answers. Finding that takes a lock, so the commands of a batch share it.
+#[derive(Clone, Copy)]
+pub(crate) struct ReturnAddress {
+    route: Route,
+    origin: Origin,
+}
+
 /// The way in which an answer reaches its caller.
 #[derive(Clone, Copy, Debug)]
 enum Route {
@@ -87,6 +94,18 @@ where
             None => Some(answer),
         });
         drop(now);
+    }
+}
+
+impl ReturnAddress {
+    pub(crate) fn channel<T>(self) -> (ReplySender<T>, oneshot::Receiver<T>) {
+        let (caller, answer) = oneshot::channel();
+        let reply = ReplySender {
+            caller,
+            route: self.route,
+            origin: self.origin,
+        };
+        (reply, answer)
     }
 }
 
@@ -161,16 +180,18 @@ impl ReplyQueues {
         }
     }
 
-    /// A channel for the answer to the task that calls this.
-    pub(crate) fn channel<T>(&self) -> (ReplySender<T>, oneshot::Receiver<T>) {
-        let (caller, answer) = oneshot::channel();
+    /// The return address of the task that calls this.
+    pub(crate) fn return_address(&self) -> ReturnAddress {
         let origin = Origin::current();
-        let reply = ReplySender {
-            caller,
+        ReturnAddress {
             route: self.route_to_caller(origin),
             origin,
-        };
-        (reply, answer)
+        }
+    }
+
+    /// A channel for the answer to the task that calls this.
+    pub(crate) fn channel<T>(&self) -> (ReplySender<T>, oneshot::Receiver<T>) {
+        self.return_address().channel()
     }
 
     /// Does the work of a turn, and then sends its answers, also if the work panics. Returns the number of answers to
