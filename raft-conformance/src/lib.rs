@@ -1,7 +1,17 @@
-//! Test suites that every backend must pass. Each property is one function and one named test.
+//! Conformance tests for your own store, transport or state machine.
 //!
-//! For a backend that is registered with `raft-backends`, one macro runs every suite that applies, and ends with a
-//! [cluster under faults](cluster):
+//! Raft is only safe if its backends keep the contracts of their traits, also after a crash, on a
+//! failing disk and on an unreliable network. Each macro of this crate expands to one `#[test]` for
+//! each *property* of such a contract.
+//!
+//! | to test | call | with |
+//! |---|---|---|
+//! | a store | [`full_store_conformance!`] | a [`RegisteredStore`] |
+//! | a transport | [`full_transport_conformance!`] | a [`RegisteredTransport`], or a [`TransportBackend`](transport::TransportBackend) |
+//! | a state machine | [`state_machine_conformance!`] | a [`TestedMachine`]; [`state_machine`] has an example |
+//!
+//! The first two take a backend that is registered with `raft-backends`, and run every suite that
+//! applies to it:
 //!
 //! ```no_run
 //! mod store {
@@ -23,8 +33,30 @@
 //!
 //! A built-in backend needs the feature of its name in `raft-backends`, such as `redb` or `quic`.
 //!
-//! A test that fails shows the expected and the actual result, the sentences of the contract that it tests, and the
-//! usual cause. If the store has failed to open, that error comes first. A test that cannot run prints the reason to the standard error, and passes.
+//! # What the suites check
+//!
+//! A test's name states its property, such as `synced_entries_outlive_reopening`, so
+//! `cargo test -- --list` prints all properties. Each macro's page summarizes its suite.
+//!
+//! | subject | checks |
+//! |---|---|
+//! | log, stable records, snapshots | Every call does what its trait says, also with extreme values, with concurrent readers, and after reopening. |
+//! | host store | One commit covers all groups, and no group affects a different one. |
+//! | crashes | Acknowledged data survives a killed process, a failed system call, a full disk and a power loss. |
+//! | corruption | A flipped byte, or a truncated, missing or outdated file, is reported or does no harm. |
+//! | transport | Messages and snapshots arrive intact and only at their addressee. Bulk data and slow peers delay no heartbeat. Connections recover and leak nothing. |
+//! | state machine | Commands are deterministic, snapshots are complete, and `last_applied` matches the state after a kill. |
+//! | a cluster of three members | No acknowledged write is lost by a change of leader, a snapshot transfer, a restore or a restart. |
+//!
+//! The suites do not check speed, authentication, or that a purge frees disk space.
+//!
+//! # Failed and skipped tests
+//!
+//! A failed test shows the expected and the actual result, the sentences of the contract that it
+//! tests, and the usual cause. If the store failed to open, that error comes first. A failure that
+//! the test environment causes, such as a missing C compiler, says so.
+//!
+//! A test that cannot run prints the reason to the standard error, and passes:
 //!
 //! | skipped | to run it |
 //! |---|---|
@@ -37,15 +69,17 @@
 //! | silent clients | The transport must listen at a TCP port or a Unix socket. |
 //! | hosts, or the removal of a snapshot | Implement `Transport::start_host`, or `SnapshotStore::remove_snapshot`. |
 //!
-//! An engine that crashes on corrupt files ends the whole test program. Leave out the tests that corrupt files, by
+//! An engine that crashes on corrupt files ends the whole test program. To skip the tests that
+//! corrupt files, run
 //! `cargo test -- --skip _noticed --skip corrupt --skip damage_is_named --skip a_lost_file`.
+//!
+//! # Sizes and disk space
 //!
 //! Register a store with small files and buffers, so that the tests fill and replace them. The longest log has the sizes that a node
 //! with default settings reaches: 110,000 entries, 320 MiB, and 65,536 entries or 64 MiB in one commit.
 //!
 //! The suites keep their files below `TMPDIR`, which needs 2 GiB. Without that variable they use `/dev/shm` if 2 GiB are free there,
-//! and otherwise the system's temporary directory. A failure that the machine causes, such as a missing C compiler, says so. The suites
-//! do not check speed, authentication, or that a purge frees disk space.
+//! and otherwise the system's temporary directory.
 //!
 //! # Single suites
 //!
@@ -56,13 +90,13 @@
 //! |---|---|---|
 //! | open its stores | [`Backend`] | [`log_conformance!`](crate::log_conformance), [`stable_conformance!`](crate::stable_conformance), [`snapshot_conformance!`](crate::snapshot_conformance) |
 //! | open the store of a host | [`HostStoreBackend`] | [`host_store_conformance!`](crate::host_store_conformance) |
-//! | fail a sync when told | [`FaultyBackend`] | [`fault_conformance!`](crate::fault_conformance) |
-//! | show its files and open copies of them | [`FileBackend`] | [`file_conformance!`](crate::file_conformance), [`snapshot_file_conformance!`](crate::snapshot_file_conformance) |
+//! | fail an fsync on request | [`FaultyBackend`] | [`fault_conformance!`](crate::fault_conformance) |
+//! | list its files and open copies of them | [`FileBackend`] | [`file_conformance!`](crate::file_conformance), [`snapshot_file_conformance!`](crate::snapshot_file_conformance) |
 //! | store its files on a [`medium::Medium`] | [`CrashBackend`] | [`crash_conformance!`](crate::crash_conformance) |
 //! | be opened by another process | a function | [`kill_conformance!`](crate::kill_conformance), [`snapshot_kill_conformance!`](crate::snapshot_kill_conformance) |
 //! | the same, on Linux, with a C compiler | a function | `disk_conformance!` |
 //!
-//! # A store
+//! ## Any store
 //!
 //! ```
 //! use raft_conformance::Backend;
@@ -87,9 +121,9 @@
 //! # }
 //! ```
 //!
-//! # A device that fails
+//! ## A failed fsync
 //!
-//! The backend decides how to make a sync fail, for example by a layer between the engine and its files.
+//! The backend decides how to make an fsync fail, for example by a layer between the engine and its files.
 //!
 //! ```
 //! # use raft_conformance::Backend;
@@ -120,7 +154,7 @@
 //! # }
 //! ```
 //!
-//! # Files
+//! ## Corrupt files and killed processes
 //!
 //! ```
 //! use std::path::Path;
@@ -157,12 +191,12 @@
 //! # }
 //! ```
 //!
-//! Use [`OnDirectory`] for stores that have a directory for themselves, and implement [`FileBackend`] for
+//! Use [`OnDirectory`] for stores that have their own directory, and implement [`FileBackend`] for
 //! others.
 //!
 //! A log on files calls `file_conformance!` and `kill_conformance!` in the same way.
 //!
-//! # A power failure
+//! ## A power failure
 //!
 //! Some engines let a test replace their files, for example by a storage backend or an environment. Such an
 //! engine runs on a [`medium::Medium`], which records every write. The suite then opens the store on
@@ -195,19 +229,21 @@
 //! # }
 //! ```
 //!
-//! # A disk that fails
+//! ## Failing system calls
 //!
 //! For an engine whose files cannot be replaced, `disk_conformance!` intercepts its system calls. It
 //! makes each of them fail, and reconstructs what a power failure would leave. See the module `disk`, which
 //! exists only on Linux.
 //!
-//! The module `cost` measures how much a store writes, and how much memory it uses (only on Linux).
+//! # Further modules
 //!
-//! The suite for transports is in the module [`transport`], and the one for state machines in [`state_machine`].
-//!
-//! The suites themselves are tested, too: `tests/it/broken_stores` and `tests/it/broken_transports` contain a
-//! faulty backend for each property, and `src/contract` assigns the properties to the sentences of the traits.
+//! [`transport`] describes the transport suite. `cost` measures how much a store writes and how
+//! much memory it uses (only on Linux).
 
+// The suites are tested too: `tests/it/broken_stores` and `tests/it/broken_transports` have a faulty
+// backend for each property, and `src/contract` maps the properties to the sentences of the traits.
+
+#[doc(hidden)]
 pub mod cluster;
 mod contract;
 mod environment;
@@ -216,9 +252,7 @@ pub mod state_machine;
 mod store;
 pub mod transport;
 
-#[doc(hidden)]
-pub use contract::explained;
-pub use registered::{RegisteredStore, RegisteredTransport, provider};
+pub use registered::{RegisteredStore, RegisteredTransport};
 pub use state_machine::TestedMachine;
 #[cfg(target_os = "linux")]
 pub use store::cost;
@@ -228,8 +262,19 @@ pub use store::disk;
 pub use store::faults::FaultyBackend;
 pub use store::files::{FileBackend, OnDirectory};
 pub use store::host_store::HostStoreBackend;
-pub use store::{Backend, command, directory, entries_after, sized, store_snapshot};
+pub use store::{Backend, directory, files, host_store, medium};
+
+// The macros expand to calls of these, so they must be public.
+#[doc(hidden)]
+pub use contract::explained;
+#[doc(hidden)]
+pub use registered::provider;
+#[doc(hidden)]
 pub use store::{
-    crash, extremes, faults, files, host_store, kill, kill_snapshots, log, loss, medium, model,
-    reading, snapshot, snapshot_files, stable,
+    crash, extremes, faults, kill, kill_snapshots, log, loss, model, reading, snapshot,
+    snapshot_files, stable,
 };
+
+// Test data for the other crates of this workspace.
+#[doc(hidden)]
+pub use store::{command, entries_after, sized, store_snapshot};

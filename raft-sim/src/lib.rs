@@ -1,43 +1,64 @@
-//! The simulator runs a whole cluster in one thread, with simulated time and random faults that follow from
-//! one seed.
+//! Tests your state machine in a simulated Raft cluster, under random faults that one seed
+//! determines.
 //!
-//! Each simulated server runs the code of a real lone node or [host](raft_core::host), over a network that loses,
-//! repeats, delays and reorders, and over disks that keep only what was fsynced. After every step the
-//! checkers in `check` compare what happened with what Raft promises. The same seed always gives the same
-//! run, so a failure can be replayed.
+//! Bugs in replicated state often need a rare order of crashes, snapshots and elections. The
+//! simulator runs a whole cluster in one thread on simulated time, so it can try many such orders
+//! quickly. The same seed always gives the same run, so a failure can be replayed.
 //!
-//! ```text
-//!               of the node itself                       played by the simulator
-//!  start        node/startup                             node/stores: stores on a simulated disk
-//!  protocol     host/groups: all replicas of a process   world/turn, world/driver: the event loop, on virtual time
-//!  writing      host/log                                 world/syncing: what a crash leaves
-//!  applying     node/workers/applier                     node/own_machine, or user_machine
-//!  snapshots    transport::Inbox                         world/streams: their way to another node
-//! ```
+//! Each simulated server runs the real code of a lone node or a [host](raft_core::host). The network
+//! loses, duplicates, delays and reorders messages, and a crash loses data that was not fsynced.
+//! After every step, checkers verify Raft's guarantees and compare the replicas' states.
 //!
-//! Each folder of the sources uses only those below it:
+//! # Test a state machine
 //!
-//! | folder | contents |
-//! |---|---|
-//! | `durable` | runs with a state machine on disk |
-//! | `run` | the phases of a run, and the liveness checks after its faults |
-//! | `scenario` | the scenario tests, in which a script replaces the timeline |
-//! | `driven` | a cluster whose faults come from its caller, for the tests of `raft-cluster` |
-//! | `programs` | subscriptions, leader tasks and verifications, through the product's handles |
-//! | `faults`, `operator` | what goes wrong and what an operator does, as implementations of one trait |
-//! | `world` | the cluster: timeline, network, servers and groups |
-//! | `workload`, `user_machine` | the clients, and your state machine |
-//! | `wal` | the real write-ahead log, on a simulated device |
-//! | `check` | the safety checkers, one property a file |
-//! | `node` | the disk and the state machine of one replica |
-//! | `plan`, `report` | what a seed determines, and what a run returns |
+//! 1. Implement [`Workload`]. It chooses each client's next [`Operation`], with random numbers from
+//!    a [`Chance`], and can check your own invariants.
+//! 2. Call [`run()`] with many seeds. It returns a [`Report`], or the first [`Violation`].
+//! 3. Pass a failing seed to [`replay`], whose [`Replay`] has the whole trace.
+//!
+//! `docs/build/testing.md` in the repository has a complete example.
+//!
+//! | to simulate | run | replay |
+//! |---|---|---|
+//! | one group | [`run()`] | [`replay`] |
+//! | one group, with your own [`Plan`] of settings and faults | [`run_plan`] | [`replay_plan`] |
+//! | hosts with many groups, as a [`Hosting`] describes | [`run_groups`] | [`replay_groups`] |
+//! | a state machine on disk | [`run_durable`] | [`replay_durable`] |
+//! | state machines on disk, on hosts | [`run_durable_groups`] | [`replay_durable_groups`] |
+
+// What is real, and what is simulated:
+//
+//               the product's code                       the simulator's code
+//  start        startup                                  node/stores: stores on a simulated disk
+//  protocol     host/groups: all replicas of a process   world/turn, world/driver: the event loop, on virtual time
+//  writing      host/log                                 world/syncing: what a crash leaves
+//  applying     the applier                              node/own_machine, or user_machine
+//  snapshots    transport::Inbox                         world/streams: the transfer to a different node
+//
+// Each module uses only those below it:
+//
+//  durable                  runs with a state machine on disk
+//  run                      the phases of a run, and the liveness checks after its faults
+//  scenario                 the scenario tests, in which a script replaces the timeline
+//  driven                   a cluster whose faults come from its caller, for the tests of `raft-cluster`
+//  programs                 subscriptions, leader tasks and verifications, through the product's handles
+//  faults, operator         what goes wrong and what an operator does, as implementations of one trait
+//  world                    the cluster: timeline, network, servers and groups
+//  workload, user_machine   the clients, and the user's state machine
+//  wal                      the real write-ahead log, on a simulated device
+//  check                    the safety checkers, one property a file
+//  node                     the disk and the state machine of one replica
+//  plan, report             what a seed determines, and what a run returns
+//
+// `model` is separate: an exhaustive model checker for the consensus core. It and the other hidden
+// items test the library itself, and serve the program `simulate`.
 
 mod check;
 #[doc(hidden)]
 pub mod driven;
 mod durable;
 mod faults;
-
+#[doc(hidden)]
 pub mod model;
 mod node;
 mod operator;
@@ -199,6 +220,7 @@ where
 ///
 /// # Errors
 /// The first [`Violation`] of a safety property, or of liveness after the faults have ended.
+#[doc(hidden)]
 pub fn run_seed(seed: u64) -> Result<Report, Box<Violation>> {
     Run::simulate(|| run_of_seed(seed))
 }
@@ -208,6 +230,7 @@ pub fn run_seed(seed: u64) -> Result<Report, Box<Violation>> {
 ///
 /// # Errors
 /// The first [`Violation`].
+#[doc(hidden)]
 pub fn run_light(seed: u64) -> Result<Report, Box<Violation>> {
     Run::simulate(|| Run::new(Plan::light(seed), Hosting::plain(Layout::Lone)))
 }
@@ -270,11 +293,13 @@ fn with_own_machines(mut run: Run) -> Run {
 ///
 /// # Errors
 /// The first [`Violation`] of a safety property, or of liveness after the faults have ended.
+#[doc(hidden)]
 pub fn run_hosts(seed: u64) -> Result<Report, Box<Violation>> {
     Run::simulate(|| run_of_host_seed(seed))
 }
 
 /// Repeats the run of [`run_hosts`], and records everything. The first event has the rest of the plan.
+#[doc(hidden)]
 pub fn replay_hosts(seed: u64) -> Replay {
     told(run_of_host_seed(seed))
 }
@@ -291,6 +316,7 @@ pub struct Replay {
 }
 
 /// Repeats the run of `seed`, and records everything.
+#[doc(hidden)]
 pub fn replay_seed(seed: u64) -> Replay {
     told(run_of_seed(seed))
 }

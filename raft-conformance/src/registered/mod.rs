@@ -17,8 +17,9 @@ fn compiled<P>(provider: Result<P, raft_backends::NotCompiled>) -> P {
     }
 }
 
-/// Makes a test for every property of a store, lone and hosted, and ends with a [cluster under faults](crate::cluster).
-/// `$store` makes a [`RegisteredStore`].
+/// Generates a test for every property of a store, for lone nodes and for hosts, and runs a cluster
+/// of three members on the store under faults. `$store` is an expression that creates a
+/// [`RegisteredStore`].
 ///
 /// The tests are in the modules `lone`, `hosted`, `provider` and `whole_cluster`. One that cannot run prints the reason, and
 /// passes. On Linux the disk suite needs a C compiler. Call the macro in a test binary with the usual harness.
@@ -77,14 +78,16 @@ macro_rules! full_store_conformance {
     };
 }
 
-/// Makes a test for every property of a transport, for lone nodes and hosts, and ends with a
-/// [cluster under faults](crate::cluster). `$backend` makes a [`RegisteredTransport`], or any other
+/// Generates a test for every property of a transport, for lone nodes and for hosts, and runs a
+/// cluster of three members on the transport under faults. `$backend` is an expression that creates
+/// a [`RegisteredTransport`], or any other
 /// [`TransportBackend`](crate::transport::TransportBackend).
 ///
 /// The tests are in the modules `lone`, `hosted` and `whole_cluster`. One that cannot run prints the reason, and passes.
 ///
-/// The long form has separate backends for a network that can be cut and disturbed, as in
-/// [`transport_conformance!`](crate::transport_conformance), and for hosts.
+/// The long form, `full_transport_conformance!(backend, rough = .., hosts = ..)`, takes separate
+/// backends for the tests that cut or disturb the network, as
+/// [`transport_conformance!`](crate::transport_conformance) does, and for the tests of hosts.
 #[macro_export]
 macro_rules! full_transport_conformance {
     ($backend:expr $(,)?) => {

@@ -53,6 +53,7 @@ mod reference;
 mod script;
 mod tested;
 
+#[doc(hidden)]
 pub use kill::{
     last_applied_matches_the_state_after_a_kill, sessions_match_the_state_after_a_kill,
 };
@@ -67,7 +68,14 @@ use self::script::{ENTRIES, Script};
 use self::tested::written;
 use crate::store::directory;
 
-/// Makes a test for each property of a state machine. `$tested` is a [`TestedMachine`].
+/// Generates the tests of a state machine. `$tested` is a [`TestedMachine`]. The tests check that:
+///
+/// - responses and states depend neither on the instance nor on the batch boundaries;
+/// - a snapshot replaces the whole state, and sets the position of a machine on disk;
+/// - snapshot and digest views stay frozen while the machine continues;
+/// - a digest changes whenever the state does;
+/// - after a kill, the state is exactly that at `last_applied`;
+/// - sessions survive restarts, restores and kills, so a retry is not applied again.
 ///
 /// The machine must be in [`Sessions`](raft_core::sessions::Sessions). If it is not, write
 /// `state_machine_conformance!(tested, without_sessions)`. Call the macro in a test binary with the usual harness.
@@ -101,6 +109,7 @@ macro_rules! state_machine_conformance {
 }
 
 /// Responses and states depend neither on the instance nor on where the batches end.
+#[doc(hidden)]
 pub fn equal_commands_have_equal_effects_in_any_batches(tested: &impl TestedMachine) {
     let reference = Reference::new(tested, Script::plain(tested));
     for size in [1, 2, 7, ENTRIES] {
@@ -113,6 +122,7 @@ pub fn equal_commands_have_equal_effects_in_any_batches(tested: &impl TestedMach
 }
 
 /// A snapshot replaces the whole state: that of a new machine, an earlier one, and a later one, as a backup does.
+#[doc(hidden)]
 pub fn a_restored_machine_continues_like_the_original(tested: &impl TestedMachine) {
     let reference = Reference::new(tested, Script::plain(tested));
     for (before, at) in [(0, 2), (3, 4), (ENTRIES, 1)] {
@@ -128,6 +138,7 @@ pub fn a_restored_machine_continues_like_the_original(tested: &impl TestedMachin
 
 /// A restored backup is a snapshot at a different entry than the one at which it was taken. A machine on disk must
 /// continue from the new entry, or its node cannot restart.
+#[doc(hidden)]
 pub fn a_restored_machine_has_the_position_of_the_snapshot(tested: &impl TestedMachine) {
     let (reference, place) = (Reference::new(tested, Script::plain(tested)), directory());
     let moved = LogId::new(Term::new(9), LogIndex::new(1_000));
@@ -145,6 +156,7 @@ pub fn a_restored_machine_has_the_position_of_the_snapshot(tested: &impl TestedM
 }
 
 /// A node writes a view on a different thread, while the machine applies commands or restores a snapshot.
+#[doc(hidden)]
 pub fn a_view_stays_frozen_while_the_machine_continues(tested: &impl TestedMachine) {
     let reference = Reference::new(tested, Script::plain(tested));
     let (place, frozen_at) = (directory(), ENTRIES / 4);
@@ -168,6 +180,7 @@ pub fn a_view_stays_frozen_while_the_machine_continues(tested: &impl TestedMachi
 }
 
 /// A digest that misses a part of the state would hide a divergence. A machine without a digest passes.
+#[doc(hidden)]
 pub fn a_digest_changes_with_the_state(tested: &impl TestedMachine) {
     let reference = Reference::new(tested, Script::plain(tested));
     let contents = reference.contents();
@@ -185,6 +198,7 @@ pub fn a_digest_changes_with_the_state(tested: &impl TestedMachine) {
 
 /// A node computes a digest on a different thread, while the machine applies commands, takes a snapshot or restores
 /// one. A second view may wait meanwhile. A machine without a digest passes.
+#[doc(hidden)]
 pub fn a_digest_stays_frozen_while_the_machine_continues(tested: &impl TestedMachine) {
     let reference = Reference::new(tested, Script::plain(tested));
     let place = directory();
@@ -214,6 +228,7 @@ pub fn a_digest_stays_frozen_while_the_machine_continues(tested: &impl TestedMac
 
 /// A retry gets the first response and is not applied again, and a session that has ended stays so, wherever a
 /// restart or a restore comes between.
+#[doc(hidden)]
 pub fn sessions_outlive_restarts_and_restores(tested: &impl TestedMachine) {
     let (reference, place) = (
         Reference::new(tested, Script::with_sessions(tested)),

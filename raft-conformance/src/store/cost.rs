@@ -42,6 +42,7 @@ use super::make::sized;
 
 /// The number of commits that new `stores` need for a vote with an entry, according to their watermark in the file
 /// `watermark`. A store that has [`set_with_log`](raft_core::store::StableStore::set_with_log) needs one.
+#[doc(hidden)]
 pub fn commits_of_a_vote_with_an_entry(mut stores: Stores, watermark: &Path) -> u64 {
     let commits = || WatermarkRecord::read(watermark).expect("read").commits;
     let before = commits();

@@ -16,7 +16,12 @@ pub trait CrashBackend {
     fn open_on(&mut self, disk: &Medium) -> Result<Stores, StoreError>;
 }
 
-/// Makes a test for each property of a store when the power fails. `$backend` makes a new [`CrashBackend`].
+/// Generates the tests that cut the power at every write to a simulated [`Medium`]. `$backend`
+/// creates a new [`CrashBackend`].
+///
+/// After each power failure, the store must have everything that was synced. A truncated suffix
+/// must not return, and a purge or a new stable record must have taken effect completely or not at
+/// all. The power also fails while the store recovers.
 #[macro_export]
 macro_rules! crash_conformance {
     ($backend:expr) => {

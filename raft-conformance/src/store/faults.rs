@@ -14,8 +14,12 @@ pub trait FaultyBackend: Backend {
     fn fail_next_sync(&mut self);
 }
 
-/// Makes a test for each property of a store whose device fails. `$backend` makes a new, empty
+/// Generates the tests of a store whose fsync fails. `$backend` creates a new, empty
 /// [`FaultyBackend`].
+///
+/// The store must return an error that names the place and the operation, and keep failing until it
+/// is reopened: a repeated fsync can report success although the data is lost. After reopening, it
+/// must have all acknowledged data.
 #[macro_export]
 macro_rules! fault_conformance {
     ($backend:expr) => {

@@ -1,4 +1,7 @@
-//! Properties of logs and stable records on files that are copied, corrupt or truncated.
+//! Tests of logs and stable records in files, which the suite copies, corrupts and truncates. Run
+//! them with [`file_conformance!`](crate::file_conformance).
+//!
+//! [`read_files`] and [`write_files`] help to implement a [`FileBackend`].
 
 use std::fmt;
 use std::fs;
@@ -132,8 +135,14 @@ impl<D: AsRef<Path>> FileBackend for OnDirectory<D> {
     }
 }
 
-/// Makes a test for each property of logs and stable records on files. `$backend` makes a new, empty
-/// [`FileBackend`].
+/// Generates the tests of logs and stable records in files. `$backend` creates a new, empty
+/// [`FileBackend`]. The tests check that:
+///
+/// - a copy of an open store's files has all acknowledged data;
+/// - a flipped byte, or a truncated, missing or outdated file, is reported or does no harm;
+/// - a corrupt commit is not mistaken for a torn write;
+/// - an error names the place of the corruption;
+/// - an open store cannot be opened a second time.
 #[macro_export]
 macro_rules! file_conformance {
     ($backend:expr) => {
@@ -223,6 +232,7 @@ pub fn write_files(directory: &Path, files: &Files) -> io::Result<()> {
 }
 
 /// Nothing that was acknowledged is lost when the process is killed.
+#[doc(hidden)]
 pub fn the_files_of_an_open_store_hold_what_was_acknowledged(backend: &mut dyn FileBackend) {
     let mut stores = backend.open();
     let mut history = History::default();
@@ -242,6 +252,7 @@ pub fn the_files_of_an_open_store_hold_what_was_acknowledged(backend: &mut dyn F
 /// The corruption must be reported, or do no harm. The store must never return a different entry or record, never
 /// lose one silently, and never panic. Tries a sample of the bytes of each file, or all bytes of a small
 /// one.
+#[doc(hidden)]
 pub fn a_flipped_byte_is_noticed_before_it_is_used(backend: &mut dyn FileBackend) {
     let (files, expected) = filled(backend);
     let mut noticed = 0;
@@ -252,6 +263,7 @@ pub fn a_flipped_byte_is_noticed_before_it_is_used(backend: &mut dyn FileBackend
 }
 
 /// A file system may have lost the end of a file, or never stored it.
+#[doc(hidden)]
 pub fn a_file_cut_short_is_noticed_before_it_is_used(backend: &mut dyn FileBackend) {
     let (files, expected) = filled(backend);
     let mut noticed = 0;
@@ -263,6 +275,7 @@ pub fn a_file_cut_short_is_noticed_before_it_is_used(backend: &mut dyn FileBacke
 
 /// The error names the place and the cause, and a corrupt entry by its index, because an operator has no
 /// other information.
+#[doc(hidden)]
 pub fn damage_is_named_by_place_and_record(backend: &mut dyn FileBackend) {
     let (files, expected) = filled(backend);
     let mut named = 0;
@@ -297,6 +310,7 @@ pub fn damage_is_named_by_place_and_record(backend: &mut dyn FileBackend) {
 }
 
 /// Two nodes on the same files could vote twice. A rejected opening neither releases the lock nor changes the data.
+#[doc(hidden)]
 pub fn an_open_store_is_locked(backend: &mut dyn FileBackend) -> Verdict {
     let mut stores = backend.open();
     let mut history = History::default();

@@ -25,7 +25,13 @@ use rand_pcg::Pcg64;
 
 use super::history::{History, State, Step, below, run};
 
-/// Makes a test for each property of logs and stable records whose process is killed.
+/// Generates a test that kills a child process while it writes to a log and to stable records. The
+/// reopened store must have all acknowledged data, and beyond that at most the beginning of the
+/// next step.
+///
+/// Data that the process has passed to the operating system survives a kill. So this finds data
+/// that a store keeps in its own memory, locks that are never released, and faulty recovery, but
+/// not a missing fsync.
 ///
 /// `$directory` makes an empty directory that exists as long as the value does, such as
 /// `tempfile::TempDir`. `$open` opens the stores below a `&Path`. `$cycles` is the number of children that
@@ -39,7 +45,8 @@ macro_rules! kill_conformance {
     };
 }
 
-/// Like [`kill_conformance!`](crate::kill_conformance), for snapshots.
+/// Like [`kill_conformance!`](crate::kill_conformance), for snapshots: every finished snapshot must
+/// survive the kill, and no incomplete one may be listed.
 #[macro_export]
 macro_rules! snapshot_kill_conformance {
     ($directory:expr, $open:expr, $cycles:expr) => {

@@ -14,8 +14,15 @@ use super::calls::{
 use super::history::{Call, History, State, Step, run, vote};
 use super::{Backend, command, entries_after, sized};
 
-/// Makes a test for each property of a [`LogStore`](raft_core::store::LogStore). `$backend` makes a new, empty
-/// [`Backend`].
+/// Generates the tests of a [`LogStore`](raft_core::store::LogStore). `$backend` creates a new,
+/// empty [`Backend`]. The tests check that:
+///
+/// - entries of every size and kind are read back unchanged, also after reopening;
+/// - a gap, a broken checksum chain and a falling term are rejected;
+/// - truncations and purges remove exactly the right entries;
+/// - one sync covers all earlier calls, and without a sync a prefix of the calls survives;
+/// - readers keep to their byte limit, and see whole entries while a different thread writes;
+/// - a long log, and a random sequence of calls, give the expected contents.
 #[macro_export]
 macro_rules! log_conformance {
     ($backend:expr) => {

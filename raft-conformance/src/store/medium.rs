@@ -17,10 +17,10 @@ pub type Files = BTreeMap<String, Vec<u8>>;
 /// medium.
 ///
 /// A backend uses this in place of its engine's files, and runs
-/// [`crash_conformance!`](crate::crash_conformance) on it. The content of a file is durable once the file
-/// was synced. A power failure may keep any part of what was written after that. Names are durable
-/// immediately, because the tests on real files cover how a store creates, renames and removes them
-/// ([`super::files`], [`super::kill`]).
+/// [`crash_conformance!`](crate::crash_conformance) on it. The content of a file is durable once
+/// the file was synced. A power failure may keep any part of what was written after that. Names are
+/// durable immediately, because the tests on real files cover how a store creates, renames and
+/// removes them.
 ///
 /// Several threads may use it at the same time.
 #[derive(Clone, Debug, Default)]

@@ -15,8 +15,14 @@ use super::Backend;
 use super::calls::reopen;
 use crate::transport::Verdict;
 
-/// Makes a test for each property of a [`SnapshotStore`](raft_core::store::SnapshotStore). `$backend` makes a
-/// new, empty [`Backend`].
+/// Generates the tests of a [`SnapshotStore`](raft_core::store::SnapshotStore). `$backend` creates
+/// a new, empty [`Backend`]. The tests check that:
+///
+/// - a finished snapshot is read back unchanged, and an unfinished one is never listed;
+/// - the list begins with the newest snapshot, which retention always keeps;
+/// - an interrupted transfer resumes, and never mixes the bytes of two snapshots;
+/// - several readers and writers work at the same time, and a reader outlives its snapshot's
+///   removal.
 #[macro_export]
 macro_rules! snapshot_conformance {
     ($backend:expr) => {

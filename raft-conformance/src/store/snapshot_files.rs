@@ -10,7 +10,11 @@ use super::snapshot::{
     announced, complete, create, list, part, pattern, read, rest, retain, write,
 };
 
-/// Makes a test for each property of snapshots on files. `$backend` makes a new, empty [`FileBackend`].
+/// Generates the tests of snapshots in files. `$backend` creates a new, empty [`FileBackend`].
+///
+/// The tests check that a flipped byte or a truncated file is reported before the data is used,
+/// that a corrupt snapshot is kept for inspection, and that an unfinished snapshot is not listed
+/// and leaves no files.
 #[macro_export]
 macro_rules! snapshot_file_conformance {
     ($backend:expr) => {

@@ -6,8 +6,12 @@ use raft_core::store::{StableKey, Stores};
 use super::calls::{append, assert_log, commit, link, purge, reopen, sync, truncate};
 use super::{Backend, entries_after};
 
-/// Makes a test for each property of a [`StableStore`](raft_core::store::StableStore). `$backend` makes a new,
-/// empty [`Backend`].
+/// Generates the tests of a [`StableStore`](raft_core::store::StableStore). `$backend` creates a
+/// new, empty [`Backend`].
+///
+/// The tests check that a record is durable when `set` returns, or after the log's sync for
+/// `set_with_log`. A record must be replaced as a whole, may contain any bytes or none, and must
+/// affect neither other records nor the log.
 #[macro_export]
 macro_rules! stable_conformance {
     ($backend:expr) => {

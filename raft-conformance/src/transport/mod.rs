@@ -54,27 +54,40 @@
 //! transport may lose and repeat messages as the contract permits. A property that fails panics with the
 //! expected and the actual result.
 
+#[doc(hidden)]
 pub mod addresses;
 mod backend;
 mod blocking_reader;
+#[doc(hidden)]
 pub mod connections;
+#[doc(hidden)]
 pub mod delivery;
+#[doc(hidden)]
 pub mod disturbed;
 mod endpoint;
 mod hanging;
+#[doc(hidden)]
 pub mod hosts;
+#[doc(hidden)]
 pub mod lanes;
+#[doc(hidden)]
 pub mod links;
 mod make;
+#[doc(hidden)]
 pub mod messages;
 mod receiving;
+#[doc(hidden)]
 pub mod reconnecting;
+#[doc(hidden)]
 pub mod resuming;
 mod running;
 mod sending;
+#[doc(hidden)]
 pub mod snapshots;
 mod station;
+#[doc(hidden)]
 pub mod stopping;
+#[doc(hidden)]
 pub mod strangers;
 
 pub use backend::{Delivery, Endpoint, Heal, TransportBackend, Verdict};
@@ -84,10 +97,19 @@ pub(crate) use running::{run, run_with_hosts};
 #[cfg(doc)]
 use raft_core::transport::Transport;
 
-/// Makes a test for each property of a [`raft_core::transport::Transport`]. `$backend` makes a new
-/// [`TransportBackend`] for each of them. If `$rough` is given, the properties of a network that is cut or
-/// disturbed, and those of stated addresses, use it instead. So the other properties need nothing between the
-/// nodes that can cut their links.
+/// Generates the tests of a [`raft_core::transport::Transport`]. `$backend` creates a new
+/// [`TransportBackend`] for each test. The tests check that:
+///
+/// - messages of every kind and size arrive unchanged, and only at their addressee;
+/// - a node of a different cluster, group or recovery epoch is not heard;
+/// - entries, snapshots and blocked peers delay no heartbeat;
+/// - `send` never blocks, and a blocked peer costs bounded memory;
+/// - a peer that restarts or moves is reached again, and reconnecting leaks nothing;
+/// - a snapshot arrives whole or its sender learns of the failure, and an interrupted one resumes;
+/// - a stop returns at once, and nothing is delivered after it.
+///
+/// The optional `$rough` is the backend for the tests that cut or disturb the network, and for
+/// those of stated addresses. With it, the other tests need no proxy between the nodes.
 #[macro_export]
 macro_rules! transport_conformance {
     ($backend:expr $(,)?) => {
@@ -192,9 +214,13 @@ macro_rules! transport_conformance {
     };
 }
 
-/// Makes a test for each property of a transport that serves a [`raft_core::host::Host`]. `$backend` makes a new
-/// [`TransportBackend`] for each of them; the suite starts some of its transports for hosts, and some for lone nodes.
-/// Run [`transport_conformance!`](crate::transport_conformance) too.
+/// Generates the tests of a transport that serves a [`raft_core::host::Host`]. `$backend` creates a
+/// new [`TransportBackend`] for each test. Run
+/// [`transport_conformance!`](crate::transport_conformance) too.
+///
+/// The tests check that the messages of all groups and the hosts' own messages arrive, that each
+/// snapshot reaches its own group, and that a host and a lone node can serve one group. So the
+/// suite starts some of the backend's transports for hosts, and some for lone nodes.
 #[macro_export]
 macro_rules! host_transport_conformance {
     ($backend:expr $(,)?) => {

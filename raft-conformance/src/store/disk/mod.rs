@@ -1,15 +1,17 @@
-//! Properties of stores when any system call fails, the disk fills up, or the power fails.
+//! Tests a store while system calls fail, the disk fills up, or the power fails. Run it with
+//! [`disk_conformance!`](crate::disk_conformance).
 //!
-//! [`super::faults`] and [`super::crash`] test the same for a backend whose files can be replaced by a
-//! medium in memory. This suite is for engines that do not allow that, such as a library in another
-//! language with its own threads. It also tests what such a medium cannot show: the names of files, and
-//! files that are written by other means.
+//! [`fault_conformance!`](crate::fault_conformance) and
+//! [`crash_conformance!`](crate::crash_conformance) test the same on files in memory. Some engines
+//! cannot use such files, for example a library in a different language with its own threads, so
+//! this suite intercepts their system calls. It also covers what files in memory cannot: the
+//! durability of file names, and files that are written by other means.
 //!
-//! The suite places itself between the process and the system. It compiles a small shim in C (`shim.c`)
-//! with the C compiler that `CC` names (by default `cc`). `LD_PRELOAD` loads the shim into a child process,
-//! which is the test's own binary, started again by the name of the test as in [`super::kill`]. The child
-//! works through a script that follows from a seed, on stores in a directory that the shim watches. It
-//! reports each call on the stores when it begins and when it has returned.
+//! The suite compiles a small shim in C (`shim.c`) with the C compiler that `CC` names (by default
+//! `cc`). `LD_PRELOAD` loads the shim into a child process, which is the test's own binary, started
+//! again with the test's name. The child works through a script that follows from a seed, on stores
+//! in a directory that the shim watches. It reports each call on the stores when it begins and when
+//! it has returned.
 //!
 //! - The shim can make a system call fail: to create, write, sync, set a length, allocate, rename or
 //!   remove. The store must then return an error that names the place and the operation, and must accept
@@ -24,10 +26,10 @@
 //!   including the bytes of it that the write did not touch.
 //!
 //! The shim does not see writes through mapped memory or kernel rings, nor what the C library does
-//! internally (`fprintf`). The suite fails if the store needs such content, which it does not for a lock file. A rename
-//! that bypasses the C library is found when its folder is synced, if the file has stayed in that folder. The
-//! threads of an engine run in varying order, so the same number may mean another call in another run. A
-//! failure therefore names the call.
+//! internally (`fprintf`). The suite fails if the store needs such content, which it does not for a
+//! lock file. A rename that bypasses the C library is found when its folder is synced, if the file
+//! has stayed in that folder. An engine's threads run in varying order, so a call's number differs
+//! from run to run. A failure therefore names the call.
 //!
 //! Works only on 64-bit Linux.
 
@@ -44,17 +46,21 @@ mod trace;
 
 use std::path::Path;
 
+#[doc(hidden)]
 pub use durable::{
     a_finished_snapshot_is_durable, each_call_is_durable_by_itself,
     each_call_of_a_host_is_durable_by_itself,
 };
+#[doc(hidden)]
 pub use engine::{
     a_failed_read_of_an_engine_starts_no_repair, a_large_commit_of_an_engine_is_atomic,
 };
+#[doc(hidden)]
 pub use failing::{
     a_disk_that_fails_once_loses_nothing, a_disk_that_fills_up_loses_nothing,
     a_write_that_is_cut_short_loses_nothing,
 };
+#[doc(hidden)]
 pub use power::{
     a_loss_of_power_at_any_call_leaves_what_was_acknowledged,
     a_loss_of_power_while_opening_after_one_leaves_what_was_acknowledged,
@@ -63,11 +69,13 @@ pub use power::{
 
 use raft_core::store::{StoreError, Stores};
 
-/// As the number of runs of [`disk_conformance`](crate::disk_conformance), this leaves out no call of the script. Only the
-/// test with two losses of power still takes a sample.
+/// Pass this as `$runs` of [`disk_conformance`](crate::disk_conformance) to inject a fault at every
+/// system call. Only the test with two power failures still takes a sample.
 pub const EVERY_CALL: usize = usize::MAX;
 
-/// Makes a test for each property of stores whose disk fails or loses power.
+/// Generates the tests that fail a store's system calls, fill its disk and cut its power. The store
+/// must report each error, and keep all acknowledged data. The module [`disk`](crate::disk)
+/// describes how the faults are injected.
 ///
 /// `$directory` makes an empty directory that exists as long as the value does. `$open` opens the stores
 /// below a `&Path`, and creates them if there are none. `$runs` is the number of failing calls, and of

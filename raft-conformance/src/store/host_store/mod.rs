@@ -43,9 +43,13 @@ use super::calls::{append, assert_log, last_link, link, purge, reclaim_all, sync
 use super::snapshot::{pattern, write};
 use super::{entries_after, store_snapshot};
 
-/// Makes a test for each property of a [`HostStore`](raft_core::store::HostStore), and runs the suites for logs, stable
-/// records and snapshots on one group [among others](crate::host_store::among_others()). `$backend` makes a new, empty
-/// [`HostStoreBackend`](crate::HostStoreBackend).
+/// Generates the tests of a [`HostStore`](raft_core::store::HostStore). `$backend` creates a new,
+/// empty [`HostStoreBackend`](crate::HostStoreBackend).
+///
+/// The tests check that the catalog survives reopening, that one commit covers the staged writes of
+/// all groups, that no group affects a different one, and that an erasure removes all data of
+/// exactly one group. The suites for logs, stable records and snapshots also run, on one group
+/// [among others](crate::host_store::among_others()).
 #[macro_export]
 macro_rules! host_store_conformance {
     ($backend:expr) => {
@@ -75,6 +79,7 @@ macro_rules! host_store_conformance {
 }
 
 /// The catalog is empty, also after a commit of nothing.
+#[doc(hidden)]
 pub fn a_new_host_store_has_no_groups(backend: &mut dyn HostStoreBackend) {
     let mut host = Opened::new(backend);
     assert_eq!(host.catalog, BTreeMap::new());
@@ -83,6 +88,7 @@ pub fn a_new_host_store_has_no_groups(backend: &mut dyn HostStoreBackend) {
 }
 
 /// A record has from one byte to 1 MiB, and its group need not have been opened.
+#[doc(hidden)]
 pub fn the_newest_record_of_each_group_outlives_reopening(backend: &mut dyn HostStoreBackend) {
     let mut host = Opened::new(backend);
     for sizes in [[100, 1 << 20, 1, 7], [1, 30, 200, 7]] {
@@ -101,6 +107,7 @@ pub fn the_newest_record_of_each_group_outlives_reopening(backend: &mut dyn Host
 }
 
 /// Readers see the entries right after the commit, and so does the next opening.
+#[doc(hidden)]
 pub fn one_commit_covers_the_staged_writes_of_all_groups(backend: &mut dyn HostStoreBackend) {
     let mut host = Opened::new(backend);
     let groups = GROUPS.map(|id| host.filled(id));
@@ -115,6 +122,7 @@ pub fn one_commit_covers_the_staged_writes_of_all_groups(backend: &mut dyn HostS
 }
 
 /// Later calls may truncate and purge entries that are only staged.
+#[doc(hidden)]
 pub fn a_group_may_stage_many_times_before_a_commit(backend: &mut dyn HostStoreBackend) {
     let mut host = Opened::new(backend);
     let mut stores = host.filled(1);
@@ -140,6 +148,7 @@ pub fn a_group_may_stage_many_times_before_a_commit(backend: &mut dyn HostStoreB
 }
 
 /// A replica syncs on a different thread while it starts. That covers its staged writes, and its record.
+#[doc(hidden)]
 pub fn a_sync_of_a_group_needs_no_commit(backend: &mut dyn HostStoreBackend) {
     let mut host = Opened::new(backend);
     let mut stores = host.filled(1);
@@ -150,6 +159,7 @@ pub fn a_sync_of_a_group_needs_no_commit(backend: &mut dyn HostStoreBackend) {
 }
 
 /// A replica may restart before its last writes are committed.
+#[doc(hidden)]
 pub fn a_group_that_is_opened_again_has_its_staged_writes(backend: &mut dyn HostStoreBackend) {
     let mut host = Opened::new(backend);
     drop(host.filled(1));
@@ -160,6 +170,7 @@ pub fn a_group_that_is_opened_again_has_its_staged_writes(backend: &mut dyn Host
 }
 
 /// Appending, truncating, purging and snapshots concern one group, whatever the ids of its neighbors are.
+#[doc(hidden)]
 pub fn groups_do_not_touch_each_other(backend: &mut dyn HostStoreBackend) {
     let mut host = Opened::new(backend);
     let mut groups = GROUPS.map(|id| host.filled(id));
@@ -183,6 +194,7 @@ pub fn groups_do_not_touch_each_other(backend: &mut dyn HostStoreBackend) {
 }
 
 /// Log, stable records and snapshots are gone. The other groups keep theirs.
+#[doc(hidden)]
 pub fn erasing_removes_the_data_of_one_group_and_keeps_its_record(
     backend: &mut dyn HostStoreBackend,
 ) {
@@ -208,6 +220,7 @@ pub fn erasing_removes_the_data_of_one_group_and_keeps_its_record(
 }
 
 /// A start repeats an erasure that a crash may have interrupted.
+#[doc(hidden)]
 pub fn erasing_a_group_without_data_does_nothing(backend: &mut dyn HostStoreBackend) {
     let mut host = Opened::new(backend);
     host.put(1, b"tombstone");
@@ -221,6 +234,7 @@ pub fn erasing_a_group_without_data_does_nothing(backend: &mut dyn HostStoreBack
 }
 
 /// Writes from before the erasure do not come back, and the erasure does not remove later ones.
+#[doc(hidden)]
 pub fn an_erased_group_begins_again_before_the_commit(backend: &mut dyn HostStoreBackend) {
     let mut host = Opened::new(backend);
     let mut stores = host.filled(1);
@@ -246,12 +260,14 @@ pub fn an_erased_group_begins_again_before_the_commit(backend: &mut dyn HostStor
 }
 
 /// Makes random calls on several groups, and closes the store at random moments, with or without a commit.
+#[doc(hidden)]
 pub fn each_group_keeps_a_prefix_of_its_calls(backend: &mut dyn HostStoreBackend) {
     prefixes::run(backend);
 }
 
 /// The process ends between `erase` and `commit`. If the tombstone is lost, the host starts the replica again, which
 /// then needs all its data.
+#[doc(hidden)]
 pub fn an_interrupted_erasure_spares_a_group_with_its_old_record(
     backend: &mut dyn HostStoreBackend,
 ) {
@@ -281,6 +297,7 @@ pub fn an_interrupted_erasure_spares_a_group_with_its_old_record(
 }
 
 /// The erasure covers every stable key, and a log that is empty because it was purged.
+#[doc(hidden)]
 pub fn erasing_covers_every_key_and_the_bounds(backend: &mut dyn HostStoreBackend) {
     let mut host = Opened::new(backend);
     let mut stores = host.filled(1);
@@ -305,6 +322,7 @@ pub fn erasing_covers_every_key_and_the_bounds(backend: &mut dyn HostStoreBacken
 }
 
 /// Some ids differ only in their high bits, and some are prefixes of others when written as text.
+#[doc(hidden)]
 pub fn group_ids_of_every_width_are_distinct(backend: &mut dyn HostStoreBackend) {
     let ids = [
         1,
@@ -343,6 +361,7 @@ pub fn group_ids_of_every_width_are_distinct(backend: &mut dyn HostStoreBackend)
 }
 
 /// The catalog is longer than one page of a query, and its records are not text.
+#[doc(hidden)]
 pub fn the_catalog_lists_a_thousand_groups(backend: &mut dyn HostStoreBackend) {
     let expected: BTreeMap<u64, Bytes> = (0..1_100_u64)
         .map(|id| (id, id.to_le_bytes().to_vec().into()))
@@ -359,6 +378,7 @@ pub fn the_catalog_lists_a_thousand_groups(backend: &mut dyn HostStoreBackend) {
 }
 
 /// A transfer may outlast the replica that began it.
+#[doc(hidden)]
 pub fn a_group_is_opened_and_erased_while_its_snapshot_is_read(backend: &mut dyn HostStoreBackend) {
     let mut host = Opened::new(backend);
     let stores = host.filled(1);
@@ -373,6 +393,7 @@ pub fn a_group_is_opened_and_erased_while_its_snapshot_is_read(backend: &mut dyn
 }
 
 /// A store that is over its limit names groups to the host, and purges nothing by itself.
+#[doc(hidden)]
 pub fn the_oldest_groups_exist_and_lose_nothing(backend: &mut dyn HostStoreBackend) {
     let mut host = Opened::new(backend);
     let groups = GROUPS.map(|id| host.filled(id));
