@@ -1,4 +1,5 @@
-//! Tells a problem of the machine that runs the suites from a fault of the backend.
+//! Separates problems of the test machine, such as a full disk or a missing compiler, from bugs of
+//! the backend, so that a failure does not blame the wrong one.
 
 use std::any::Any;
 use std::path::Path;

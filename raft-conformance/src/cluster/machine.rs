@@ -1,4 +1,5 @@
-//! The state machine of the cluster.
+//! The state machine that the cluster tests replicate: a set of numbers, which shows exactly which
+//! writes a replica has applied.
 
 use std::collections::BTreeSet;
 use std::io::Read;

@@ -1,4 +1,5 @@
-//! Three nodes or hosts on the backends under test, and the writes that they have acknowledged.
+//! The fixture of the cluster tests: three real nodes or hosts on the backends under test. It
+//! records every acknowledged write, so that a test can check that no replica has lost one.
 
 #![expect(
     clippy::indexing_slicing,
@@ -26,7 +27,7 @@ use crate::transport::{Endpoint, TransportBackend, identity};
 
 pub(super) const IDS: [u64; 3] = [1, 2, 3];
 
-/// The opened store of a member, which decides whether that is a lone node or a host.
+/// A member's open store. Its kind decides whether the member is a lone node or a host.
 pub(super) enum Store {
     Lone(Stores),
     Host(Box<dyn HostStore>),
@@ -38,10 +39,10 @@ pub(super) struct Cluster<'a> {
     addresses: BTreeMap<u64, String>,
     running: BTreeMap<u64, Member>,
     groups: Vec<GroupId>,
-    /// The numbers that each group must have.
+    /// The acknowledged writes of each group.
     pub(super) acknowledged: BTreeMap<GroupId, BTreeSet<u64>>,
     last_number: u64,
-    /// The current fault, for the message of a failure.
+    /// The fault that is being tested, for failure messages.
     pub(super) phase: &'static str,
 }
 
@@ -143,7 +144,7 @@ impl<'a> Cluster<'a> {
         );
     }
 
-    /// Takes the network away from a member that keeps running.
+    /// Stops a member's transport while the member keeps running.
     pub(super) fn isolate(&self, id: u64) {
         self.running[&id].endpoint.transport().stop();
     }
@@ -176,7 +177,7 @@ impl<'a> Cluster<'a> {
             .filter_map(move |member| member.replica(group))
     }
 
-    /// Repeats an idempotent request at the leader of the moment until it succeeds.
+    /// Retries an idempotent request at the current leader until it succeeds.
     pub(super) async fn at_leader<T, E: fmt::Display>(
         &self,
         group: GroupId,

@@ -1,4 +1,5 @@
-//! Properties of a real cluster of three members on a store and a transport.
+//! End-to-end tests of a store and a transport. A backend can pass every single property and still
+//! fail under a real node, so these run a real cluster of three members on it.
 //!
 //! The cluster loses its leader, sends a snapshot to a member that was away, runs on a disturbed network if
 //! the backend has one, restores a backup, and restarts as a whole. After each fault, every replica must have exactly

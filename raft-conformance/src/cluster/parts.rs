@@ -1,4 +1,5 @@
-//! The stores and the network of a cluster.
+//! Chooses the store and the transport that the cluster tests run on. The default for both is in
+//! memory.
 
 use std::fmt;
 use std::sync::Arc;

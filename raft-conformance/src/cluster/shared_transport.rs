@@ -1,4 +1,5 @@
-//! Lets the suite keep a handle to the transport that a node owns.
+//! A transport wrapper that forwards every call. A node takes ownership of its transport, and the
+//! wrapper lets a test still stop that transport to isolate the node.
 
 use std::io;
 use std::sync::Arc;

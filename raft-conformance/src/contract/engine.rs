@@ -1,4 +1,6 @@
-//! Notices that the tested store is built on a `KeyValueEngine`. The properties see only its `Stores`, so its files tell.
+//! Detects whether the tested store is built on a `KeyValueEngine`, whose author needs different
+//! advice after a failure. The properties see only `Stores`, so this looks for the engine's folder
+//! in the data directory.
 
 use std::cell::Cell;
 use std::fs;
@@ -20,12 +22,13 @@ pub(crate) fn is_in(directory: &Path) -> bool {
     })
 }
 
-/// Called on the thread of a property, after its store was opened in `directory`.
+/// Records whether `directory` holds an engine. Call it on the property's thread, after the store
+/// was opened there.
 pub(crate) fn look_in(directory: &Path) {
     WAS_SEEN.set(WAS_SEEN.get() || is_in(directory));
 }
 
-/// Runs `property`, and tells whether it has opened an engine.
+/// Runs `property`, and also returns whether it opened an engine.
 pub(super) fn watch<T>(property: impl FnOnce() -> T) -> (T, bool) {
     WAS_SEEN.set(false);
     let outcome = property();

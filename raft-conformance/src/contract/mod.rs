@@ -1,4 +1,6 @@
-//! Explains a failed property by the sentences of the contract that it tests, and by the usual cause.
+//! Explains a failed property. A bare assertion does not tell a backend's author what to fix, so
+//! the failure also quotes the contract's sentences that the property tests, and names the usual
+//! cause.
 //!
 //! The text files of this folder consist of paragraphs. Each line has a key:
 //!

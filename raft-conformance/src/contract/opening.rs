@@ -1,5 +1,6 @@
-//! Puts the error of an opening before the explanation of a property. A store that does not open fails nearly every property, and
-//! the usual cause of each would mislead.
+//! Reports a store that cannot be opened as such. Such a store fails nearly every property, and
+//! each property's usual cause would mislead. So the error from opening comes first in the
+//! explanation.
 
 use std::cell::RefCell;
 use std::panic::{self, AssertUnwindSafe};
@@ -24,7 +25,8 @@ pub(super) struct Openings {
 type Probe = Box<dyn FnOnce() -> Result<(), StoreError>>;
 
 impl Openings {
-    /// The explanation of the failed property `name`, whose own explanation is `of_property`.
+    /// Builds the explanation for the failed property `name`. `of_property` is the property's usual
+    /// one.
     pub(super) fn explain(self, name: &str, of_property: Option<String>) -> Option<String> {
         // A panic of the probe must not replace the property's failure.
         let run = |probe: Probe| panic::catch_unwind(AssertUnwindSafe(probe)).ok()?.err();
@@ -48,7 +50,7 @@ pub(crate) fn set_probe(probe: Probe) {
     OPENINGS.with_borrow_mut(|openings| openings.probe = Some(probe));
 }
 
-/// The result of an opening that must succeed.
+/// Unwraps the result of opening a store. On an error, records it for the explanation, and panics.
 #[track_caller]
 #[expect(clippy::panic, reason = "a property that fails panics")]
 pub(crate) fn expect<S>(opened: Result<S, StoreError>) -> S {

@@ -1,4 +1,5 @@
-//! Keeps the message of a failed property within a screen, whichever values it prints.
+//! Shortens the panic message of a failed property. An assertion may print megabytes of entries, so
+//! a panic hook cuts long lines and long messages to about one screen.
 
 use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe};
@@ -30,7 +31,8 @@ pub(super) fn catch<T>(property: impl FnOnce() -> T) -> thread::Result<T> {
 fn install_hook() {
     let usual = panic::take_hook();
     panic::set_hook(Box::new(move |panicked| {
-        // The program's other tests run on threads with names. The threads that a property starts have none.
+        // Only shorten our own panics. Other tests run on named threads, and the threads that a
+        // property spawns are unnamed.
         let is_ours = RUNS_A_PROPERTY.get() || thread::current().name().is_none();
         let message = panicked.payload().downcast_ref::<String>();
         let short = message.filter(|_| is_ours).and_then(|text| shortened(text));

@@ -1,4 +1,5 @@
-//! Runs every suite that applies to a registered store or transport.
+//! The macros that run every applicable suite on a store or transport registered with
+//! `raft-backends`.
 
 pub mod provider;
 mod store;
@@ -7,7 +8,8 @@ mod transport;
 pub use store::RegisteredStore;
 pub use transport::RegisteredTransport;
 
-/// The provider of a backend. Without one, the test fails with the words of the error, which name the missing feature.
+/// Unwraps a backend's provider. If the build lacks it, panics with an error that names the missing
+/// feature.
 #[track_caller]
 #[expect(clippy::panic, reason = "a property that cannot run panics")]
 fn compiled<P>(provider: Result<P, raft_backends::NotCompiled>) -> P {

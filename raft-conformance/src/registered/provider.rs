@@ -12,8 +12,9 @@ use super::store::RegisteredStore;
 use crate::store::files::{read_files, write_files};
 use crate::store::{directory, entries_after, store_snapshot};
 
-/// A repair would leave any other file in place, and the new store would read it. It would also move the application's
-/// files if the store claimed them.
+/// The provider recognizes exactly the files that its store creates. A repair would leave an
+/// unrecognized file in place for the new store to read, and would move an application's file that
+/// the provider wrongly claims.
 pub fn the_provider_owns_all_its_files(store: &mut RegisteredStore) {
     let lone = directory();
     let hosted = directory();
@@ -38,7 +39,8 @@ pub fn the_provider_owns_all_its_files(store: &mut RegisteredStore) {
     }
 }
 
-/// Its fsyncs must stay off the event loop, and a host must be able to watch its free space.
+/// A durable store reports that it may block, and where its disk is. Its fsyncs must stay off the
+/// event loop, and a host must be able to watch its free space.
 pub fn a_durable_store_declares_its_disk(store: &mut RegisteredStore) {
     let lone = directory();
     let stores = filled(store, lone.path());
@@ -75,7 +77,8 @@ pub fn a_durable_store_declares_its_disk(store: &mut RegisteredStore) {
     }
 }
 
-/// A host that overlooked the data would start empty, and vote again.
+/// A host must not overlook a lone node's data in its directory: it would start empty, and could
+/// vote twice in a term.
 pub fn a_host_adopts_or_rejects_the_data_of_a_lone_node(store: &mut RegisteredStore) {
     let place = directory();
     drop(filled(store, place.path()));
@@ -94,7 +97,8 @@ pub fn a_host_adopts_or_rejects_the_data_of_a_lone_node(store: &mut RegisteredSt
     assert_filled(host.open(group).and_then(ReadOnlyStores::of).expect("read"));
 }
 
-/// The files are those of a killed process, which an ordinary opening would recover.
+/// Opening read-only changes no file, even on the files of a killed process, which a normal opening
+/// would recover.
 pub fn reading_offline_changes_no_byte(store: &mut RegisteredStore) {
     let lone = directory();
     let _stores = filled(store, lone.path());
@@ -118,7 +122,8 @@ pub fn reading_offline_changes_no_byte(store: &mut RegisteredStore) {
     });
 }
 
-/// The new log is empty, but the stores do not pass for those of a new node. They may keep the intact snapshots.
+/// After a rebuild the log is empty, but the stores must not look like those of a new node. They
+/// may keep the intact snapshots.
 pub fn a_rebuild_sets_the_data_aside(store: &mut RegisteredStore) {
     let place = directory();
     drop(filled(store, place.path()));

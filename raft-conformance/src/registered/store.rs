@@ -1,4 +1,5 @@
-//! Adapts a registered store to the suites.
+//! [`RegisteredStore`], which implements the suites' backend traits for a store that is registered
+//! with `raft-backends`.
 
 use std::fmt;
 use std::path::Path;
@@ -14,7 +15,8 @@ use crate::contract::{engine, opening};
 use crate::store::host_store::{HostStoreBackend, among_others};
 use crate::store::{Backend, DEFAULT_LOG_BYTES, DEFAULT_LOG_ENTRIES, directory};
 
-/// The store that [`full_store_conformance!`](crate::full_store_conformance) tests, and the size of the tests.
+/// The store that [`full_store_conformance!`](crate::full_store_conformance) tests, and how large
+/// the tests are.
 #[derive(Clone)]
 #[must_use]
 pub struct RegisteredStore {
@@ -55,42 +57,47 @@ impl RegisteredStore {
         }
     }
 
-    /// Opens the store of a lone node and that of a host by these functions. Use it for settings with small files and
-    /// buffers, which the tests then fill and replace.
+    /// Opens the stores of a lone node with `lone`, and a host's store with `host`, instead of with
+    /// the registered settings. Use it to choose small files and buffers, so that the tests fill
+    /// and replace them.
     pub fn opened_by(mut self, lone: Open<Stores>, host: Open<Box<dyn HostStore>>) -> Self {
         self.open_lone = Some(lone);
         self.open_host = Some(host);
         self
     }
 
-    /// Sets the number of failed system calls, losses of power or kills in each test. The default is 40, and the least is
-    /// 16. `usize::MAX` tries every system call. There are at most 200 kills.
+    /// Sets how many system calls fail, or how many power failures or kills occur, in each test.
+    /// The default is 40, and the minimum is 16. `usize::MAX` tries every system call. There are at
+    /// most 200 kills.
     pub fn runs(mut self, runs: usize) -> Self {
         self.runs = runs.max(16);
         self
     }
 
-    /// Sets the number of entries in the test of a long log. The default is 110,000, which a node with default settings
-    /// reaches. The least is ten. The test of an engine's large commit has as many, within 2,500 to 65,536.
+    /// Sets the number of entries in the test of a long log. The default is 110,000, which a node
+    /// with default settings reaches. The minimum is ten. The test of an engine's large commit uses
+    /// the same number, clamped to between 2,500 and 65,536.
     pub fn long_log_entries(mut self, entries: usize) -> Self {
         self.long_log_entries = entries.max(10);
         self
     }
 
-    /// Sets the size of the large entries in that test. The default is 320 MiB, which such a node reaches too.
+    /// Sets the total size, in bytes, of the large entries in the test of a long log. The default
+    /// is 320 MiB, which a node with default settings reaches.
     pub fn long_log_bytes(mut self, bytes: usize) -> Self {
         self.long_log_bytes = bytes;
         self
     }
 
-    /// Claims that the store never writes to a sector of 4 KiB that holds acknowledged data, and tests that.
+    /// Enables the test of torn sectors. Call it if the store never writes to a 4 KiB sector that
+    /// holds acknowledged data.
     pub fn survives_torn_sectors(mut self) -> Self {
         self.survives_torn_sectors = true;
         self
     }
 }
 
-/// The calls of the macros.
+/// Methods that only the macros call.
 #[doc(hidden)]
 impl RegisteredStore {
     /// If the property on this thread fails, its explanation first checks that this store can be opened again after a drop.

@@ -1,4 +1,5 @@
-//! Adapts a registered transport to the suites.
+//! [`RegisteredTransport`], which implements the suite's backend trait for a transport that is
+//! registered with `raft-backends`.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
@@ -76,8 +77,8 @@ impl RegisteredTransport {
         self
     }
 
-    /// Claims the guarantees of a transport on `Streams`, and tests them: messages in order, fallback addresses, and a
-    /// limit on the rate of snapshots.
+    /// Enables the tests of what a transport built on `Streams` additionally guarantees: ordered
+    /// messages, fallback addresses, and a limit on the snapshot rate.
     pub fn on_streams(mut self) -> Self {
         self.is_on_streams = true;
         self
@@ -157,7 +158,8 @@ fn random_secret() -> Option<TlsSection> {
 struct Binder {
     provider: Arc<dyn TransportProvider>,
     tls: Option<TlsSection>,
-    /// Set once the address was seen to be free. The node's next transport may have it after that.
+    /// Set once the address has been free. It is not checked again, because the node's next
+    /// transport may have bound it since.
     freed: OnceCell<()>,
 }
 

@@ -1,4 +1,6 @@
-//! Kills a process while its machine applies batches and restores snapshots. [`crate::kill`] describes how.
+//! Checks that a state machine on disk survives a kill. A child process applies batches and
+//! restores snapshots until it is killed, and the parent then reopens the machine. [`crate::kill`]
+//! describes the mechanism.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Properties of a state machine, in memory or on disk.
+//! The test suite for state machines, in memory or on disk.
 //!
 //! Implement [`TestedMachine`] in a test file, and call
 //! [`state_machine_conformance!`](crate::state_machine_conformance). One instance of your machine applies a fixed

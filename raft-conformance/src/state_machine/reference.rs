@@ -1,4 +1,6 @@
-//! The responses, states and snapshots of a machine that nothing has disturbed.
+//! The oracle of the state machine tests. One undisturbed instance applies the script entry by
+//! entry, and its responses, states and snapshots are recorded. The tests compare other instances
+//! with that record.
 
 use std::ops::Range;
 use std::path::Path;
@@ -103,7 +105,8 @@ impl<'a, T: TestedMachine> Reference<'a, T> {
             .expect("a digest at each position")
     }
 
-    /// For each position, bytes that change with the state. Where possible they do not come from the digest.
+    /// A fingerprint of the state at each position, for testing the digest. Where possible it is
+    /// not derived from the digest.
     pub(super) fn contents(&self) -> Vec<Vec<u8>> {
         let has_own_states = self.states.first() != self.digest(0).map(state_of_digest).as_ref();
         if has_own_states {
@@ -115,7 +118,8 @@ impl<'a, T: TestedMachine> Reference<'a, T> {
         let mut contents = vec![sorted_snapshot(&mut machine)];
         for position in 1..=ENTRIES {
             self.apply(&mut machine, position - 1..position, "a second machine");
-            // The files of a database also change at a command that changes no content.
+            // A database's files also change on a command that changes no content, so its snapshots
+            // are no fingerprint.
             if machine.last_applied().is_some() {
                 return self.states.clone();
             }

@@ -1,4 +1,5 @@
-//! The log that every machine of a test applies.
+//! The fixed sequence of committed commands that every instance in a test applies, with or without
+//! client sessions.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -12,15 +13,15 @@ use raft_core::time::ClusterTime;
 
 use super::tested::TestedMachine;
 
-/// The committed commands. A position in it is a number of entries.
+/// The committed commands. A *position* is the number of commands applied so far.
 pub(super) struct Script(Vec<Committed>);
 
 pub(super) const ENTRIES: usize = 60;
 /// A session is opened, used and closed in this many entries.
 const ROUND: usize = 10;
-/// The places in a round of a request and of its retry.
+/// The offsets, within a round, of a request and of its retry.
 const RETRIES: [(usize, usize); 3] = [(1, 4), (2, 5), (2, 9)];
-/// The most that a session can keep.
+/// The size of the largest response that a session stores for retries.
 const RESPONSE_BYTES_MAX: u32 = 1 << 20;
 
 impl Script {
@@ -107,7 +108,8 @@ fn committed(at: usize, command: Bytes) -> Committed {
     Committed { id, time, command }
 }
 
-/// The indexes have gaps, as Raft's own entries leave them.
+/// The log ID of the command at this offset. The indexes have gaps, as Raft's own entries cause in
+/// a real log.
 fn id(at: usize) -> LogId {
     let at = at as u64;
     LogId::new(Term::new(1 + at / 20), LogIndex::new(3 + at + at / 5))

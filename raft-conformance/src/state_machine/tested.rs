@@ -1,4 +1,5 @@
-//! The user's description of a state machine for the suite.
+//! [`TestedMachine`], through which the suite opens a user's state machine and creates its
+//! commands.
 
 use std::path::Path;
 
@@ -33,7 +34,7 @@ pub trait TestedMachine {
         }
     }
 
-    /// The number of child processes that each test of kills starts. Default 20.
+    /// The number of child processes that each kill test starts. The default is 20.
     fn kills(&self) -> u64 {
         20
     }

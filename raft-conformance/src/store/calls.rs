@@ -1,4 +1,4 @@
-//! Short forms of calls on stores that must succeed.
+//! Helpers for the store properties. Each makes a call that must succeed, and panics if it fails.
 
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, LogId, LogIndex, Term};
@@ -114,7 +114,7 @@ pub(super) fn link(index: u64, term: u64) -> ChainLink {
     }
 }
 
-/// The situation in which a store has the most reason to give space back.
+/// Reports a full disk, so that a store reclaims all the space that it can.
 pub(super) fn full_disk() -> SpaceUse {
     let mut space = SpaceUse::default();
     space.is_disk_full = true;

@@ -1,4 +1,6 @@
-//! Properties of a store when the power fails, tried at every write.
+//! Checks a store against a power failure at every write. The store runs once on a [`Medium`],
+//! which records its writes, and is then reopened on each set of files that a crash could have
+//! left.
 
 use raft_core::store::{StoreError, Stores};
 

@@ -1,4 +1,5 @@
-//! Properties of stores with the numbers and values that a narrow column, a sign or a text key spoils.
+//! Checks a store with extreme numbers, sizes and byte values. They expose a column that is too
+//! narrow, a signed or floating-point type, and keys or values that are treated as text.
 
 #![expect(clippy::indexing_slicing, reason = "a property that fails panics")]
 

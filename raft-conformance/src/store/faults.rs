@@ -1,4 +1,5 @@
-//! Properties of a store whose device fails.
+//! Checks how a store handles a failed fsync, which the backend injects on request. The store must
+//! report it, and reject all writes until it is reopened.
 
 use raft_core::store::{StableKey, StoreError, Stores};
 
@@ -31,7 +32,7 @@ macro_rules! fault_conformance {
     };
 }
 
-/// When it is synced again, the device reports success although the data is lost (rule 4).
+/// A second fsync would report success although the data is lost, so the store must keep failing.
 pub fn a_failed_sync_is_final_until_the_store_is_opened_again(backend: &mut dyn FaultyBackend) {
     let (mut stores, mut history) = used(backend);
     let step = Step::Append { term: 2, count: 3 };

@@ -361,14 +361,14 @@ pub(super) fn filled(backend: &mut dyn FileBackend) -> (Files, State) {
     (backend.files(), history.now())
 }
 
-/// Damage that the store has reported.
+/// Corruption that the store has reported.
 pub(super) struct Noticed {
     error: StoreError,
     /// The entry that could not be read.
     entry: Option<u64>,
 }
 
-/// Opens the stores and reads everything. Returns `None` if the damage did no harm.
+/// Opens the stores and reads everything. Returns `None` if the corruption did no harm.
 #[track_caller]
 pub(super) fn examine(
     backend: &mut dyn FileBackend,
@@ -416,7 +416,7 @@ fn first_unreadable(stores: &Stores, expected: &State) -> Option<u64> {
     first
 }
 
-/// Files with one change.
+/// A copy of a store's files with one corruption, and its description.
 pub(super) struct Damaged {
     pub(super) files: Files,
     pub(super) what: String,

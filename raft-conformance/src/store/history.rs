@@ -1,4 +1,6 @@
-//! Computes the contents that a store may have after some calls, and after a crash between them.
+//! The oracle for crash tests. After a crash, a store may have any prefix of its unsynced calls, so
+//! there is no single right answer. [`History`] records the calls, and decides whether the
+//! recovered contents are allowed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -229,9 +231,9 @@ impl History {
         state
     }
 
-    /// Whether a store may have this state after a crash: the durable state with the effects of the first
-    /// calls since then, possibly of none or of all. The effect of a call on the log is there only with the record
-    /// that was set with the log.
+    /// Whether a store may have these contents after a crash: the durable contents plus some prefix
+    /// of the calls since. If the log has changed, the record that was set with the log must be
+    /// there too.
     pub(super) fn explains(&self, found: &State) -> bool {
         let mut with_new = self.durable.records.clone();
         with_new.extend(self.new_records());

@@ -1,12 +1,12 @@
-//! Properties of stores whose process is killed.
+//! Checks that a store keeps its acknowledged data when its process is killed.
 //!
-//! A test of this suite starts its own binary as a child process, by the name of the test, with an order in
-//! the environment. The child opens the stores and works through a plan that follows from the seed in the
-//! order. It reports each step on its standard output, when it begins the step and when the store has
-//! acknowledged it. The parent reads these reports and kills the child at a moment of its choice (with
-//! `SIGKILL` on Unix). Then it opens the stores itself and compares them with the plan: they must contain
-//! everything that was acknowledged, and beyond that at most the beginning of the next step. The next child
-//! continues with these stores.
+//! A test starts its own binary as a child process, and passes a seed and a directory in an
+//! environment variable. The child opens the stores and runs steps that follow from the seed. It
+//! reports each step on its standard output, when it begins the step and when the store has
+//! acknowledged it. The parent reads these reports and kills the child at a moment of its choice
+//! (with `SIGKILL` on Unix). Then it opens the stores itself and compares them with those steps:
+//! they must contain everything that was acknowledged, and beyond that at most the beginning of the
+//! next step. The next child continues with these stores.
 //!
 //! Bytes that the process had passed to the system survive a kill, synced or not. So this suite finds bytes
 //! that a store keeps in its own memory, locks that are never released, and wrong repairs. Use
@@ -137,7 +137,7 @@ const VARIABLE: &str = "RAFT_CONFORMANCE_CHILD";
 /// The beginning of a report. The test harness prints other lines.
 const MARK: &str = "raft-conformance";
 
-/// The task of a child, and its directory.
+/// What a child process is to do: the seed of its steps, and the directory of its store.
 pub(crate) struct Order {
     pub(crate) seed: u64,
     pub(crate) directory: PathBuf,
@@ -148,7 +148,7 @@ pub(crate) struct Order {
 pub(crate) struct Moment {
     report: Report,
     number: u64,
-    /// The number of turns of an empty loop before the kill.
+    /// The number of iterations of a busy loop before the kill.
     turns: usize,
 }
 
@@ -166,7 +166,7 @@ impl Moment {
             _ => Report::Done,
         };
         let number = 2 + below(chance, 14) as u64;
-        // The number of turns varies widely, because a step takes microseconds on some stores and
+        // The delay varies widely, because a step takes microseconds on some stores and
         // milliseconds on others.
         let most = 1 << below(chance, 18);
         let turns = below(chance, most);
@@ -210,7 +210,7 @@ impl Order {
         }
     }
 
-    /// The order that this process was started with. `None` if it is not a child.
+    /// The task that this process was started with. `None` if it is not a child.
     pub(crate) fn given() -> Option<Self> {
         let text = env::var(VARIABLE).ok()?;
         let (seed, directory) = text.split_once(' ')?;
@@ -220,7 +220,7 @@ impl Order {
         })
     }
 
-    /// The command that starts this program again with this order, for one test.
+    /// The command that runs `test` in a child process with this task.
     pub(super) fn command(&self, test: &str) -> Command {
         let test = test.split_once("::").map_or(test, |(_, test)| test);
         let directory = self
@@ -249,7 +249,8 @@ impl Order {
     }
 }
 
-/// Reads reports until the pipe ends. `None` if the moment never came.
+/// Reads reports until the pipe closes, and kills the child at `moment`. Returns the last finished
+/// step, or `None` if that moment never came.
 fn listen(child: &mut Child, moment: Moment) -> Option<u64> {
     let output = child.stdout.take().expect("the output is a pipe");
     let (mut is_killed, mut done) = (false, 0);

@@ -1,4 +1,5 @@
-//! Properties of snapshots whose process is killed; see [`super::kill`].
+//! Checks that finished snapshots survive a killed process, and that unfinished ones are never
+//! listed. [`super::kill`] describes the mechanism.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -381,7 +381,8 @@ pub fn unsynced_calls_leave_a_prefix(backend: &mut dyn Backend) {
     }
 }
 
-/// Entries, records and open readers outlast it, and later writes go to the right place.
+/// Entries, records and open readers survive the reclaiming of space, and later writes go to the
+/// right place.
 pub fn reclaiming_changes_no_data(backend: &mut dyn Backend) {
     let mut stores = backend.open();
     let mut reader = stores.log.reader().expect("open a reader");

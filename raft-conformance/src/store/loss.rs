@@ -1,4 +1,5 @@
-//! Properties of stores on files that have lost data although each of their checksums may hold.
+//! Checks that a store notices lost data that no checksum reveals: a missing file, an outdated
+//! file, or a corrupt last commit that looks like a torn write.
 
 use raft_core::store::StableKey;
 
@@ -8,8 +9,8 @@ use super::files::{
 use super::history::{History, State, Step, run, vote};
 use super::host_store::CATALOG_RECORD;
 
-/// A killed database replays its own log, and takes a corrupt commit for the end of it. The last commit before the kill
-/// has entries, or only a vote.
+/// A killed database replays its own log, and may mistake a corrupt commit for the log's end. The
+/// last commit before the kill has entries, or only a vote.
 pub fn corruption_after_a_kill_is_not_taken_for_a_torn_write(backend: &mut dyn FileBackend) {
     let mut stores = backend.open();
     let mut history = History::default();

@@ -1,4 +1,5 @@
-//! A simulated medium that records every write, and computes what a loss of power could leave.
+//! A simulated disk in memory. It records every write and fsync, and computes which files a power
+//! failure could leave.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -62,7 +63,7 @@ enum Change {
         bytes: Vec<u8>,
     },
     Sync,
-    /// A failed sync: the system has given up the bytes that it could not write.
+    /// A failed fsync. The kernel has discarded the bytes that it could not write.
     FailedSync,
     /// A sync that reports success and does nothing.
     Lie,
@@ -131,8 +132,9 @@ impl Medium {
         disk.base = disk.current.clone();
     }
 
-    /// Returns what a power failure at any moment since [`Medium::start_recording`] could have left. This
-    /// is everything that was synced by then, with one of these selections of the rest:
+    /// Returns what a power failure at any moment since [`Medium::start_recording`] could have
+    /// left. Each result has everything that was synced by then, and one of these selections of the
+    /// unsynced operations:
     ///
     /// - nothing, each prefix, and everything;
     /// - each prefix with the write after it torn at the border of a sector;
@@ -313,7 +315,8 @@ fn sectors(at: usize, length: usize) -> impl Iterator<Item = usize> {
     })
 }
 
-/// Applies one recorded operation. `files` are durable, and `unsynced` may be.
+/// Advances the model by one recorded operation. `files` holds the durable bytes, and `unsynced`
+/// the operations that await an fsync.
 fn settle(files: &mut Files, unsynced: &mut Vec<Operation>, operation: &Operation) {
     let is_synced = match operation.change {
         Change::Sync => true,
@@ -357,12 +360,13 @@ pub struct Crashes {
 /// The files after a power failure.
 #[derive(Clone, Debug)]
 pub struct Crash {
-    /// The number of operations at the latest moment at which this could be left. Everything that was
-    /// acknowledged by then must be there.
+    /// The number of operations at the latest moment at which a power failure could leave these
+    /// files. Everything that was acknowledged by then must be in them.
     pub operations: usize,
     /// Describes the operations that had reached the medium besides the synced ones.
     pub reached: String,
-    /// Whether these are the first operations, in the order in which they were done.
+    /// Whether the unsynced operations that reached the medium are a prefix of all, so that nothing
+    /// was reordered.
     pub is_in_order: bool,
     /// The files that are found.
     pub files: Files,

@@ -1,4 +1,5 @@
-//! The suites for stores. The crate's root exports each of them.
+//! The test suites for stores, one file for each subject. Each public function in them is a
+//! property, which a macro turns into a `#[test]`. The crate's root re-exports the modules.
 
 mod calls;
 #[cfg(target_os = "linux")]

@@ -1,4 +1,4 @@
-//! Random calls, compared with the simplest possible model of a log.
+//! A randomized test of a log store, which compares it with a simple model in memory.
 
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, LogId, LogIndex, Term};

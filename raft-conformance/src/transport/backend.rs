@@ -1,4 +1,5 @@
-//! The transport to test, and what the suite may do to its network.
+//! The interface between the transport suite and the transport under test: how to create one, and
+//! which faults its network can simulate.
 
 use std::fmt;
 use std::future::Future;
@@ -106,7 +107,8 @@ pub enum Delivery {
     OnceInOrder,
 }
 
-/// One node's transport, with information that the contract does not provide.
+/// One node's transport, with optional hooks that let the suite test more than the [`Transport`]
+/// trait shows.
 #[derive(Clone)]
 pub struct Endpoint {
     transport: Arc<dyn Transport>,

@@ -1,18 +1,22 @@
-//! Blocks a thread at a chosen byte until the test lets it continue.
+//! Pauses a snapshot transfer at an exact byte offset. A test can then act in the middle of a
+//! transfer without depending on timing.
+//!
+//! The snapshot's reader or sink calls a [`Gate`], which blocks its thread until the test moves the
+//! [`Throttle`] on.
 
 use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
 
-/// The test's end. Dropping it opens the valve for good, so no thread is left behind.
+/// The test's handle. Dropping it lifts the limit permanently, so no thread stays blocked.
 #[derive(Debug)]
 pub(super) struct Valve {
     shared: Arc<Shared>,
     reached: watch::Receiver<u64>,
 }
 
-/// The end of the thread that is blocked.
+/// The handle of the thread that reads or writes the snapshot.
 #[derive(Clone, Debug)]
 pub(super) struct Pipe {
     shared: Arc<Shared>,
@@ -27,7 +31,7 @@ struct Shared {
 }
 
 impl Valve {
-    /// A valve that lets `open_to` bytes pass.
+    /// A throttle that lets the first `open_to` bytes pass.
     pub(super) fn new(open_to: u64) -> (Self, Pipe) {
         let shared = Arc::new(Shared {
             open_to: Mutex::new(open_to),

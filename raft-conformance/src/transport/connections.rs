@@ -24,7 +24,8 @@ pub fn a_silent_or_foreign_client_holds_up_no_node(backend: &mut dyn TransportBa
             return Verdict::Skipped("TCP port or Unix socket to connect to");
         };
 
-        // With so many, a timeout for each handshake does not hide that they take turns.
+        // With this many clients, a listener that handles one handshake at a time fails even if
+        // each handshake times out.
         let mut clients = Vec::new();
         for _ in 0..24 {
             clients.push(socket.client(&[]).await);
@@ -183,7 +184,8 @@ fn has_no_connection(end: &End) -> bool {
     end.transport().connections() == Some(0)
 }
 
-/// Polls, because no event tells of a closed incoming connection.
+/// Waits until the node has no connection. It polls, because no event reports a closed incoming
+/// connection.
 async fn disconnected(end: &End) {
     let mut polls = interval(Duration::from_millis(5));
     while !has_no_connection(end) {

@@ -1,4 +1,8 @@
-//! Simulates one node: its transport, and the receiving end of its inbox.
+//! A stand-in for a Raft node in the transport tests: a started transport and its inbox.
+//!
+//! A transport may lose messages, so [`Outbox::deliver`] resends one until it arrives. It must
+//! never invent, alter or misdirect one, so a [`Ledger`] records everything that was sent, and
+//! every arrival is checked against it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -28,7 +32,7 @@ pub(super) struct Setup {
     pub(super) shelf: Shelf,
 }
 
-/// A node that was started.
+/// A started transport, with the inbox and the snapshot store that it delivers to.
 pub(super) struct End {
     pub(super) voice: Voice,
     pub(super) shelf: Shelf,
@@ -39,7 +43,8 @@ pub(super) struct End {
     notices: VecDeque<Inbound>,
 }
 
-/// The sending part of a node.
+/// The sending half of a [`TestNode`]. It can be cloned, and used while the node is borrowed to
+/// receive.
 #[derive(Clone)]
 pub(super) struct Voice {
     pub(super) local: Identity,
@@ -48,8 +53,8 @@ pub(super) struct Voice {
     patience: Patience,
 }
 
-/// All messages that were sent in a property. Their terms number them, so every message that arrives can be
-/// compared with the one that was sent.
+/// All messages that were sent in a test. Each has a unique number in its term field, by which an
+/// arriving message is matched with the one that was sent.
 #[derive(Clone, Default)]
 pub(super) struct Ledger(Arc<Mutex<Lines>>);
 
@@ -79,7 +84,7 @@ const PASSING: Duration = Duration::from_millis(50);
 const NEW_MAX: Duration = Duration::from_millis(50);
 
 impl Setup {
-    /// A node of the usual cluster.
+    /// The default settings for this node ID.
     pub(super) fn of(node: u64) -> Self {
         let (shelf, _) = Shelf::keeping(u64::MAX);
         Self {
@@ -90,7 +95,7 @@ impl Setup {
         }
     }
 
-    /// The same settings that `end` was started with.
+    /// The settings that an earlier node was started with, but with a new address.
     pub(super) fn as_before(end: &End) -> Self {
         Self {
             local: end.voice.local,
@@ -213,8 +218,8 @@ impl End {
         self.voice.patience.wait(self.seek(pick), what).await
     }
 
-    /// Like `notice`, without a time limit. Messages are checked and skipped, and other notices are kept.
-    /// It can be dropped while it waits, and called again.
+    /// Like `notice`, without a time limit. Messages are checked and skipped, and other notices are
+    /// kept. It is cancel safe.
     async fn seek<T>(&mut self, pick: impl Fn(&Inbound) -> Option<T>) -> T {
         let mut told = self.notices.iter().enumerate();
         let found = told.find_map(|(at, notice)| Some((at, pick(notice)?)));
@@ -232,8 +237,8 @@ impl End {
         }
     }
 
-    /// Waits until the node is told that messages to `peer` may be lost. Continues to send meanwhile,
-    /// because a transport may notice only then.
+    /// Waits until the transport reports `peer` as unreachable. Keeps sending meanwhile, because a
+    /// transport may only notice a broken connection when it sends.
     pub(super) async fn told_unreachable(&mut self, peer: &Peer) {
         let what = format!("the node is told that node {} is unreachable", peer.id);
         let voice = self.voice.clone();
@@ -340,8 +345,8 @@ impl End {
         }
     }
 
-    /// Drops the node with everything that holds its inbox. The returned value tells when nobody else holds
-    /// the inbox either.
+    /// Drops the node's own handles to its inbox. The returned receiver closes once the transport
+    /// has dropped its handles too.
     pub(super) fn into_receiver(self) -> InboxReceiver {
         self.receiver
     }
@@ -367,7 +372,7 @@ impl Voice {
         self.endpoint.transport().send(to, message);
     }
 
-    /// Sends a new message, and returns its number.
+    /// Sends a new message once, and returns its number.
     pub(super) fn say(&self, to: &Peer, body: Body) -> Term {
         let message = self.message(to, body);
         let number = message.term;

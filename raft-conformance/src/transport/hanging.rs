@@ -1,4 +1,5 @@
-//! Peers that hang, like a frozen process: the system accepts their connections, and nobody ever reads or answers.
+//! Simulates frozen peers: the operating system accepts their connections, but nothing reads or
+//! answers. A transport must not let them delay its other peers.
 
 use std::any::Any;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
@@ -16,7 +17,8 @@ pub(super) struct Hanging {
 }
 
 impl Hanging {
-    /// Listens at an address of the same kind as that of `end`. There are no peers unless that is a port or a Unix socket.
+    /// Listens at an address of the same kind as the given node's. There are no peers unless that
+    /// is a port or a Unix socket.
     pub(super) fn beside(end: &End) -> Self {
         let Some((address, socket)) = listen(&end.address()) else {
             return Self {
@@ -25,7 +27,8 @@ impl Hanging {
             };
         };
 
-        // With so many, a timeout for each does not hide that a transport serves them in turn.
+        // With this many peers, a transport that serves one at a time fails even if each attempt
+        // times out.
         let peers = (100..140).map(|id| Peer {
             id: NodeId::new(id),
             address: address.clone(),
@@ -46,7 +49,8 @@ impl Hanging {
     }
 }
 
-/// The new address, and the value that keeps its socket open.
+/// Listens at a new address of the same kind as `model`. Returns it, with the value that keeps its
+/// socket open.
 fn listen(model: &str) -> Option<(String, Box<dyn Any>)> {
     #[cfg(unix)]
     {

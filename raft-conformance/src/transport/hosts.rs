@@ -177,7 +177,8 @@ pub fn a_host_that_restarts_is_reported_and_reached_again(
     })
 }
 
-/// Two clusters have each other's addresses. The friend's messages take as long as the stranger's would.
+/// Hosts of two clusters have each other's addresses. A host of the right cluster sends too: once
+/// its messages have arrived, the foreign ones would have.
 pub fn a_host_of_a_different_cluster_is_not_heard(backend: &mut dyn TransportBackend) -> Verdict {
     run_with_hosts(backend, async |net| {
         let (mut one, friend) = (net.host(1), net.host(3));

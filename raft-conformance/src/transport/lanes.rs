@@ -43,7 +43,7 @@ pub fn heartbeats_pass_while_a_huge_snapshot_is_under_way(
     })
 }
 
-/// Entries that a node does not accept must not delay heartbeats (rule 7).
+/// Entries that a node does not accept must not delay heartbeats.
 pub fn heartbeats_pass_a_receiver_that_takes_no_entries(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {

@@ -1,4 +1,4 @@
-//! Makes messages of every kind and size.
+//! Builds test messages of every kind and size.
 
 use std::time::Duration;
 
@@ -75,7 +75,8 @@ pub(super) fn propose(payload_bytes: usize) -> Body {
 /// The size of a message from [`append`] without its payload.
 pub(super) const APPEND_BYTES: usize = MESSAGE_BYTES + HEADER_BYTES;
 
-/// Bytes in which any two neighbours differ, and any two blocks.
+/// A pattern of this many bytes without repeating blocks, so that shifted or repeated data is
+/// detected.
 pub(super) fn payload(bytes: usize) -> Bytes {
     let word = |number: u64| number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes();
     let words: Vec<_> = (1..=bytes.div_ceil(8) as u64).map(word).collect();

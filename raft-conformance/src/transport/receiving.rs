@@ -1,4 +1,6 @@
-//! The receiver's snapshot store. It can be slow or full, or discard its data.
+//! The snapshot store of a receiving node in the transport tests. It can pause at a chosen byte,
+//! fail at one, or discard the data, so that a test can simulate a slow or full disk and send huge
+//! snapshots.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -40,8 +42,8 @@ struct Sink {
 struct Open(Arc<watch::Sender<usize>>);
 
 impl Shelf {
-    /// A store that keeps snapshots in memory. `open_to` bytes of each snapshot can be written before the
-    /// valve is opened further.
+    /// A store that keeps snapshots in memory. It pauses after `open_to` bytes of each snapshot
+    /// until the throttle is moved on.
     pub(super) fn keeping(open_to: u64) -> (Self, Valve) {
         let (valve, pipe) = Valve::new(open_to);
         let shelf = Self {

@@ -66,7 +66,7 @@ pub fn a_sender_that_restarts_is_heard_again(backend: &mut dyn TransportBackend)
     })
 }
 
-/// The node has to know that messages may be lost (rule 116).
+/// The node must learn that its messages may have been lost.
 pub fn a_lost_connection_is_told(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
         let mut one = net.end(1);
@@ -78,7 +78,7 @@ pub fn a_lost_connection_is_told(backend: &mut dyn TransportBackend) -> Verdict 
     })
 }
 
-/// Both addresses answer, but only the new one is used (rule 129).
+/// Both addresses answer, but only the new one is used.
 pub fn a_changed_address_is_used_and_the_old_one_is_left(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
@@ -104,7 +104,8 @@ pub fn a_changed_address_is_used_and_the_old_one_is_left(
     })
 }
 
-/// Messages to the absent peer may be lost (rule 153). If the transport uses ports or Unix sockets, many further peers hang.
+/// Messages to the absent peer may be lost. If the transport uses ports or Unix sockets, many
+/// further peers hang.
 pub fn an_absent_peer_holds_up_no_other_and_is_reached_when_it_comes(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
@@ -128,10 +129,12 @@ pub fn an_absent_peer_holds_up_no_other_and_is_reached_when_it_comes(
     })
 }
 
-/// Breaks [`TransportBackend::reconnects`] connections, and checks that no task, thread or file descriptor
-/// is left. Threads and descriptors are checked only if the system reports them. Other tests of the process
-/// have some, too, so a third of that number is tolerated. Several nodes restart at the same time, so
-/// a transport that needs a moment to close its connections delays the test only once for all of them.
+/// Breaks [`TransportBackend::reconnects`] connections, and checks that no task, thread or file
+/// descriptor leaks.
+///
+/// Threads and descriptors are checked only if the system reports them. Other tests in the process
+/// use some too, so one for every three reconnects is tolerated. Several nodes restart at once, so
+/// that a transport that is slow to close connections delays the test only once for all of them.
 pub fn thousands_of_reconnects_leave_nothing_behind(backend: &mut dyn TransportBackend) -> Verdict {
     const AT_ONCE: u64 = 32;
     const WARM_UP: usize = 2;
@@ -191,8 +194,9 @@ impl Held {
         }
     }
 
-    /// Gives what is left a limited time to go. A closed connection may keep its task until a timer ends, and
-    /// other tests of this process hold threads and files for a while. No event tells of either.
+    /// Polls until the resource counts are near `before` again, and panics after `timeout`. A
+    /// closed connection may keep its task until a timer ends, and other tests in the process hold
+    /// threads and files for a while. No event reports either.
     async fn assert_near(before: &Self, reconnects: usize, timeout: Duration) {
         let deadline = Instant::now() + timeout;
         let mut looks = tokio::time::interval(Duration::from_millis(50));

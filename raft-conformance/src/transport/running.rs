@@ -1,4 +1,5 @@
-//! Runs a property, with a runtime, a backend, and a time limit.
+//! Runs one transport test. It gets a new single-threaded runtime, as a node has, and a
+//! [`TestNetwork`] on which it starts and restarts nodes.
 
 use raft_core::id::NodeId;
 use tokio::runtime::{Builder, Runtime};
@@ -8,16 +9,17 @@ use super::blocking_reader::Valve;
 use super::endpoint::{End, Ledger, Patience, Setup};
 use super::receiving::Shelf;
 
-/// The nodes and the backend of a property.
+/// Starts the nodes of one test on the backend, and holds the ledger that they share.
 pub(crate) struct Net<'a> {
     pub(crate) backend: &'a mut dyn TransportBackend,
     ledger: Ledger,
 }
 
-/// A runtime whose drop does not wait for threads that a failed property has left behind.
+/// A runtime whose drop does not wait for threads that a failed test has left blocked.
 struct Running(Option<Runtime>);
 
-/// Runs `story` on a runtime of its own.
+/// Runs `test` on a new runtime. Panics if the test is skipped although the backend claims to lack
+/// nothing.
 pub(crate) fn run(
     backend: &mut dyn TransportBackend,
     story: impl AsyncFnOnce(&mut Net<'_>) -> Verdict,
@@ -64,12 +66,13 @@ pub(super) fn run_if_applicable(
 }
 
 impl Net<'_> {
-    /// Starts a node of the usual cluster.
+    /// Starts a node with the default settings.
     pub(super) fn end(&mut self, node: u64) -> End {
         self.start(Setup::of(node))
     }
 
-    /// Starts nodes 1 and 2. Node 2 writes `open_to` bytes of a snapshot before the valve is opened further.
+    /// Starts nodes 1 and 2. Node 2 pauses after `open_to` bytes of a snapshot until the throttle
+    /// is moved on.
     pub(super) fn pair_with_valve(&mut self, open_to: u64) -> (Valve, End, End) {
         let (shelf, valve) = Shelf::keeping(open_to);
         let receiver = Setup::of(2).with_shelf(shelf);
@@ -82,7 +85,7 @@ impl Net<'_> {
         End::start(setup, endpoint, self.ledger.clone(), self.patience())
     }
 
-    /// Starts the node again at the same address. Its transport has stopped, or is about to.
+    /// Stops a node, and starts it again at the same address.
     pub(super) async fn restart(&mut self, end: End) -> End {
         end.stop().await;
         let mut setup = Setup::as_before(&end);
@@ -91,7 +94,7 @@ impl Net<'_> {
         self.start(setup)
     }
 
-    /// Starts all these nodes again. They stop at the same time.
+    /// Restarts all these nodes. They stop at the same time.
     pub(super) async fn restart_all(&mut self, ends: Vec<End>) -> Vec<End> {
         for end in &ends {
             end.begin_to_stop();

@@ -1,4 +1,5 @@
-//! Snapshots whose content is generated while they are read.
+//! The snapshots that the transport tests send. Their bytes are generated on reading, so a snapshot
+//! of a gigabyte needs no memory. A reader can also pause, fail or end early at a chosen offset.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use super::make;
 /// The leader's term in which the snapshots are sent.
 pub(super) const SENT_IN: Term = Term::new(3);
 
-/// The state of a state machine. Its content follows from its fields.
+/// A synthetic snapshot. Its bytes follow from its size and index.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct State {
     /// The size in bytes.
@@ -57,12 +58,12 @@ const BLOCK: u64 = BLOCK_BYTES as u64;
 const NUMBER_BYTES: usize = 8;
 
 impl State {
-    /// A state of this many bytes that ends with entry 9.
+    /// A snapshot of this many bytes that ends with entry 9.
     pub(super) const fn of(size: u64) -> Self {
         Self { size, index: 9 }
     }
 
-    /// The description of the state.
+    /// The snapshot's metadata.
     pub(super) fn meta(self) -> SnapshotMeta {
         let id = LogId::new(Term::new(2), LogIndex::new(self.index));
         SnapshotMeta {
@@ -109,7 +110,8 @@ impl State {
 }
 
 impl Source {
-    /// Reads the whole `state`, starting at any offset, and shows the test what happens to the source.
+    /// A reader of `state` that can start at any offset, with handles that show its progress and
+    /// when it is dropped.
     pub(super) fn watched(state: State) -> (Self, Arc<Reading>, GivenBack) {
         let (sender, given_back) = oneshot::channel();
         let read = Arc::new(Reading::default());
@@ -127,7 +129,7 @@ impl Source {
         (source, read, given_back)
     }
 
-    /// Makes the source wait where the valve is closed.
+    /// Makes the source pause at the throttle's offset.
     pub(super) fn through(mut self, pipe: Pipe) -> Self {
         self.pipe = Some(pipe);
         self

@@ -90,7 +90,7 @@ pub fn a_snapshot_that_is_held_up_holds_up_no_other(backend: &mut dyn TransportB
     })
 }
 
-/// A leader has to know if its snapshot cannot be read (rule 164).
+/// A leader must learn that its snapshot cannot be read.
 pub fn a_failing_reader_is_told_as_not_sent(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
         let state = State::of(3 << 20);
@@ -104,7 +104,7 @@ pub fn a_failing_reader_is_told_as_not_sent(backend: &mut dyn TransportBackend) 
     })
 }
 
-/// The snapshot has too few bytes, or was changed on its way (rule 105).
+/// The snapshot has too few bytes, or was changed on its way.
 pub fn bytes_that_are_not_the_announced_ones_are_told_as_not_sent(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
@@ -122,7 +122,7 @@ pub fn bytes_that_are_not_the_announced_ones_are_told_as_not_sent(
     })
 }
 
-/// The sender is told, and the other lanes continue (rules 120 and 147).
+/// The sender is told, and the other lanes continue.
 pub fn a_receiver_that_cannot_write_is_told_as_not_sent(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {

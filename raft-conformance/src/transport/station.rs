@@ -1,4 +1,6 @@
-//! Simulates a host, or a lone node that a host talks to: its transport, and the receiving end of its inbox.
+//! A stand-in for a host, or for a lone node that talks to one, in the host transport tests: a
+//! started transport and its inbox. It is the counterpart of `TestNode`, for messages that carry a
+//! group and a recovery epoch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +20,7 @@ use super::receiving::Shelf;
 use super::running::Net;
 use super::sending::{Source, State};
 
-/// A host or a lone node that was started.
+/// A started host or lone node.
 pub(super) struct Station {
     pub(super) mouth: Mouth,
     inbox: Inbox,
@@ -30,16 +32,17 @@ pub(super) struct Station {
     patience: Patience,
 }
 
-/// The sending part of a station.
+/// The sending half of a [`TestProcess`].
 #[derive(Clone)]
 pub(super) struct Mouth {
-    /// Of a host: its replica of the usual group, which it need not run.
+    /// The node's identity. For a host, that of its replica in the default group, which it need not
+    /// run.
     pub(super) local: Identity,
     is_host: bool,
     endpoint: Endpoint,
 }
 
-/// A replica of a station.
+/// One group's inbox and snapshot store in a [`TestProcess`].
 pub(super) struct Replica {
     pub(super) identity: Identity,
     pub(super) shelf: Shelf,
@@ -314,7 +317,8 @@ pub(super) fn of_group(inbound: &Inbound, group: GroupId) -> Option<&Inbound> {
     }
 }
 
-/// A message whose term is the sender's recovery epoch, so that a receiver can tell it without an envelope.
+/// Builds a message with the sender's recovery epoch in its term field, so that a receiver can
+/// check the epoch even without an envelope.
 fn message(from: Identity, to: NodeId, body: Body) -> Message {
     Message {
         group: from.group,

@@ -1,4 +1,5 @@
-//! Properties of nodes that do not belong together: they never hear each other (rules 27 and 28).
+//! Checks that nodes of different clusters, groups or recovery epochs never hear each other, even
+//! if a wrong address connects them.
 
 use raft_core::Identity;
 use raft_core::id::{ClusterId, GroupId, NodeId, RecoveryEpoch};
@@ -74,9 +75,9 @@ pub fn a_snapshot_of_a_stranger_is_refused(backend: &mut dyn TransportBackend) -
 /// How often each node tries to be heard.
 const ROUNDS: usize = 50;
 
-/// Nodes 2 and 3 have another identity than nodes 1 and 4, so node 1 must not hear node 2. The messages
-/// from 2 to 3 take the same time as those from 2 to 1. When they have arrived, the others would have
-/// arrived, too.
+/// Gives nodes 2 and 3 a different identity from nodes 1 and 4, and checks that node 1 does not
+/// hear node 2. Node 2 also sends to node 3: once those messages have arrived, the ones to node 1
+/// would have too.
 fn is_not_heard(backend: &mut dyn TransportBackend, differs: fn(&mut Identity)) -> Verdict {
     run(backend, async |net| {
         let (one, mut friend) = (net.end(1), net.end(4));

@@ -1,4 +1,8 @@
-//! The child process that works on the stores while the shim watches it.
+//! Runs a store in a child process under the shim, and checks what the child leaves behind.
+//!
+//! The shim must be preloaded, so the calls cannot run in the test's own process. The parent
+//! chooses a system call to fail, reads the child's reports and the shim's trace, and reopens the
+//! store. The child's side is [`work`].
 
 use std::env;
 use std::fmt;
@@ -22,7 +26,7 @@ use crate::store::history::{Call, History, State};
 use crate::store::kill::Order;
 use crate::store::medium::{Crash, Files};
 
-/// Starts the children.
+/// Starts child processes of one test, with the shim preloaded.
 pub(super) struct Bench {
     test: String,
     pub(super) base: PathBuf,
@@ -30,7 +34,7 @@ pub(super) struct Bench {
     pub(super) script: Arc<Script>,
 }
 
-/// The calls that fail.
+/// Which system calls the shim fails, and how.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fault {
     /// The number of the first call that fails, counted from one.
@@ -54,7 +58,7 @@ pub(super) enum Way {
     Lasting,
     /// A write stores half of its bytes, and the next write to the file fails.
     Short,
-    /// Every read fails between the child's first two reports, and no other call.
+    /// Every read fails between the child's first two reports. No other call fails.
     Reads,
 }
 
@@ -68,13 +72,13 @@ pub(super) struct Run {
     pub(super) failure: Option<Failure>,
     /// The number of calls that could have failed.
     pub(super) calls: u64,
-    /// The number of those calls that the opening has made.
+    /// How many of those calls were made while opening the store.
     pub(super) opening_calls: u64,
     /// The calls that the shim has failed, by name and path.
     pub(super) faults: Vec<String>,
 }
 
-/// The error that a child has received.
+/// An error that the store returned in the child.
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) is_io: bool,
@@ -98,7 +102,7 @@ impl Bench {
         }
     }
 
-    /// Does the `work` for each item, several items at a time, because an engine may wait for a while after
+    /// Calls `work` for each item on several threads, because an engine may wait for a while after
     /// a failure.
     pub(super) fn in_lanes<T: Sync, R: Send>(
         &self,
@@ -121,7 +125,7 @@ impl Bench {
         })
     }
 
-    /// A copy of this with directories of its own.
+    /// A copy for one thread, with its own directories.
     fn lane(&self, number: usize) -> Self {
         let base = self.directory(&format!("lane-{number}"));
         Self {
@@ -222,7 +226,7 @@ impl Bench {
         judged.unwrap_or_else(|error| unreachable!("{moment}: {error}"));
     }
 
-    /// Like [`Bench::judge`], except that the store may also report that it is damaged.
+    /// Like [`Bench::judge`], but returns the error if the store reports corruption.
     #[track_caller]
     pub(super) fn judge_if_whole(
         &self,
@@ -369,7 +373,7 @@ pub(super) fn in_words(error: &StoreError) -> String {
     }
 }
 
-/// Some more calls, whatever the state is.
+/// A few further calls that are valid in any state, to check that a recovered store still works.
 fn more(state: &State) -> [Call; 3] {
     let last = state.log.last();
     let entries = entries_after(last, last.id.term.get() + 1, 3);

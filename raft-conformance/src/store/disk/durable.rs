@@ -1,4 +1,6 @@
-//! Properties of each call that is durable when it returns: of logs, stable records, snapshots and host stores.
+//! Checks that each call that promises durability provides it on its own: calls on logs, stable
+//! records, snapshots and host stores. In a longer script, a later call's fsync could hide a
+//! missing one.
 
 use std::path::Path;
 

@@ -1,4 +1,6 @@
-//! Properties of a `KeyValueEngine` that small commits and failing writes do not test. They skip any other store.
+//! Two further properties of a `KeyValueEngine`: a large commit is atomic, and a failed read is not
+//! mistaken for corruption. The other disk tests only make small commits and fail writes. Stores
+//! without an engine skip both.
 
 use std::path::{Path, PathBuf};
 
@@ -31,8 +33,8 @@ pub fn a_large_commit_of_an_engine_is_atomic<D: AsRef<Path>>(
     interrupt_commit(test, directory().as_ref(), open)
 }
 
-/// Every read of a file fails for lack of memory, while a log of this many `entries` is read, but of at most 4,096. The
-/// data is intact, so no repair may start.
+/// Every file read fails for lack of memory while a log of `entries` entries, at most 4,096, is
+/// read. The data is intact, so the store must not start a repair.
 pub fn a_failed_read_of_an_engine_starts_no_repair<D: AsRef<Path>>(
     test: &str,
     directory: impl FnOnce() -> D,

@@ -1,4 +1,6 @@
-//! Properties of a store when a system call fails.
+//! Checks a store against failing system calls. A first run without faults counts the calls. Each
+//! further run fails one of them, and the reopened store must have all acknowledged data, also
+//! after a power failure.
 
 use std::path::Path;
 
@@ -46,8 +48,9 @@ pub fn a_write_that_is_cut_short_loses_nothing<D: AsRef<Path>>(
     });
 }
 
-/// Lets a child work through the whole script without a fault, and passes its run to `property`. In a child it does
-/// that work. The properties are not generic, so that they are compiled once and not for each store.
+/// Runs the whole script in a child without a fault, and passes the result to `property`. When
+/// called in the child, it runs the script instead. `property` is a trait object so that it is
+/// compiled once, not for each store.
 pub(super) fn examine<D: AsRef<Path>>(
     test: &str,
     directory: impl FnOnce() -> D,
@@ -95,7 +98,7 @@ fn fail_at(bench: &Bench, open: Open<'_>, fault: Fault) -> Seen {
     // The process has ended, and the system has what it wrote.
     let history = bench.script.history(run.told);
     bench.judge(&stores, open, &history, &moment);
-    // Now the power fails, too. Bytes that a failed sync gave up were never durable.
+    // Now the power fails too. Bytes that a failed fsync discarded were never durable.
     let image = bench.lay_out("image", &run.disk, &run.disk.synced_files());
     let moment = format!("{moment}, and a loss of power");
     bench.judge(&image, open, &history, &moment);

@@ -1,4 +1,5 @@
-//! Reconstructs the disk from the shim's records, and what a loss of power would leave of it.
+//! Replays the shim's trace of system calls onto a simulated [`Medium`], to compute which files and
+//! names a power failure at any moment would leave.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,13 +10,13 @@ use super::script::Told;
 use super::trace::Record;
 use crate::store::medium::{Crash, Files, Medium, MediumFile, SECTOR_BYTES};
 
-/// Files and folders on a [`Medium`]. Each has a file there, named after its number. The file of a folder
-/// stores the changes of its names, one in each sector, and is synced when the folder is. So a loss of
-/// power treats names like bytes.
+/// A file system modelled on a [`Medium`]. Each file and folder is one file of the medium, named by
+/// its number. A folder's file logs the changes to its names, one in each sector, and is synced
+/// when the folder is. So a power failure can lose names just as it loses bytes.
 #[derive(Default)]
 pub(super) struct Disk {
     medium: Medium,
-    /// The files and folders by the system's inode numbers, which the system uses again later.
+    /// The files and folders by inode number. The operating system reuses these numbers.
     inodes: BTreeMap<u64, Node>,
     /// The names at the beginning.
     base: Names,
@@ -98,12 +99,12 @@ impl Disk {
         self.last
     }
 
-    /// Records how far the child had reported to be after everything so far.
+    /// Records the child's reported progress at the current point of the trace.
     pub(super) fn at_this_moment(&mut self, told: Told) {
         self.timeline.push((self.medium.operations(), told));
     }
 
-    /// Applies one record of the running system.
+    /// Applies one record of the trace.
     pub(super) fn take(&mut self, record: &Record) {
         let known = self.inodes.get(&record.inode).copied();
         match (record.kind, known) {
@@ -130,8 +131,9 @@ impl Disk {
                 self.written.extend(sectors.into_iter().map(at));
                 self.file(node).sync().expect("the medium has power");
             }
-            // The system gives up the unwritten bytes of a file whose sync failed. Names are in its
-            // journal: either a later sync of the folder writes them, or nothing is ever written again.
+            // The kernel discards the unwritten bytes of a file whose fsync failed. Names are in
+            // the file system's journal: either a later fsync of the folder writes them, or nothing
+            // is ever written again.
             (b'X', Some(node)) if !self.current.contains_key(&node) => {
                 self.medium.fail_next_sync();
                 let failed = self.file(node).sync();

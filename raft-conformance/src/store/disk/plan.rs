@@ -1,4 +1,6 @@
-//! Runs atomic steps under faults, and compares the result with that of the same steps without a fault.
+//! Checks that each of a list of steps is atomic and durable. The steps first run without faults,
+//! which gives the contents after each step. After a failed system call or a power failure, the
+//! store must match one of those.
 
 use std::fmt;
 use std::path::Path;
@@ -11,14 +13,14 @@ use super::failing::{assert_honest, sample};
 use super::script::Told;
 use crate::store::kill::Order;
 
-/// A name, and calls whose effect is atomic, and durable when they return.
+/// A named group of calls, which must take effect atomically and be durable on return.
 pub(super) type Step<S> = (&'static str, fn(&mut S) -> Result<(), StoreError>);
 
 /// Steps on a new store of the type `S`.
 pub(super) struct Plan<'a, S> {
     pub(super) open: Open<'a, S>,
     pub(super) steps: &'a [Step<S>],
-    /// The contents of a store that was just opened, in words.
+    /// Describes the contents of a freshly opened store, for comparison.
     pub(super) describe: fn(&mut S) -> Result<String, StoreError>,
 }
 

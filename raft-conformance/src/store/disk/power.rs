@@ -1,4 +1,5 @@
-//! Properties of stores when the power fails at any system call.
+//! Checks a store against a power failure at any system call. The script runs once under the shim,
+//! and the store is then reopened on each disk image that a power failure could have left.
 
 use std::fmt;
 use std::panic::{self, AssertUnwindSafe};
@@ -61,7 +62,7 @@ pub fn a_loss_of_power_while_opening_after_one_leaves_what_was_acknowledged<D: A
 }
 
 fn lose_power_twice(bench: &Bench, run: &Run, open: Open<'_>, runs: usize) {
-    // All pairs of losses would take too long.
+    // Trying all pairs of power failures would take too long.
     let first_losses = if runs == EVERY_CALL {
         CRASHES_MIN / 2
     } else {
@@ -70,7 +71,8 @@ fn lose_power_twice(bench: &Bench, run: &Run, open: Open<'_>, runs: usize) {
     let crashes: Vec<Crash> = run.disk.crashes(first_losses).collect();
     let again = bench.in_lanes(&crashes, &|bench, crash| {
         let history = bench.script.history(run.disk.told_at(crash));
-        // Corruption that the first loss has left outlasts the second, even if that one is in order.
+        // Corruption from the first power failure remains after the second, even if the second
+        // keeps the order of writes.
         if !crash.is_in_order && is_damaged(bench, (&run.disk, crash), open, &history, crash) {
             return vec![true];
         }
@@ -170,8 +172,8 @@ pub fn lose_power_during<Case: fmt::Debug, Before: Sync>(
     }
 }
 
-/// Whether the store reports damage in what this crash has left. It must not do so if bytes and names have
-/// reached the disk in order.
+/// Whether the store reports corruption in the files that this crash left. It must not if bytes and
+/// names reached the disk in order.
 #[track_caller]
 fn is_damaged(
     bench: &Bench,
@@ -188,9 +190,10 @@ fn is_damaged(
     bench.judge_if_whole(&image, open, history, moment).is_err()
 }
 
-/// If a disk stores the parts of one sync in another order, an engine may not be able to distinguish the
-/// result from damage. Reporting damage is safe then, but must be rare: at most 5 in 100. A smaller sample may have
-/// five too, because it differs from run to run if the store has background threads.
+/// Checks that at most 5 % of the crashes are reported as corruption. If a disk reorders the writes
+/// of one fsync, an engine may be unable to tell the result from corruption. Reporting it is safe,
+/// but must be rare. A sample of fewer than 100 may also have five, because it varies between runs
+/// if the store has background threads.
 #[track_caller]
 fn assert_few(damaged: &[bool]) {
     let (count, all) = (damaged.iter().filter(|is| **is).count(), damaged.len());

@@ -1,4 +1,5 @@
-//! The script of the child, and its reports of progress.
+//! The calls that a child makes on its store. The parent derives the same calls from the seed, so
+//! it can compute from the child's reported progress what the store must contain.
 
 use rand_core::SeedableRng;
 use rand_pcg::Pcg64;

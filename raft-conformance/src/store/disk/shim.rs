@@ -1,4 +1,5 @@
-//! Compiles `shim.c` in a place from which the system loads it.
+//! Compiles `shim.c`, the library that intercepts a child's system calls, in a directory from which
+//! `LD_PRELOAD` can load it.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

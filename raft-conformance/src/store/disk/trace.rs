@@ -1,4 +1,4 @@
-//! Reads the records of the shim. `shim.c` lists their kinds.
+//! Parses the trace of system calls that the shim writes. `shim.c` lists the kinds of record.
 
 /// One call to the system, or a report of the child between two of them.
 pub(super) struct Record {

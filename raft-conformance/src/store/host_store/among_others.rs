@@ -1,4 +1,6 @@
-//! One group of a host store, in the form that the suites for the stores of a lone node need.
+//! Presents one group of a host store as a lone node's `Stores`, so that all single-group suites
+//! also test host stores. Two neighboring groups are filled and verified, to detect writes that
+//! reach the wrong group.
 
 use std::fmt;
 
@@ -14,7 +16,7 @@ use crate::store::calls::reclaim_all;
 
 const TESTED: GroupId = GroupId::new(7);
 const NEIGHBORS: [GroupId; 2] = [GroupId::new(6), GroupId::new(8)];
-/// The record of all three groups, which a property can find in the files.
+/// The catalog record of all three groups. A corruption test searches the files for it.
 pub(crate) const CATALOG_RECORD: &[u8] = b"a record of the catalog";
 
 /// A [`Backend`] that opens one group [among others](among_others()).

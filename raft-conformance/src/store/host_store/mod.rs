@@ -1,4 +1,5 @@
-//! Properties of the store that holds all groups of a host.
+//! The test suite for a [`HostStore`](raft_core::store::HostStore), which holds all groups of a
+//! host.
 //!
 //! ```
 //! use raft_core::memory::MemoryHostStores;

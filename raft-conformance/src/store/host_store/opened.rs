@@ -1,4 +1,4 @@
-//! The store under test, and short forms of calls that must succeed.
+//! [`HostStoreBackend`], and a wrapper of an open host store whose calls panic on errors.
 
 use std::collections::BTreeMap;
 

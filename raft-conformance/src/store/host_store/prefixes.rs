@@ -1,4 +1,6 @@
-//! Compares random calls on several groups with a model of each.
+//! A randomized test of a host store. It makes random calls on several groups, reopens the store at
+//! random moments, and checks that each group has a prefix of its calls that includes the last
+//! commit.
 
 use raft_core::entry::Entry;
 use raft_core::id::ChainLink;
@@ -22,7 +24,7 @@ struct Group {
     id: u64,
     stores: Option<Stores>,
     now: State,
-    /// The state of the last commit, and those after it.
+    /// The contents that a reopening may find: those at the last commit, or after any later call.
     possible: Vec<State>,
 }
 
