@@ -38,7 +38,7 @@ pub struct Driven {
     cluster: Cluster,
     disks: Rc<Disks>,
     chance: Chance,
-    /// The first violation so far.
+    /// The first violation, if there has been one.
     held: CheckResult,
 }
 
@@ -164,7 +164,7 @@ impl Driven {
         raft.map(Raft::lagging_members).unwrap_or_default()
     }
 
-    /// As [`Driven::status`], by a request. That tells an idle replica the time.
+    /// As [`Driven::status`], but through a request, which makes an idle replica update its clock.
     pub fn ask_status(&mut self, id: u64, group: GroupId) -> Option<(Identity, RaftStatus)> {
         let former = self.cluster.focus(group);
         if self.answers(id) {

@@ -1,4 +1,5 @@
-//! Runs with a user's state machine that keeps its state on disk.
+//! The entry points for a user's state machine that keeps its state on disk. Each replica gets a
+//! real directory, and a crash replaces that with an earlier copy.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -33,9 +34,10 @@ use crate::{Replay, told};
 /// | a lost or replaced disk | an empty one |
 /// | a repair of the log | as after a kill or a power failure, so the state machine is ahead of the log |
 ///
-/// To reach placeholders, set a small `snapshot_entries` in [`Plan::config`], and [`Plan::mixes_configs`] to false. Each backup is
-/// restored into a new instance with its sessions, and compared with the state at its index. `Report::counts` tells how often each
-/// situation occurred. `raft-sim/tests/it/large_state.rs` is a complete example.
+/// To exercise placeholders, set a small `snapshot_entries` in [`Plan::config`], and
+/// [`Plan::mixes_configs`] to false. Each backup is restored into a new instance with its sessions,
+/// and compared with the state at its index. `Report::counts` tells how often each situation
+/// occurred. `raft-sim/tests/it/large_state.rs` is a complete example.
 ///
 /// The simulator does not interrupt a transaction, which `state_machine_conformance!` of `raft-conformance` does, and it does not
 /// support declined snapshots. In a `StateDirectory`, a power failure affects only the current database, and never takes it back to

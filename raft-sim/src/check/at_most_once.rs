@@ -1,5 +1,6 @@
-//! A command that was proposed once is applied at most once, and a refused command is never applied (rule
-//! 6).
+//! Checks that a command proposed once is applied at most once, and that a rejected command is
+//! never applied. Every write has a unique value, so the checker records the index at which each
+//! value was applied.
 
 use bytes::Bytes;
 use raft_core::id::{LogId, LogIndex};
@@ -9,7 +10,8 @@ use super::{CheckResult, Checks, broken};
 const PROPERTY: &str = "at most once";
 
 impl Checks {
-    /// A client was told that its write is in no log, and never will be.
+    /// Records that a client's write was rejected, which promises that it is in no log and never
+    /// will be.
     pub(crate) fn refused(&mut self, value: u64) -> CheckResult {
         self.refused.insert(value);
         match self.written.get(&value) {
@@ -21,8 +23,8 @@ impl Checks {
         }
     }
 
-    /// A client was told that its write is this entry, and got the response of the state machine. The
-    /// simulator's own machine responds with the written value.
+    /// Checks that a client was answered with its own write's entry and response. The simulator's
+    /// state machine responds with the written value.
     pub(crate) fn answered(&self, value: u64, id: LogId, response: &Bytes) -> CheckResult {
         let is_its_own = self.written.get(&value) == Some(&id.index);
         if is_its_own && response.as_ref() == value.to_le_bytes() {
@@ -37,7 +39,8 @@ impl Checks {
         self.written.len()
     }
 
-    /// A node has applied a write. No two writes have the same value.
+    /// Records that a node applied a write, and checks that the write was not rejected or applied
+    /// at a different index.
     pub(crate) fn applied(&mut self, value: u64, index: LogIndex) -> CheckResult {
         if self.refused.contains(&value) {
             let detail = format!("write {value} was rejected, and is applied at {index}");

@@ -1,5 +1,6 @@
-//! The core's information about its own disk is true, and so is a leader's information about the disks of
-//! its followers (rule 1).
+//! Checks that what a core believes about disks is true. Commits rest on two such beliefs: which of
+//! its own entries are durable, and, on a leader, which entries each follower has stored. The
+//! simulator sees all disks, so it can compare.
 
 use raft_core::consensus::Effect;
 use raft_core::entry::Entry;
@@ -53,10 +54,10 @@ impl Step<'_> {
         let (Some(matched), Some(node)) = (matched, nodes(from)) else {
             return Ok(());
         };
-        // The stored entries of one incarnation say nothing about the next one (rule 26).
+        // What one incarnation has stored says nothing about the next one.
         let incarnation = known.and_then(|known| known.incarnation);
         let mut disks = node.disks().filter(|(of, _)| Some(*of) == incarnation);
-        // Of what a later leader has put in its place, this one does not know.
+        // A later leader may have replaced the entry without this leader's knowledge.
         let has_moved_on = disks.any(|(_, disk)| disk.term() > self.after.term);
         let has_held = incarnation.is_some_and(|it| node.has_held(it, matched));
         if has_moved_on || has_held || matched == ChainLink::ORIGIN {

@@ -1,4 +1,5 @@
-//! The number of messages on their way and of waiting requests is limited (rule 5).
+//! Checks that a node's memory and log stay within its configured limits: append messages in
+//! flight, proposals that wait to be applied, and log bytes kept behind a snapshot.
 
 use raft_core::consensus::Effect;
 use raft_core::message::Body;
@@ -7,13 +8,14 @@ use super::step::{Step, Took};
 use super::watched::Watched;
 use super::{CheckResult, broken};
 
-/// The messages that may exceed the window: a request for an answer that may be lost, and a probe.
+/// The number of messages that may exceed the window: one that asks again for a reply that may be
+/// lost, and one probe.
 const PROBES_MAX: usize = 2;
 /// More bytes than any command of the simulator's own machine has.
 const COMMAND_BYTES_MAX: usize = 256;
 
 impl Step<'_> {
-    /// Each snapshot bounds the bytes of the log that it replaces.
+    /// After a node's own snapshot, the log behind it stays within the configured bytes.
     pub(crate) fn keeps_a_short_log(&self) -> CheckResult {
         if self.moment.took != Took::OwnSnapshot {
             return Ok(());
@@ -46,7 +48,7 @@ impl Step<'_> {
             let count = receivers.clone().filter(|other| *other == to).count();
             let (on_their_way, _) = self.raft.belief(to).map_or((0, 0), |known| known.in_flight);
             let messages_max = config.in_flight_messages_max;
-            // After a limit was lowered, more may be on their way for a while.
+            // After a limit was lowered, more messages may be in flight for a while.
             let were_before = in_use.messages.get(&to).copied().unwrap_or(0);
             if on_their_way > messages_max.max(were_before) || count > messages_max + PROBES_MAX {
                 let node = self.node;
@@ -59,7 +61,7 @@ impl Step<'_> {
         }
 
         let (waits, waits_max) = (self.raft.unapplied_bytes(), config.unapplied_bytes_max);
-        // One proposal always passes alone, and those of a user's machine may have any size.
+        // A single proposal is always accepted, and a user's commands may have any size.
         let alone = watched.proposal_bytes_max.max(COMMAND_BYTES_MAX);
         if waits > waits_max.max(alone).max(in_use.proposal_bytes) {
             let detail = format!("{waits} bytes of proposals wait, of at most {waits_max}");

@@ -1,4 +1,6 @@
-//! Only a node with a vote, a complete state and a working disk campaigns, and not right after a pause.
+//! Checks when nodes start elections. A voter must campaign once its election timeout has passed. A
+//! node must not campaign without a vote, a complete state and a working disk, nor right after a
+//! pause.
 
 use raft_core::consensus::RoleName;
 use raft_core::internal::sim::{has_diverged, stall_timeout};
@@ -8,9 +10,10 @@ use super::watched::Watched;
 use super::{CheckResult, broken};
 
 impl Step<'_> {
-    /// A node campaigns when it has heard no leader for too long, if it has a vote in its newest membership, or
-    /// in one that is in force until that is committed. It may be the only node that can lead (thesis §4.2.2).
-    /// One that has diverged, or waits for an upgrade, leaves the first timeouts to the others.
+    /// A follower whose election timeout has passed must campaign if it is a voter in its newest
+    /// membership, or in the one in force until that is committed. It may be the only node that can
+    /// lead (thesis §4.2.2). A node that has diverged, is drained, has a lower priority or waits
+    /// for an upgrade leaves the first timeouts to the others.
     pub(crate) fn campaigns_when_due(&self, is_outdated: bool) -> CheckResult {
         let Moment {
             local,
@@ -37,7 +40,7 @@ impl Step<'_> {
         let must = self.raft.has_any_vote()
             && self.raft.is_free_to_campaign()
             && !defers
-            // A founder listens first whether the group exists.
+            // A node that bootstraps first listens for an existing group.
             && membership.founding().is_some();
         if !must || self.campaigns() || self.is_elected() {
             return Ok(());

@@ -1,4 +1,5 @@
-//! A leader commits by counting only entries of its own term (thesis §3.6.2, figure 3.7).
+//! Checks that a leader commits by counting replicas only for entries of its own term. An older
+//! entry on a majority can still be overwritten (thesis §3.6.2, figure 3.7).
 
 use super::step::Step;
 use super::{CheckResult, broken};

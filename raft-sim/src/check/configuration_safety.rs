@@ -1,5 +1,6 @@
-//! Only one change of the membership happens at a time. Each starts from a committed membership, and the
-//! quorums of two successive memberships always overlap (thesis §4.1, §4.3; the 2015 correction).
+//! Checks that membership changes cannot create two disjoint quorums. Only one change happens at a
+//! time, each starts from a committed membership, and the quorums of successive memberships overlap
+//! (thesis §4.1, §4.3; the 2015 correction).
 
 use raft_core::consensus::Effect;
 use raft_core::entry::Payload;
@@ -13,7 +14,7 @@ use super::{CheckResult, Checks, Nodes, broken};
 const PROPERTY: &str = "configuration safety";
 
 impl Checks {
-    /// A caller was told that its change of the membership is complete.
+    /// Checks that a membership change which was reported as complete is committed.
     pub(crate) fn changed(&self, at: LogId) -> CheckResult {
         if self.canon_memberships.contains(&at) {
             return Ok(());
@@ -23,12 +24,12 @@ impl Checks {
         broken(PROPERTY, detail)
     }
 
-    /// A node has started with this membership, or a leader has appended it.
+    /// Records a membership that a node has started with, or that a leader has appended.
     pub(crate) fn has_membership(&mut self, at: LogId) {
         self.memberships.insert(at);
     }
 
-    /// The newest committed membership. `None` while the group is being founded.
+    /// The newest committed membership. `None` during the bootstrap.
     pub(crate) fn newest_membership(&self) -> Option<LogId> {
         self.canon_memberships.last().copied()
     }
@@ -95,7 +96,8 @@ impl Checks {
         broken(PROPERTY, detail)
     }
 
-    /// The new voters that lack entries which were committed two election timeouts ago (thesis §4.2.1).
+    /// Finds a new voter that lacks entries which were committed three election timeouts ago. It
+    /// must catch up before it gets a vote (thesis §4.2.1).
     fn lagging(
         &self,
         step: &Step<'_>,
@@ -149,8 +151,8 @@ fn appended<'a>(step: &Step<'a>) -> Option<&'a Membership> {
     })
 }
 
-/// Whether the only difference is that incarnations of members were recorded. A founder may record them
-/// again until its first entry is committed.
+/// Whether the memberships differ only in their recorded incarnations. The leader of a bootstrap
+/// may record those again until its first entry is committed.
 fn only_records(old: &Membership, new: &Membership) -> bool {
     old.voters() == new.voters()
         && old.outgoing() == new.outgoing()
@@ -168,5 +170,6 @@ fn is_a_step(old: &Membership, new: &Membership) -> bool {
     }
 }
 
-/// More commits than happen in the longest time that is looked back.
+/// The length of the commit history. It exceeds the number of commits in the longest time that a
+/// checker looks back.
 const PROGRESS_MAX: usize = 4_096;

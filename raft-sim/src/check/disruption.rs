@@ -1,4 +1,6 @@
-//! No node can depose a leader that the others hear (thesis §4.2.3, §9.6).
+//! Checks that a node cannot depose a working leader, for example when it returns from a partition.
+//! Pre-votes, and ignoring candidates while a leader is heard, must prevent that (thesis §4.2.3,
+//! §9.6).
 
 use raft_core::consensus::Effect;
 use raft_core::id::NodeId;

@@ -1,4 +1,5 @@
-//! Every entry that a leader commits is on the disks of a quorum, whatever the nodes believe.
+//! Checks that every entry a leader commits is on the disks of a quorum. It looks at the simulated
+//! disks, not at what the nodes believe.
 
 use raft_core::id::{ChainLink, NodeId};
 use raft_core::membership::Membership;
@@ -24,7 +25,8 @@ impl Step<'_> {
 }
 
 impl Checks {
-    /// A leader has committed an entry. `holds` tells whose disks have it.
+    /// Checks that a majority of each half of `membership` has the entry that a leader committed.
+    /// `holds` tells whether a voter's disk has it.
     pub(crate) fn committed_by_leader(
         leader: NodeId,
         link: ChainLink,

@@ -1,5 +1,5 @@
-//! The duties of a node in a single step: to nodes of an earlier term, to candidates, to its log and to its
-//! state machine.
+//! Checks smaller rules of the protocol that a single step can break: whom a node answers and votes
+//! for, what it commits, sends and applies, and when it may serve a read.
 
 use raft_core::consensus::Effect;
 use raft_core::entry::Entry;
@@ -11,7 +11,7 @@ use super::watched::Watched;
 use super::{CheckResult, broken};
 
 impl Step<'_> {
-    /// A leader or candidate of an earlier term is told the present term (rule 56).
+    /// A leader or candidate of an earlier term is told the current term, so that it steps down.
     pub(crate) fn tells_who_is_behind(&self, is_message: bool) -> CheckResult {
         let Took::Message {
             from,
@@ -39,8 +39,8 @@ impl Step<'_> {
             return Ok(());
         }
 
-        // An invalid message is not answered, such as a late one of a founding that failed. The driver checks
-        // whether the node was right to drop it.
+        // An invalid message, such as a late one from a failed bootstrap, gets no answer. The
+        // driver checks whether the node was right to drop it.
         let tells = |effect: &Effect| match effect {
             Effect::Send(message) => message.to == from && message.term == self.after.term,
             Effect::Dropped(_) => true,
@@ -77,7 +77,7 @@ impl Step<'_> {
         broken("a vote for a complete log", detail)
     }
 
-    /// An append commits nothing after the entries that this leader's appends have verified (rule 35).
+    /// A follower commits only as far as this leader's appends have shown the two logs to match.
     pub(crate) fn commits_what_it_verified(&self, watched: &Watched) -> CheckResult {
         let limit = watched.verified.max(self.moment.before.committed);
         if self.moment.covers.is_none() || self.after.committed <= limit {
@@ -99,7 +99,8 @@ impl Step<'_> {
             match effect {
                 Effect::Restore(meta) => {
                     let (to, known) = (meta.id().index, self.moment.before.committed);
-                    // A healing replaces a state that has stopped behind the commit index.
+                    // Healing replaces the state of a machine that has stopped behind the commit
+                    // index.
                     let is_healed = self.moment.is_healing && to >= watched.fed;
                     if to <= known && !is_healed {
                         let detail = format!("node {node} committed {known}, and restores {to}");

@@ -1,4 +1,5 @@
-//! At most one leader can be elected in a given term.
+//! Checks election safety: at most one leader is elected in a term (thesis §3.4). It records every
+//! vote and every election, so it also finds a double vote and a leader without a quorum.
 
 use raft_core::id::{Incarnation, NodeId, Term};
 
@@ -9,7 +10,8 @@ use crate::node::disk::Image;
 const PROPERTY: &str = "election safety";
 
 impl Step<'_> {
-    /// A node that led before its own vote was durable could lead the same term again after a crash (rule 2).
+    /// A node that led before its own vote was durable could lead the same term again after a
+    /// crash.
     pub(crate) fn has_stored_its_own_vote(&self, disk: &Image) -> CheckResult {
         let (node, term, stored) = (self.node, self.after.term, disk.hard_state);
         if !self.is_elected() || (stored.term == term && stored.vote == Some(node)) {
@@ -53,12 +55,13 @@ impl Checks {
         }
     }
 
-    /// A leader has the votes of a majority, or of a majority in each half of a joint membership. The votes
-    /// were given in its term, by the recorded incarnations. If the membership records none, votes count by
-    /// the names of nodes, and the leader needs the votes of all nodes (rule 25).
+    /// A leader has the votes of a majority, in each half if the membership is joint. The votes
+    /// must be of its term, and from the recorded incarnations. During a bootstrap none are
+    /// recorded, so votes count by node ID, and the leader needs all of them.
     pub(crate) fn has_votes(&self, step: &Step<'_>, own: Incarnation) -> CheckResult {
         let (leader, term) = (step.node, step.after.term);
-        // The first entry of a founder shows who has elected it.
+        // Use the membership before the step: the first entry of a bootstrap already records the
+        // voters' incarnations.
         let membership = &step.moment.membership;
         let votes = |voter: &&NodeId| {
             let (first, last) = match membership.incarnation(**voter) {

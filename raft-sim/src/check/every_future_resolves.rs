@@ -1,4 +1,4 @@
-//! Every request gets an answer, unless its node stops without one (rule 6).
+//! Checks that no caller waits permanently: every request gets an answer, unless its node crashes.
 //!
 //! Each request is recorded with its time, and removed when the caller gets the answer or the node dies. If
 //! a client stops waiting, the request stays, because the node must still answer it.
@@ -46,7 +46,7 @@ impl Futures {
         self.0.remove(&(node, asked));
     }
 
-    /// The node has died, and its callers know it.
+    /// Forgets the requests to a node that has crashed. Its callers notice the crash themselves.
     pub(crate) fn down(&mut self, node: NodeId) {
         self.0.retain(|(at, _), _| *at != node);
     }
@@ -65,7 +65,8 @@ impl Futures {
         }
     }
 
-    /// Checks the open requests after a time without faults that is longer than `patience`.
+    /// Checks that no request has been open for longer than `patience`. Call it only after that
+    /// much time without faults.
     pub(crate) fn all_end(&self, now: Timestamp, patience: Duration) -> CheckResult {
         let late = |since: &Timestamp| now.since(*since) > patience;
         match self.0.iter().find(|(_, since)| late(since)) {

@@ -1,5 +1,5 @@
-//! A command of a session is applied once, and a repetition always gets the first answer. An expired
-//! session reports that it has expired (thesis §6.3).
+//! Checks client sessions: a command is applied once, a retry always gets the first answer, and an
+//! expired session is reported as such (thesis §6.3).
 //!
 //! The checker gets every committed command with its reply, in log order. It has a model of its own, which
 //! uses only the numbers of the requests and the times of the entries.
@@ -17,8 +17,8 @@ use raft_core::time::ClusterTime;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ExactlyOnce {
     sessions: BTreeMap<SessionId, Promised>,
-    /// The commands that had sessions of their own. For each, the time until which it is remembered, and
-    /// its first answer.
+    /// The commands that were sent with an idempotency key instead of a session: until when each is
+    /// remembered, and its first answer.
     once: BTreeMap<u128, (ClusterTime, Bytes)>,
     /// The number of commands that the machine has applied.
     applied: u64,

@@ -1,4 +1,5 @@
-//! A linearizable read reflects everything that was committed when it began (thesis §6.4).
+//! Checks that a linearizable read reflects everything that was committed when it began (thesis
+//! §6.4).
 //!
 //! The model check has no clients, so it checks this in place of `linearizability`.
 
@@ -8,13 +9,14 @@ use raft_core::message::ReadId;
 use super::{CheckResult, Checks, broken};
 
 impl Checks {
-    /// A read begins at `node`, or its request is sent. A repeated request keeps the floor of the first one.
+    /// Records the commit index when a read begins at `node`, or when its request is sent. A
+    /// repeated request keeps the index of the first.
     pub(crate) fn read_begins(&mut self, node: NodeId, read: ReadId) {
         let floor = self.committed();
         self.read_floors.entry((node, read)).or_insert(floor);
     }
 
-    /// `node` serves the read from the state after `index`.
+    /// Checks a read that `node` serves from the state after `index`.
     pub(crate) fn read_reflects(&self, node: NodeId, read: ReadId, index: LogIndex) -> CheckResult {
         match self.read_floors.get(&(node, read)) {
             Some(floor) if index < *floor => broken(
@@ -27,7 +29,8 @@ impl Checks {
         }
     }
 
-    /// A leader answers the request of `node` with `index`. This finds a stale read in fewer actions than serving it takes.
+    /// Checks the read index that a leader sends to `node`. This finds a stale read in fewer
+    /// actions than serving it takes.
     pub(crate) fn read_is_told(&self, node: NodeId, read: ReadId, index: LogIndex) -> CheckResult {
         if !self.jumps.is_empty() {
             return Ok(()); // The index of a jump stands for that of its landing.

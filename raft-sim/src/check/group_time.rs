@@ -1,6 +1,7 @@
-//! The group's time, which leaders store in entries, never goes back. While one node leads, it passes as
-//! fast as true time, and it is never ahead of the true time since the group began. Both limits allow for
-//! the drift of clocks.
+//! Checks the group's clock, on which session expiry depends. Leaders stamp each entry with the
+//! group's time, which must never go back. Under one leader it must pass as fast as true time, and
+//! it must never be ahead of the true time since the group began. Both limits allow for clock
+//! drift.
 //!
 //! After a change of the leader the group's time may pass faster than true time. A node remembers the times
 //! in entries that it has discarded, and continues from there when it leads.
@@ -34,7 +35,7 @@ struct Stamp {
 pub(crate) struct Clocks {
     /// The most that a clock gains or loses, in nanoseconds for each millisecond.
     pub(crate) drift: u64,
-    /// Whether clocks may jump. Then the group's time only never goes back.
+    /// Whether clocks may jump. If so, the only check is that the group's time never goes back.
     pub(crate) jump: bool,
 }
 
@@ -42,8 +43,8 @@ pub(crate) struct Clocks {
 const ROUNDING: u64 = 10;
 
 impl GroupTime {
-    /// Some node has stored these entries. The leader is always the first, at the moment in which it
-    /// creates them.
+    /// Checks the times of entries that a node has stored. The leader always stores an entry first,
+    /// at the moment when it creates it.
     pub(crate) fn stamped(
         &mut self,
         entries: &[Entry],
@@ -78,8 +79,8 @@ impl GroupTime {
         Ok(())
     }
 
-    /// A read returned `time` on a node that has applied `last`. That entry must have been created at
-    /// `after` or later, with no earlier time in it.
+    /// Checks the `time` that a read returned on a node that has applied `last`. That entry must
+    /// have been created at `after` or later, and `time` must not exceed its stamp.
     pub(crate) fn told(&self, last: ChainLink, time: ClusterTime, after: Timestamp) -> CheckResult {
         let stamp = self.0.get(&(last.id.index, last.checksum));
         let stamp = stamp.copied().unwrap_or_default();

@@ -1,4 +1,8 @@
-//! A healing replaces only a state that differs, never that of a majority, and never one that is in no durable copy.
+//! Checks healing: the replacement of a replica's state after a comparison of digests has shown
+//! that it diverged.
+//!
+//! Healing overwrites data, so it must never hit a state that is correct or that a majority has,
+//! and the old state must first be saved in a durable copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,14 +20,14 @@ const COPIED: &str = "a replaced state is in a durable copy";
 /// The property that [`is_in_service`] decides.
 pub(crate) const SERVED: &str = "healing leaves a member that serves";
 
-/// The facts about the comparisons of one group.
+/// What the checker knows about one group's digest comparisons.
 #[derive(Debug, Default)]
 pub(crate) struct Healings {
     /// Whether a fault has made a state or a digest differ.
     pub(crate) may_differ: bool,
     /// Whether a fault has made a digest depend on more than the state.
     pub(crate) has_faulty_digest: bool,
-    /// The number of entries of comparisons that replicas have written.
+    /// The number of comparison entries that replicas have written.
     pub(crate) entries_written: u64,
     /// The digests at each comparison. `None` for a node whose incarnations have computed different ones.
     sums: BTreeMap<LogIndex, BTreeMap<NodeId, Option<u128>>>,
@@ -35,7 +39,8 @@ impl Healings {
         known.or_insert(Some(sum)).take_if(|known| *known != sum);
     }
 
-    /// A replica has ended its turn.
+    /// Checks after a replica's turn that it suspects its state or its digest only if a fault gave
+    /// cause, and that it does not lead while it waits to be healed.
     pub(crate) fn suspects_rightly(&self, node: NodeId, replica: &Replica) -> CheckResult {
         let raft = replica.raft();
         if !self.may_differ && !is_in_service(raft) {
@@ -54,11 +59,11 @@ impl Healings {
         Ok(())
     }
 
-    /// The leader with this core has announced a healing.
+    /// Checks that the state which `leader` has announced to heal was not that of a majority.
     pub(crate) fn heals_a_minority(&self, leader: &Raft, healed: &Healed) -> CheckResult {
         let Healed { node, index, .. } = healed;
         let sum_of = |node: &NodeId| *self.sums.get(index)?.get(node)?;
-        // A later membership has a different majority than the one that has decided.
+        // A later membership may have a different majority from the one that decided.
         let Some(sum) = sum_of(node).filter(|_| leader.membership_at().index < *index) else {
             return Ok(());
         };
@@ -79,7 +84,8 @@ impl Healings {
 }
 
 impl Step<'_> {
-    /// A snapshot that replaces the log is no healing: any member that lags far enough gets one.
+    /// A state that healing replaces must be in a durable copy. A snapshot that replaces the log is
+    /// exempt, because any member that lags far enough gets one.
     pub(crate) fn has_copied_what_it_replaces(&self, node: &SimNode) -> CheckResult {
         let heals = |effect: &Effect| matches!(effect, Effect::Restore(meta) if meta.id().index > self.raft.purged());
         if !self.moment.is_healing

@@ -1,4 +1,6 @@
-//! The history that the checkers hold a group to after a disaster: the part that the survivors have, or a backup.
+//! Resets the checkers' record of committed entries after a disaster. A forced recovery or a
+//! restore legitimately loses entries, so the record is cut back to what the survivor or the backup
+//! has.
 
 use raft_core::id::{ChainLink, LogIndex, NodeId};
 
@@ -41,7 +43,8 @@ impl Checks {
         }
     }
 
-    /// A new group begins with `backup`. Its first node has started with the state `first`.
+    /// Starts the record of a group that was created from `backup`, and checks that its first node
+    /// starts with that state. `first` is the node's state.
     pub(crate) fn begin_with(
         &mut self,
         node: NodeId,

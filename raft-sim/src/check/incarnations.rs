@@ -1,5 +1,6 @@
-//! A node that has lost its disk does not act as its former incarnation (rules 25 and 26). Checks its
-//! claims, and which incarnations a leader removes.
+//! Checks that a node which has lost its disk does not act as its former self. It has forgotten its
+//! votes and entries, so it returns as a new *incarnation*. The checks cover how it votes, which
+//! incarnations it declares ended, and which ones a leader removes.
 
 use raft_core::consensus::{Effect, Raft};
 use raft_core::id::{LogId, NodeId};
@@ -11,7 +12,8 @@ use crate::node::SimNode;
 use crate::node::disk::Disk;
 
 impl Step<'_> {
-    /// A node whose stores were rebuilt takes no part in an election that counts votes by name.
+    /// A node with rebuilt stores does not vote while votes count by node ID alone, as they do
+    /// during a bootstrap.
     pub(crate) fn votes_as_who_it_is(&self, node: &SimNode) -> CheckResult {
         let moment = self.moment;
         let counts_by_name =
@@ -89,7 +91,8 @@ impl Checks {
         Self::knows_its_past(node.id, raft, &node.disk)
     }
 
-    /// A node that starts knows whether its stores were rebuilt, and records when it is a voter again.
+    /// A starting node knows whether its stores were rebuilt, until it has recorded that it is a
+    /// voter again.
     pub(crate) fn knows_its_past(id: NodeId, raft: &Raft, disk: &Disk) -> CheckResult {
         if raft.remembers_damage() == disk.is_repairing() {
             return Ok(());
@@ -100,8 +103,8 @@ impl Checks {
         broken("a node knows that its stores were rebuilt", detail)
     }
 
-    /// A node has reported that its repair is complete. From then on, no truncation and no crash can
-    /// restore a membership that does not count it.
+    /// Checks that a repair which a node reports as complete is permanent: no truncation or crash
+    /// can bring back a membership without the node's new incarnation.
     pub(crate) fn repaired(&self, id: NodeId, node: &SimNode, raft: &Raft) -> CheckResult {
         let at = raft.membership_at();
         let link = raft.link_at(at.index);

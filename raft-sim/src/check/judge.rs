@@ -1,5 +1,5 @@
-//! Passes a step of a node to the checkers. They are grouped by what they assume, because a scenario
-//! may invent messages.
+//! Runs the checkers on one step of a node. They are in three sets, by what they assume, because a
+//! scenario test may inject messages that no correct node would send.
 
 use raft_core::time::Timestamp;
 

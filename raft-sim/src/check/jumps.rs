@@ -1,4 +1,9 @@
-//! A log skips indexes only from a committed jump to its landing, and so skips no membership.
+//! Checks log jumps. To restore a backup that is ahead of the log, the leader appends a *jump*
+//! entry. Once that is committed, each replica discards its log and continues at a far higher
+//! index, the *landing*.
+//!
+//! This is the only case in which a log may skip indexes. The skip must start at a committed jump,
+//! end at its landing, and pass over no membership entry.
 
 use std::cmp::Ordering;
 
@@ -8,18 +13,19 @@ use raft_core::id::{ChainLink, LogId, LogIndex, NodeId};
 use super::step::Step;
 use super::{CheckResult, Checks, broken};
 
-/// Only a jump puts two logs of a run this far apart.
+/// An index distance that only a jump can cause. No simulated run appends this many entries.
 const FAR: u64 = 1 << 30;
 
 impl Step<'_> {
-    /// Whether the node has left its log behind without a leader's snapshot.
+    /// Whether this step skipped log indexes: the node purged past its last entry without
+    /// installing a snapshot.
     pub(crate) fn lands(&self) -> bool {
         self.moment.snapshot.is_none() && self.raft.purged() > self.moment.before.last.index
     }
 }
 
 impl Checks {
-    /// The landing of a committed jump.
+    /// The landing at `index`, if a committed jump leads there.
     pub(super) fn landing_at(&self, index: LogIndex) -> Option<ChainLink> {
         self.jumps.get(&self.jump_to(index)?.id).copied()
     }
@@ -33,10 +39,11 @@ impl Checks {
         jumps.find_map(|(jump, _)| self.in_canon(jump.index).filter(|it| it.id == *jump))
     }
 
-    /// Continues the history at a landing, if this node is the first to be there.
+    /// If this node is the first to complete a jump, checks its landing and adds that to the
+    /// committed history.
     pub(super) fn note_landing(&mut self, node: NodeId, raft: &Raft) -> CheckResult {
         let base = raft.purged();
-        // A group may also begin at a far index, with a backup.
+        // A group that was created from a backup also begins at a high index, without a jump.
         if self.canon.is_empty() || base.distance_from(self.committed()) < FAR {
             return Ok(());
         }
@@ -53,7 +60,8 @@ impl Checks {
         Ok(())
     }
 
-    /// Whether the history has jumped over this index. A leader that has not landed may still commit it.
+    /// Whether a jump has skipped this index. A leader that has not completed the jump may still
+    /// commit an entry there.
     pub(super) fn is_void(&self, index: LogIndex) -> bool {
         let skips = |landing: &ChainLink| {
             let jump = self
@@ -64,14 +72,15 @@ impl Checks {
         self.jumps.values().any(skips)
     }
 
-    /// The number of committed indexes that have no entry, if there was a jump.
+    /// The number of indexes that jumps have skipped, or zero if there was no jump.
     pub(crate) fn jumped_indexes(&self) -> u64 {
         let missing = self.committed().get() - self.canon.len() as u64;
         if missing < FAR { 0 } else { missing }
     }
 }
 
-/// Orders two logs by their last entries. The greater one is more complete.
+/// Orders two logs by their last entries; the greater one is more up to date. A log that has
+/// completed a jump wins, whatever its term.
 pub(crate) fn compare_logs(last: LogId, other: LogId) -> Ordering {
     match last.index.get().abs_diff(other.index.get()) < FAR {
         true => last.cmp(&other),

@@ -1,4 +1,5 @@
-//! A leader never overwrites or deletes entries in its log; it only appends new ones.
+//! Checks the leader append-only property: a leader never overwrites or deletes entries in its log
+//! (thesis figure 3.2).
 
 use raft_core::consensus::Effect;
 

@@ -1,4 +1,6 @@
-//! A committed entry is present in the log of every leader of a higher term.
+//! Checks leader completeness: a committed entry is in the log of every leader of a later term
+//! (thesis §3.6). Each new leader is checked for the last committed entry, which by log matching
+//! implies all earlier ones.
 
 use raft_core::consensus::Raft;
 use raft_core::id::{NodeId, Term};
@@ -26,7 +28,7 @@ impl Checks {
             return Ok(());
         };
 
-        // A leader that has the jump gets its landing by itself.
+        // A leader that has the jump entry reaches the landing by itself.
         let committed = self.jump_to(committed.id.index).unwrap_or(committed);
         let index = committed.id.index;
         if raft.purged() >= index || raft.link_at(index) == Some(committed) {

@@ -1,4 +1,5 @@
-//! No node is elected while another leader could answer a read by its lease (thesis §6.4.1).
+//! Checks that no node is elected while an earlier leader still holds a lease, with which it could
+//! answer a stale read (thesis §6.4.1).
 
 use raft_core::time::Timestamp;
 
@@ -18,7 +19,8 @@ impl Checks {
             return Ok(());
         }
         let (id, term) = (step.node, step.after.term);
-        // A leader that was elected in an earlier term, and hears of it only now, knows nothing newer.
+        // Only earlier terms count: a node that learns late of its election in an old term commits
+        // nothing that a newer leader's reads could miss.
         for (led, other) in self.leaders.range(..term) {
             let holds = nodes(*other).is_some_and(|node| {
                 cores(*other).is_some_and(|raft| {

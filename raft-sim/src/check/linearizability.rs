@@ -1,4 +1,5 @@
-//! Every operation takes effect at one moment between its call and its answer (thesis §6.3, §6.4).
+//! Checks linearizability: every operation takes effect at one moment between its call and its
+//! answer (thesis §6.3, §6.4).
 //!
 //! Each answer contains the index that it reflects, and other checkers compare the states after each index.
 //! So only the order in real time remains to be checked. An operation reflects at least everything that any

@@ -1,4 +1,5 @@
-//! If two logs have an entry with the same index and term, they are identical up to that entry.
+//! Checks log matching: if two logs have an entry with the same index and term, they are identical
+//! up to that entry (thesis §3.5).
 //!
 //! The checksum of every record covers the record before it, so equal checksums mean equal logs.
 

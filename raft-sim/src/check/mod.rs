@@ -1,6 +1,10 @@
-//! The checkers. Each file checks one property, and has its name in the thesis (§3.2, figure 3.2).
+//! The safety checkers, which run after every step of a simulated node. Each file checks one
+//! property. Those of the thesis (§3.2, figure 3.2) have its names.
 //!
-//! Each event costs little time, because no checker searches the history of the cluster.
+//! [`Checks`] holds what is known about a whole group, such as its leaders and committed entries.
+//! `Watched` holds the history of one process, and `Step` the event at hand. `judge.rs` calls the
+//! checkers. They update their records step by step and never search the whole history, so a step
+//! is cheap.
 
 mod at_most_once;
 mod belief;
@@ -61,25 +65,26 @@ use crate::node::SimNode;
 /// Finds a node of the group.
 pub(super) type Nodes<'a> = &'a dyn Fn(NodeId) -> Option<&'a SimNode>;
 
-/// Finds the core of a node that runs, other than the one that makes the step.
+/// Finds the core of a running node, except for the node that makes the step.
 pub(super) type Cores<'a> = &'a dyn Fn(NodeId) -> Option<&'a Raft>;
 
-/// Facts about the whole run, with which single events are compared.
+/// The checkers' record of one group over the whole run, against which each event is checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Checks {
     leaders: BTreeMap<Term, NodeId>,
     votes: BTreeMap<(NodeId, Term, Incarnation), NodeId>,
     records: BTreeMap<LogId, u32>,
-    /// All committed entries and landings, in order. A group that begins with a backup lacks the first indexes.
+    /// The committed history: all committed entries and the landings of jumps, in order. A group
+    /// that was created from a backup lacks the first indexes.
     canon: Vec<ChainLink>,
     /// Every jump that was appended, with its landing.
     jumps: BTreeMap<LogId, ChainLink>,
     /// All memberships that were appended, and the committed ones.
     memberships: BTreeSet<LogId>,
     canon_memberships: Vec<LogId>,
-    /// The founding whose entries are committed.
+    /// The bootstrap whose entries are committed.
     founding: Option<FoundingId>,
-    /// How much was committed at each recent time.
+    /// The recent commit indexes, each with its time.
     progress: VecDeque<(Timestamp, LogIndex)>,
     /// How much the leader of each term has committed.
     committed_in: BTreeMap<Term, LogIndex>,
@@ -87,7 +92,7 @@ pub(super) struct Checks {
     states: BTreeMap<LogIndex, u32>,
     /// The entry that wrote each value.
     written: BTreeMap<u64, LogIndex>,
-    /// The values that are in no log, as clients were told.
+    /// The values of writes that were rejected, and so must be in no log.
     refused: BTreeSet<u64>,
     /// The greatest index that any client was told.
     completed: LogIndex,
@@ -127,12 +132,13 @@ impl Checks {
         !self.leaders.is_empty()
     }
 
-    /// Whether a correct node may have sent this: a leader whose founding has failed, if its message arrives late.
+    /// Whether a correct node may have sent this invalid message: it is a late message from the
+    /// leader of a failed bootstrap.
     pub(super) fn excuses(&self, invalid: &InvalidMessage) -> bool {
         matches!(invalid, InvalidMessage::OtherFounding { theirs, .. } if !self.is_founded_as(*theirs))
     }
 
-    /// Whether the committed entries belong to this founding.
+    /// Whether the committed entries belong to this bootstrap.
     pub(super) fn is_founded_as(&self, founding: FoundingId) -> bool {
         self.founding == Some(founding)
     }

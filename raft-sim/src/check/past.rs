@@ -1,4 +1,5 @@
-//! A message of an earlier term or of another group changes nothing (rules 19 and 38).
+//! Checks that stale messages change nothing: those of an earlier term or a different group, and
+//! rejections that a later reply has overtaken.
 
 use super::step::{Says, Step, Took};
 use super::{CheckResult, broken};
@@ -29,7 +30,8 @@ impl Step<'_> {
         broken("the past changes nothing", detail)
     }
 
-    /// A rejection of entries that are known to be stored is late, and changes nothing (rule 38).
+    /// A rejection of entries that the follower is known to have is stale, and must not move its
+    /// next index back.
     pub(crate) fn does_not_go_back_without_cause(&self) -> CheckResult {
         let (Some(belief), Took::Message { from, says, .. }) =
             (self.moment.belief, self.moment.took)

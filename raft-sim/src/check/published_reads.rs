@@ -1,4 +1,5 @@
-//! The state that a node publishes for its readers allows no stale read, and none that the core would not answer at once.
+//! Checks the fast path of reads. A node publishes a view from which readers answer without asking
+//! the core. That view must allow no stale read, and none that the core would not answer at once.
 //!
 //! The published state is a function of the core and the state machine, so this checker derives it as the node does. It
 //! changes nothing in the run.
@@ -16,7 +17,7 @@ use super::step::Step;
 use super::{CheckResult, Checks, Cores, broken};
 use crate::node::SimNode;
 
-/// A copy of the core is costly, so it is asked after one in this many steps.
+/// Copying the core is costly, so [`core_agrees`] runs only once in this many steps.
 const STEPS_A_PROBE: u64 = 509;
 
 impl Checks {
@@ -75,7 +76,7 @@ impl Checks {
     }
 }
 
-/// Asks a copy of the core for the reads at the very limits of the view.
+/// Checks that a copy of the core immediately answers the most extreme reads that the view allows.
 fn core_agrees(step: &Step<'_>) -> CheckResult {
     let view = view_of(step.raft, step.raft.status().applied);
     let (now, reads) = (step.moment.local, || vec![ReadId(u64::MAX)]);

@@ -1,5 +1,6 @@
-//! The rounds in which a leader asks its followers for confirmation. Records when each was sent, who has
-//! answered it, and which forwarded reads wait for a later one.
+//! Tracks a leader's heartbeat rounds for the checkers of reads and leases. A read is safe only
+//! after a quorum has answered a round that was sent after the read arrived. So this records when
+//! each round was sent, who has answered it, and which forwarded reads wait for a later one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

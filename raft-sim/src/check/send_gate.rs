@@ -1,5 +1,5 @@
-//! A message leaves a node only if the node's disk has everything that the message promises (thesis §3.8,
-//! rule 2).
+//! Checks that a node persists before it promises: a vote or an acknowledgement leaves only when
+//! the sender's disk has it (thesis §3.8).
 
 use raft_core::id::LogIndex;
 use raft_core::message::{Body, Message};

@@ -1,4 +1,6 @@
-//! On a link without losses, every entry is sent once, unless the receiver reports that it is missing.
+//! Checks that a leader wastes no bandwidth: on a link without losses it sends each entry once,
+//! unless the follower reports it missing. A link is exempt for the term once a fault has affected
+//! it.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +34,7 @@ struct Sent {
 }
 
 impl SentOnce {
-    /// A message leaves its sender.
+    /// Checks a message as it leaves its sender.
     pub(crate) fn leaves(&mut self, message: &Message) -> CheckResult {
         let Body::Append { entries, .. } = &message.body else {
             return Ok(());
@@ -61,7 +63,7 @@ impl SentOnce {
         Ok(())
     }
 
-    /// A message arrives at a running node.
+    /// Records a follower's reply as it arrives at a running leader.
     pub(crate) fn arrives(&mut self, message: &Message) {
         match &message.body {
             Body::AppendAccepted { .. } => {
@@ -79,7 +81,7 @@ impl SentOnce {
         }
     }
 
-    /// A message between the two was lost or repeated, so entries may have to be sent again.
+    /// Exempts the link between two nodes, because a message on it was lost or duplicated.
     pub(crate) fn is_disturbed(&mut self, one: NodeId, other: NodeId) {
         for link in [(one, other), (other, one)] {
             self.links.entry(link).or_default().is_disturbed = true;
@@ -103,14 +105,15 @@ impl SentOnce {
         }
     }
 
-    /// A leader begins again with each follower whose link is down.
+    /// Exempts the links that the leader considers down, because it starts over with those
+    /// followers.
     pub(crate) fn note_contacts(&mut self, leader: NodeId, raft: &Raft) {
         for ((from, to), sent) in &mut self.links {
             sent.is_disturbed |= *from == leader && raft.is_down(*to);
         }
     }
 
-    /// A node has stopped, or has another disk.
+    /// Exempts all links of a node that has stopped or has a new disk.
     pub(crate) fn is_down(&mut self, node: NodeId) {
         for (link, sent) in &mut self.links {
             sent.is_disturbed |= link.0 == node || link.1 == node;

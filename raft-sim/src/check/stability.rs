@@ -1,5 +1,5 @@
-//! Without faults no node campaigns (thesis §3.4). A node that does so has missed a message of its leader,
-//! or has not counted it.
+//! Checks that no node campaigns while there are no faults (thesis §3.4). A node that does has
+//! missed or ignored a message from its leader.
 
 use super::step::{Says, Step, Took};
 use super::{CheckResult, broken};

@@ -1,4 +1,6 @@
-//! No two nodes apply different entries at the same index.
+//! Checks state machine safety: no two nodes commit or apply different entries at the same index
+//! (thesis §3.6.3). The first commit of an index defines the history, with which all later commits
+//! and states are compared.
 
 use std::ops::Range;
 
@@ -56,7 +58,7 @@ impl Checks {
         Ok(())
     }
 
-    /// A state machine has applied everything through its last entry.
+    /// Checks that the last entry which a state machine has applied is committed.
     pub(crate) fn applied_through(&self, node: NodeId, machine: &Machine) -> CheckResult {
         let last = machine.last;
         if self.canonical(last.id.index) == Some(last) {
@@ -66,7 +68,7 @@ impl Checks {
         broken(PROPERTY, detail)
     }
 
-    /// A state machine has the state `hash` after `index`.
+    /// Checks that all state machines have the same `hash` after `index`.
     pub(crate) fn state_is(&mut self, node: NodeId, index: LogIndex, hash: u32) -> CheckResult {
         match self.states.insert(index, hash) {
             Some(known) if known != hash => broken(

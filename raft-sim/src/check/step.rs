@@ -1,4 +1,6 @@
-//! One step of a core, as the checkers see it: the event, and the state before and after it.
+//! The checkers' input: one step of a consensus core, with its event, its effects, and the state
+//! before and after. The core consumes the event and changes in place, so what the checkers need of
+//! both is copied beforehand.
 
 use std::sync::Arc;
 
@@ -24,7 +26,7 @@ pub(crate) struct Step<'a> {
     pub(crate) effects: &'a [Effect],
 }
 
-/// The known facts at the beginning of a step.
+/// The event of a step, and the core's state before it.
 #[derive(Clone, Debug)]
 pub(crate) struct Moment {
     /// The time of the node's own clock.
@@ -33,7 +35,7 @@ pub(crate) struct Moment {
     pub(crate) took: Took,
     /// The leader that it followed.
     pub(crate) leader: Option<NodeId>,
-    /// The information of a leader about the sender of the message.
+    /// On a leader, the replication progress of the message's sender.
     pub(crate) belief: Option<Belief>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) membership_at: LogId,
@@ -42,7 +44,7 @@ pub(crate) struct Moment {
     pub(crate) vote: Option<NodeId>,
     /// The last index of the received append.
     pub(crate) covers: Option<LogIndex>,
-    /// The event, if it concerns rounds.
+    /// The event, if it concerns heartbeat rounds.
     pub(crate) heard: Option<Heard>,
     /// The incarnation that has sent the message.
     pub(crate) sender: Option<Incarnation>,
@@ -64,9 +66,9 @@ pub(crate) enum Took {
         term: Term,
         says: Says,
     },
-    /// A message of another group.
+    /// A message of a different group.
     Foreign,
-    /// The receiver of a snapshot has more of it, or all.
+    /// This follower has received more of a snapshot, or all of it.
     Receives(NodeId),
     Unreachable(NodeId),
     /// The snapshot that a follower needs cannot be read.
@@ -100,7 +102,7 @@ pub(crate) enum Says {
     Other,
 }
 
-/// An event that concerns rounds.
+/// An event that concerns heartbeat rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Heard {
     /// A follower answers this round.

@@ -1,4 +1,6 @@
-//! A leader that cannot lead gives up its leadership (thesis §6.2, §4.2.2, rule 7).
+//! Checks that a leader which cannot make progress steps down, so that a different node can lead
+//! (thesis §6.2, §4.2.2). The causes are a lost quorum, a stalled disk, and the loss of its own
+//! vote.
 
 use std::time::Duration;
 
@@ -14,8 +16,8 @@ use super::{CheckResult, broken};
 const PROPERTY: &str = "a leader that cannot lead gives up";
 
 impl Step<'_> {
-    /// An unreadable snapshot is replaced by another one (rule 67). A member that waits for an upgrade cannot take one, because it
-    /// never calls its machine again (rule 305).
+    /// A node that cannot read its snapshot takes a new one. A member that waits for an upgrade is
+    /// exempt, because it never calls its state machine again.
     pub(crate) fn replaces_what_it_cannot_read(&self, is_outdated: bool) -> CheckResult {
         let takes = |effect: &Effect| matches!(effect, Effect::TakeSnapshot);
         let is_replaced = || {

@@ -1,4 +1,5 @@
-//! Counts the answers of voters. Only the incarnation that the membership records counts (rule 26).
+//! The checkers' own quorum arithmetic, independent of the core's. It collects the voters' answers,
+//! and counts only those from the incarnation that the membership records.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! A transfer of the leadership always ends, no write is accepted during it, and only a node with the whole
-//! log is ordered to campaign (thesis §3.10).
+//! Checks leadership transfers: a transfer ends in time, no write is accepted during it, and only a
+//! node with the whole log is told to campaign (thesis §3.10).
 
 use raft_core::consensus::Effect;
 use raft_core::message::Body;

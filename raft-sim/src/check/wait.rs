@@ -1,5 +1,6 @@
-//! The clock of a liveness checker. A pause or a change excuses the time before it, but only a few times, so a node
-//! that never does its duty is found even if it is interrupted regularly.
+//! A stopwatch for liveness checks. A pause or a reconfiguration excuses a node for being late, and
+//! restarts the watch. Only a few restarts are allowed, so a node that never acts is found even if
+//! it is interrupted regularly.
 
 use std::time::Duration;
 
@@ -20,7 +21,8 @@ impl Wait {
         Self { since, excuses: 0 }
     }
 
-    /// The same wait, unless the duty was done since it began or was last excused. Then a new wait began at that time.
+    /// Returns a new wait from `done` on if the awaited action happened then, during this wait.
+    /// Otherwise returns this wait.
     pub(super) fn after(self, done: Timestamp) -> Self {
         if done >= self.since {
             Self::new(done)

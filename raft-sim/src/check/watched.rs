@@ -1,4 +1,9 @@
-//! The earlier promises of each process. The checkers use them for rules that clients cannot observe.
+//! The checkers' history of one node's process: when it heard from whom, which writes are pending,
+//! and what it gave its state machine.
+//!
+//! Rules about timeouts and leases depend on earlier steps. The core's own timers cannot serve as
+//! evidence, because they are under test, so the checkers keep this record independently. A restart
+//! begins a new one.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -23,7 +28,7 @@ pub(crate) struct Watched {
     pub(crate) leader_heard: Option<(NodeId, Timestamp)>,
     /// For a leader, the time of the last answer of each node.
     heard: Tally<Timestamp>,
-    /// The followers that had delegated their timers to the hosts at the last look.
+    /// The followers whose heartbeats were delegated to the hosts at the last check.
     delegated: Vec<(NodeId, Incarnation)>,
     /// The longest time that its host has allowed this leader for overload.
     pub(super) allowance: Duration,
@@ -35,7 +40,7 @@ pub(crate) struct Watched {
     pub(super) leads_since: Timestamp,
     /// The wait for the answers of a quorum, as of the last election or excuse.
     alone: Wait,
-    /// The time since which it has led without a vote and with nothing left to do.
+    /// How long it has led without being a voter, after its last membership change was committed.
     pub(super) voteless: Option<Wait>,
     pub(super) transferring: Option<Wait>,
     /// The time at which the disk has last finished a write.
@@ -48,12 +53,13 @@ pub(crate) struct Watched {
     /// The last entry that the state machine was given.
     pub(crate) fed: LogIndex,
     pub(super) rounds: Rounds,
-    /// The time until which it keeps the promises of an earlier process.
+    /// Until when it must not vote, because a leader may hold a lease on a promise of its previous
+    /// process.
     pub(crate) silent_until: Option<Timestamp>,
     pub(crate) last_step: Timestamp,
     /// The time of the last step that proves that the node was not paused.
     pub(crate) last_sign: Timestamp,
-    /// The amounts in use since before its limits changed.
+    /// What was in use when its limits last changed.
     pub(crate) in_use: InUse,
     /// The size of the largest command, or part of a backup, that it has written.
     pub(super) proposal_bytes_max: usize,
@@ -72,7 +78,7 @@ pub(crate) struct InUse {
 impl Watched {
     /// A process that starts `now`.
     pub(crate) fn new(node: &SimNode, raft: &Raft, now: Timestamp) -> Self {
-        // No other node can commit without a sole voter, so none holds a lease on its promise.
+        // A sole voter is exempt: no other node can have held a lease on its promise.
         let membership = raft.membership();
         let is_sole_voter = membership.voters().iter().eq([&node.id]) && !membership.is_joint();
         let may_have_promised = node.config.lease_reads && !is_sole_voter;
@@ -152,7 +158,7 @@ impl Watched {
             return;
         }
 
-        // At rest a leader sends a heartbeat every 2.5 intervals.
+        // An idle leader sends a heartbeat every 2.5 intervals.
         let was_paused = proves_running(step)
             && local.since(self.last_sign) > 3 * step.config.heartbeat_interval;
         let has_changed = step.raft.membership_at() != moment.membership_at;
@@ -260,8 +266,8 @@ impl Watched {
         }
     }
 
-    /// The settings of the node are about to change. Times that were measured with the former timeouts begin
-    /// again.
+    /// Call this before the node's settings change. Waits that were measured against the old
+    /// timeouts restart.
     pub(crate) fn settings_change(&mut self, id: NodeId, raft: &Raft, local: Timestamp) {
         // A leader sends to removed nodes, too, until they know that they are removed.
         let peers = raft.status().peers.into_iter();

@@ -1,4 +1,4 @@
-//! The actions of which several faults are made.
+//! Building blocks that several faults share, such as a crash with a restart, or a forced election.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(super) fn hurry_succession(cluster: &mut Cluster, lost: NodeId, ids: &[NodeI
     }
 }
 
-/// Makes a node campaign without a reason after this time, unless the faults have ended by then.
+/// Forces a node to campaign after this time, unless the faults have ended by then.
 pub(super) fn kick_after(cluster: &mut Cluster, after: Duration, id: NodeId) {
     let kick = move |cluster: &mut Cluster| match cluster.faults_go_on() {
         true => cluster.step(id, Event::CampaignRequested),
@@ -40,7 +40,7 @@ pub(super) fn kick_after(cluster: &mut Cluster, after: Duration, id: NodeId) {
     cluster.schedule(after, Happening::Action(Some(id), Box::new(kick)));
 }
 
-/// From now on these two nodes reach each other, and no other node.
+/// Partitions the network so that these two nodes reach only each other.
 pub(super) fn reach_only(cluster: &mut Cluster, one: NodeId, other: NodeId) {
     let ids = cluster.ids();
     cluster.network.heal();
@@ -59,7 +59,7 @@ pub(super) fn on_hardware(cluster: &mut Cluster, id: NodeId, change: impl FnOnce
 /// Proposes many writes for which no client waits. At a leader that has just been cut off, they leave a long
 /// tail that is never committed, and that may reach beyond the snapshot that the next leader sends.
 ///
-/// A user's machine only gets commands from its own clients.
+/// It does nothing for a user's state machine, which only gets commands from its own clients.
 pub(super) fn burst_at(cluster: &mut Cluster, leader: NodeId) -> CheckResult {
     if cluster.group.subject.is_some() {
         return Ok(());
@@ -72,7 +72,8 @@ pub(super) fn burst_at(cluster: &mut Cluster, leader: NodeId) -> CheckResult {
     Ok(())
 }
 
-/// The number of attempts, between 0.8 and 1.4 election timeouts after a leader was cut off.
+/// The number of forced campaigns of each node, between 0.8 and 1.4 election timeouts after a
+/// leader was cut off.
 const HURRIES: u32 = 30;
 
 const BURST: usize = 12;

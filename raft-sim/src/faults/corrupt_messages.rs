@@ -1,6 +1,6 @@
-//! Bytes that change on the wire. Each message is encoded as the transports encode it, and some are corrupted. The
-//! receiver's decoder must return an intact message unchanged, and must reject a corrupt one, which breaks the
-//! connection.
+//! The fault that corrupts messages on the wire, to test the codec and its checksum. Each message
+//! is encoded as the transports encode it, and some are corrupted. The decoder must return an
+//! intact message unchanged, and must reject a corrupt one, which breaks the connection.
 
 use bytes::{Buf, BytesMut};
 use raft_core::message::Message;

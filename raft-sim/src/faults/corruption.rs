@@ -1,5 +1,6 @@
-//! The corruption that only hosts can have: of the store that their groups share, which is rebuilt at the next start, and
-//! of the whole store of one replica, which its leader creates again.
+//! Two kinds of corruption that only hosts can have. The store that all groups share is corrupt,
+//! and is rebuilt at the next start. Or one replica's whole store is, and its leader recreates the
+//! replica.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ impl Corruption {
         }
     }
 
-    /// Corrupts the data of some groups of a host or of all, as far as they keep a quorum.
+    /// Corrupts some or all groups of a host, but only those that keep a quorum without it.
     fn corrupt_store(&self, cluster: &mut Cluster, id: NodeId) {
         let hits_all = self.chance.coin();
         let stored = cluster.groups().filter(|it| it.is_stored_on(id)).count();
@@ -50,7 +51,8 @@ impl Corruption {
 
     /// Does what the rebuild of a store does to a group that has lost data.
     fn lose_data(&self, cluster: &mut Cluster, id: NodeId) {
-        // A lone node has no label to tell.
+        // Keep the catalog record if there are lone nodes, which cannot tell a host the group's
+        // label.
         let loses_record = !cluster.has_lone_nodes() && self.chance.coin();
         let Some(node) = cluster.group.nodes.get_mut(&id).filter(|it| it.is_stored()) else {
             return;
@@ -67,7 +69,8 @@ impl Corruption {
         cluster.note(id, "stores rebuilt");
     }
 
-    /// Corrupts one replica until it is erased, if its group keeps a quorum. A read finds that, or the next start.
+    /// Makes one replica's store corrupt until it is erased, if its group keeps a quorum without
+    /// it. A read or the next start finds the corruption.
     fn corrupt_replica(&self, cluster: &mut Cluster, id: NodeId) -> CheckResult {
         if !cluster.is_up(id) || !self.operator.can_spare_replica(cluster, id) {
             return Ok(());

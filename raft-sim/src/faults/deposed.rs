@@ -23,7 +23,7 @@ use crate::report::coverage::Situation;
 use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Fault, Happening};
 
-/// Active in one run in three in which disks are lost or damaged. It has random numbers of its own.
+/// Active in one in three of the runs that lose or corrupt disks. It has its own random numbers.
 pub(super) struct DeposedLeaders {
     chance: SharedChance,
     happens: bool,

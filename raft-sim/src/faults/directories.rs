@@ -1,4 +1,5 @@
-//! The faults of state machines on disk: crashes while a snapshot is taken, stored or restored.
+//! Faults for state machines on disk: crashes while a snapshot is taken, stored, received or
+//! restored. They hit the moments at which the state directory and the snapshot store can disagree.
 
 use raft_core::id::NodeId;
 

@@ -1,5 +1,6 @@
-//! Faults of hardware: disks that are full, slow, failing, damaged or lost, clocks that jump, and unstable
-//! links.
+//! Hardware faults: disks that are full, slow, failing, corrupt or lost, clocks that jump, and
+//! flapping links. Before a fault destroys data, it asks the operator whether the group can survive
+//! the loss.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,7 +20,8 @@ use crate::world::{Cluster, Fault, Occasion, OfServer, Work};
 pub(super) struct HardwareFaults {
     chance: SharedChance,
     operator: Rc<Operator>,
-    /// The faults that aim at a disk. They get their tick after these, except when a disk has just filled up.
+    /// Faults that target a disk. They get their tick after these, except when a disk has just
+    /// filled up.
     aimed: Vec<Rc<dyn Fault>>,
 }
 
@@ -79,7 +81,8 @@ impl HardwareFaults {
         }
     }
 
-    /// Corrupts a part that a running node is about to read. Random corruption is nearly always found by a start.
+    /// Corrupts data that a running node is about to read. Without this, a restart would find
+    /// nearly all random corruption first.
     fn rot_before_read(&self, cluster: &mut Cluster, id: NodeId, rot: Rot) {
         let node = cluster.group.nodes.get(&id);
         let is_hit = match rot {
@@ -252,8 +255,8 @@ fn fill_disk(cluster: &mut Cluster, id: NodeId, length: Duration) -> CheckResult
     cluster.set_disk_full(id, true)
 }
 
-/// Unstable links break or heal after this time, and `turns` times in all. Each state lasts for about as long as
-/// an election.
+/// Toggles the flapping links after this time, and `turns` times in all. Each state lasts about as
+/// long as an election.
 fn flap_after(cluster: &mut Cluster, after: Duration, chance: SharedChance, turns: u64) {
     cluster.after(after, move |cluster| {
         let Some(turns) = turns.checked_sub(1).filter(|_| cluster.faults_go_on()) else {

@@ -1,4 +1,5 @@
-//! Ends partitions. A targeted fault may need the network to stay as it is for longer.
+//! Ends network partitions. Several faults cut links, and one may need its partition to last, so
+//! they all schedule the end here. This is unrelated to the healing of diverged states.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -11,7 +12,7 @@ use raft_core::time::Timestamp;
 use super::actions::{crash_and_restart, kick_after};
 use crate::world::Cluster;
 
-/// The faults that cut links share this.
+/// Decides when a partition ends. All faults that cut links share one.
 #[derive(Debug, Default)]
 pub(super) struct Healing {
     /// The leader that is cut off until a snapshot overtakes its writes, and the time by which this ends.
@@ -51,8 +52,8 @@ impl Healing {
     }
 }
 
-/// The network heals. The nodes that were cut off campaign before they hear of the decisions that they
-/// missed, and the leader that made them has crashed.
+/// Attacks the moment at which a partition ends: crashes the leader, and makes the nodes that were
+/// cut off campaign before they learn what they have missed.
 fn strike_at_healing(cluster: &mut Cluster, victims: &BTreeSet<NodeId>) {
     if !cluster.faults_go_on() || !cluster.plan.adversary.strikes_at_healing {
         return;

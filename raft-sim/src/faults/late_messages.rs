@@ -1,5 +1,6 @@
-//! Messages that arrive in a different world than they were sent in: two elections later, or at the next process or
-//! the next disk of their receiver.
+//! The fault that delays messages far longer than the network does: until two more elections have
+//! happened, or until the receiver has restarted or has a new disk. A node must recognize such a
+//! message as stale.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -34,7 +35,7 @@ enum Awaited {
     NewDisk,
 }
 
-/// When so many messages are held, a new one takes the place of any other.
+/// The most messages that are held. Beyond it, a new one replaces a random one.
 const HELD_MAX: u64 = 200;
 
 impl LateMessages {

@@ -1,5 +1,6 @@
-//! The faults of a run. Each implements [`Fault`], and most have random numbers of their own, so that a new fault
-//! does not change the runs in which it is not active.
+//! The faults that a simulated run injects. Each implements [`Fault`], whose hooks the cluster
+//! calls. Most have their own stream of random numbers, so adding a fault does not change the runs
+//! in which it is inactive.
 
 mod actions;
 pub(crate) mod corrupt_messages;
@@ -44,7 +45,7 @@ use crate::plan::Plan;
 use crate::plan::hosting::Hosting;
 use crate::world::Fault;
 
-/// All faults of a plan, and its operator. Their order is a part of the run that a seed gives.
+/// All faults of a plan, and its operator. Changing their order changes the run of every seed.
 pub(crate) fn of_plan(plan: &Plan, hosting: &Hosting) -> Vec<Rc<dyn Fault>> {
     let seed = plan.seed;
     let moves = Moves::new(seed);

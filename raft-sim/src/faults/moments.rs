@@ -1,5 +1,5 @@
-//! Faults at moments that random faults seldom hit: while a write waits on a node that does not lead, while a
-//! replaced tail or a snapshot is on its way to a disk, and while a leader transfers its leadership.
+//! Faults in short windows that random faults seldom hit: while a forwarded write waits, while a
+//! replaced log tail or a snapshot is not yet durable, and during a leadership transfer.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ impl Moments {
         }
     }
 
-    /// Whether this moment is used. On average one in `many` is.
+    /// Whether to strike at this opportunity. The probability is one in `many`.
     fn is_one_of(&self, many: u64) -> bool {
         self.happens && self.chance.below(many) == 0
     }
@@ -45,8 +45,8 @@ impl Moments {
         }
     }
 
-    /// A node has forwarded a write to its leader. The leader loses its leadership before the write is
-    /// applied.
+    /// Sometimes deposes the leader just after a node has forwarded a write to it, before the write
+    /// is applied.
     fn strike_forward(&self, cluster: &mut Cluster) {
         if cluster.faults_go_on() && self.is_one_of(8) {
             let most = 2 * cluster.plan.latency.1;
@@ -56,7 +56,7 @@ impl Moments {
         }
     }
 
-    /// The newest leader crashes or transfers its leadership.
+    /// Crashes the newest leader, or makes it transfer its leadership.
     fn depose(&self, cluster: &mut Cluster) -> CheckResult {
         let Some((_, leader)) = cluster
             .newest_leadership()
@@ -86,13 +86,13 @@ impl Fault for Moments {
         Ok(())
     }
 
-    /// An order to campaign sometimes arrives after its sender has given up the transfer.
+    /// Sometimes delays a `TimeoutNow` until its sender has given up the transfer.
     fn delays(&self, cluster: &mut Cluster, work: Work<'_>, usual: Duration) -> Duration {
         let Work::Send(message) = work else {
             return usual;
         };
         let is_order = message.body == Body::TimeoutNow && cluster.faults_go_on();
-        // The order is repeated with each heartbeat, so in some terms every copy is late.
+        // `TimeoutNow` is repeated with each heartbeat, so choose by term to make every copy late.
         let is_late = self.happens && message.term.get().is_multiple_of(2);
         if !is_order || !is_late {
             return usual;

@@ -1,6 +1,6 @@
-//! A snapshot that overtakes writes. A leader is cut off together with one follower, whose disk does not
-//! respond, so the leader's entries wait there. Meanwhile the others elect another leader, which sends a
-//! snapshot that ends before those entries.
+//! The fault in which a snapshot overtakes pending log writes. A leader is cut off with one
+//! follower, whose disk stalls, so the leader's entries wait there. Meanwhile the others elect a
+//! new leader, which sends that follower a snapshot that ends before those entries.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -34,8 +34,8 @@ impl Overtaking {
         }
     }
 
-    /// A node has forwarded a write, and is cut off together with its leader. It learns the index of the write, and the
-    /// majority commits a different entry there.
+    /// Sometimes cuts off a node together with the leader to which it has just forwarded a write.
+    /// The node learns the write's index, but the majority commits a different entry there.
     fn strand_forward(&self, cluster: &mut Cluster, id: NodeId) {
         let is_free = cluster.faults_go_on() && self.healing.holds(cluster.now).is_none();
         if self.happens
@@ -55,8 +55,8 @@ impl Overtaking {
         }
     }
 
-    /// A leader was cut off together with this follower. Returns the time at which the network heals, if
-    /// this fault is active.
+    /// Stalls the disk of `friend`, a follower that was cut off together with its leader. Returns
+    /// how long the partition must last, or `None` if this fault is inactive.
     pub(super) fn stall_friend(
         &self,
         cluster: &mut Cluster,
@@ -86,8 +86,8 @@ impl Overtaking {
 }
 
 impl Fault for Overtaking {
-    /// When the node that has replaced the cut-off leader has stored a snapshot, the network heals before more
-    /// entries can be sent.
+    /// Ends the partition as soon as the new leader has taken a snapshot, so that it must send the
+    /// snapshot instead of entries.
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         if let Occasion::Reported(id, Effect::Forwarded { .. }) = occasion {
             self.strand_forward(cluster, id);

@@ -1,4 +1,5 @@
-//! Crashes, partitions, pauses, membership changes, transfers and snapshot requests, at random times.
+//! The basic faults of every run: crashes, partitions, pauses, membership changes, leadership
+//! transfers and snapshot requests. Each happens at random times, at the plan's rate.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -136,7 +137,8 @@ fn change_membership(cluster: &mut Cluster) -> CheckResult {
     cluster.request_change(leader, change)
 }
 
-/// A node that has lost data gets no vote. A host may have no replica yet, and a lone node has only one group.
+/// Whether a membership change may add this node. One that has lost data may not join. A host needs
+/// no replica yet, and a lone node serves only the first group.
 fn may_join(cluster: &Cluster, id: NodeId) -> bool {
     if cluster.is_lone(id) {
         return cluster.group.id == FIRST_GROUP && !cluster.is_impaired(id);

@@ -1,5 +1,6 @@
-//! Linearizable reads at followers during elections, transfers of leadership and changes of membership. The clients mostly ask
-//! the leader, and so seldom meet these moments.
+//! Adds linearizable reads at followers during elections, leadership transfers and membership
+//! changes, when a stale read is most likely. The ordinary clients mostly ask the leader, and
+//! seldom hit these moments.
 
 use std::time::Duration;
 

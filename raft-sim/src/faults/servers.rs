@@ -1,4 +1,5 @@
-//! Shutdowns, broken connections, upgrades of lone nodes to hosts, and hosts that move.
+//! Faults of whole servers in a run with hosts: graceful shutdowns, broken connections, upgrades of
+//! lone nodes to hosts, and moves to a new address.
 
 use raft_core::id::NodeId;
 use raft_core::transport::Inbound;

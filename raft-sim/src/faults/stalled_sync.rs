@@ -1,4 +1,6 @@
-//! A leader loses its leadership and leads again, all within one fsync of a follower.
+//! The fault in which a leader loses its leadership and regains it, all within one stalled fsync of
+//! a follower. When the fsync ends, the follower must not let the new term's leader count it as an
+//! acknowledgement of different entries.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -33,7 +35,7 @@ struct Returning {
     asked_at: Timestamp,
 }
 
-/// The rate at which a leader is made to do so, for each millisecond, in a million.
+/// How often this fault starts, per million milliseconds.
 const RETURNS: u64 = 500;
 
 /// The time after which a transfer is requested again.

@@ -1,4 +1,6 @@
-//! State machines that are not deterministic, an operator who verifies them, and crashes aimed at their healings.
+//! The fault that makes state machines diverge, as a nondeterministic one would. It adds a stray
+//! write to a replica's state, requests the verifications that detect this, and crashes nodes while
+//! they are healed.
 
 use raft_core::id::NodeId;
 use raft_core::internal::sim::is_healing;
@@ -12,9 +14,9 @@ use crate::world::{Cluster, Fault};
 /// Rates are per million, for each millisecond.
 pub(crate) struct StrayStates {
     chance: SharedChance,
-    /// From about once in a run to nearly every command.
+    /// The rate of stray writes: from about one in a run to one for nearly every command.
     rate: u64,
-    /// Whether all members stray at once, so that no state has a majority.
+    /// Whether all members diverge at once, so that no state has a majority.
     strikes_all: bool,
     verification_rate: u64,
     /// The rate of crashes while a member is healed.
@@ -74,7 +76,7 @@ impl Fault for StrayStates {
     }
 }
 
-/// The next command that this node applies writes `value` too.
+/// Makes the next command that this node applies also write `value`.
 pub(crate) fn stray(cluster: &mut Cluster, id: NodeId, value: u64) {
     let node = cluster.group.nodes.get(&id).filter(|node| node.runs());
     if let Some(machine) = node.and_then(|node| node.own_machine.as_ref()) {

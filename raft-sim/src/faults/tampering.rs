@@ -1,5 +1,6 @@
-//! Disks with other contents than their node has left: an older image of the database, or the disk of
-//! another node. Raft guarantees nothing on such a disk, but the store must notice it.
+//! The faults that replace a stopped node's disk, as an operator might by mistake: with an older
+//! image of its database, with an old copy of the whole disk, or with a different node's disk. Raft
+//! guarantees nothing on such a disk, so the store or the leader must notice it.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -64,7 +65,7 @@ impl Fault for Tampering {
             return Ok(());
         }
 
-        // A node that finds another disk waits for its successor.
+        // A node that finds a different node's disk stops until the operator replaces it.
         if !self.operator.may_lose(cluster, victim)
             || cluster.is_impaired(other)
             || !cluster.group.is_stored_on(victim)
@@ -119,7 +120,8 @@ impl Fault for Tampering {
         self.operator
             .stop_and_reopen(cluster, victim, "is stopped")?;
 
-        // The groups of a host share the database, so none of them may count on it before its next start.
+        // All groups of a host share the database, so none may count on this replica before its
+        // next start.
         for disk in cluster.nodes_on(victim).map(|node| &mut node.disk) {
             let image = Box::new(disk.durable().clone());
             disk.apart.replaced_by.get_or_insert(image);
@@ -228,9 +230,10 @@ fn may_get_its_copy(cluster: &Cluster, victim: NodeId) -> bool {
     })
 }
 
-/// Whether Raft's guarantees hold if the whole disk of `victim` is replaced by its copy. No node can notice
-/// that before the next heartbeat, so the copy must have the same term and vote, and there must be other voters,
-/// which all have the entries that are lost. That goes for the memberships of the copy, too.
+/// Whether Raft's guarantees still hold if the whole disk of `victim` is replaced by its copy. No
+/// node can notice that before the next heartbeat. So the copy must have the same term and vote,
+/// and all other voters must have the entries that are lost. This must hold in the copy's
+/// memberships too, and `victim` must not be the only voter.
 fn bears_copy(group: &Group, victim: NodeId) -> bool {
     let Some(disk) = group.nodes.get(&victim).map(|node| &node.disk) else {
         return false;
@@ -258,7 +261,7 @@ fn bears_copy(group: &Group, victim: NodeId) -> bool {
     copy.hard_state == present.hard_state && voters.all(has_all) && !halves.any(is_alone)
 }
 
-/// Makes a new copy of the whole disk of a server, as far as it is intact.
+/// Takes a new copy of a server's whole disk, except for corrupt replicas.
 fn copy_again(cluster: &mut Cluster, id: NodeId) {
     for disk in cluster.nodes_on(id).map(|node| &mut node.disk) {
         disk.apart.copy = (!disk.is_damaged()).then(|| Box::new(disk.durable().clone()));

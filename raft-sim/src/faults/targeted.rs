@@ -1,4 +1,6 @@
-//! Targeted faults, which strike at the worst moment.
+//! Faults that an adversary aims at the worst moment, where random ones would rarely strike. It
+//! cuts off the newest leader or voter, crashes nodes at critical points, replays old messages,
+//! slows down reads from the disk, and sends reads to a paused leader just as it resumes.
 
 use std::rc::Rc;
 use std::time::Duration;

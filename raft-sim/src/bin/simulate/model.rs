@@ -1,4 +1,5 @@
-//! The bounded model check of the core: every order of events within bounds.
+//! `simulate model`: runs the model checker, which tries every order of events within bounds, and
+//! prints the size of the search.
 
 use std::fmt;
 use std::time::Duration;

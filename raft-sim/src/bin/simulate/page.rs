@@ -1,4 +1,5 @@
-//! One self-contained page: a lane for each node, an arrow for each message, faults marked.
+//! Renders a simulated run as one self-contained HTML page, with a lane for each node, an arrow for
+//! each message, and a mark for each fault.
 
 use raft_core::id::NodeId;
 use raft_core::time::Timestamp;
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::terminal::Failure;
 
-/// The page as text, with what happened since `from`.
+/// The page's HTML, with the events since `from`.
 pub(super) fn page(
     seed: u64,
     (ending, is_violated): (&str, bool),

@@ -1,4 +1,5 @@
-//! Replays one seed, as a log and as a page.
+//! `simulate replay`: repeats the run of one seed, and shows its events as a log and as an HTML
+//! page.
 
 use std::fs;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The figures of many runs, as text and as JSON.
+//! The statistics that `simulate run` prints, as text or JSON. A long simulation also fails here if
+//! some kind of fault or situation never occurred, because it would then prove nothing about it.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use crate::terminal::{Failure, Table, thousands};
 #[derive(Debug)]
 pub(super) struct Figures {
     pub(super) first_seed: u64,
-    /// The number of runs that count.
+    /// The number of runs, without the weak ones.
     pub(super) seeds: u64,
     /// Runs in which too little happened.
     pub(super) weak: u64,

@@ -1,4 +1,5 @@
-//! Simulates many seeds on all cores, until the requested time is reached.
+//! `simulate run`: simulates consecutive seeds on all cores, until their simulated time adds up to
+//! the requested hours.
 
 use std::num::NonZero;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -62,7 +63,7 @@ fn light(seed: u64) -> Result<f64, Box<Violation>> {
     Ok(report.time.as_secs_f64() / started.elapsed().as_secs_f64().max(1e-9))
 }
 
-/// The state that the threads share.
+/// The state that the worker threads share.
 struct Hall {
     first: u64,
     next: AtomicU64,
@@ -183,7 +184,7 @@ impl Hall {
     }
 }
 
-/// Each day has a thousand million seeds of its own.
+/// The first seed of today. Each day has its own range of a billion seeds.
 #[expect(
     clippy::disallowed_methods,
     reason = "the date only chooses where the seeds begin, and is printed"

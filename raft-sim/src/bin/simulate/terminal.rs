@@ -1,4 +1,4 @@
-//! Output for the person who runs the program.
+//! Terminal output for `simulate`: lines, tables, progress bars and the final error.
 
 use std::fmt;
 use std::io::Write as _;
@@ -34,7 +34,7 @@ pub(super) fn progress(what: &'static str, total: u64) -> ProgressBar {
     bar.with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
 }
 
-/// A number with its thousands set apart: `50,000`.
+/// Formats a number with thousands separators: `50,000`.
 pub(super) fn thousands(number: u64) -> String {
     HumanCount(number).to_string()
 }

@@ -1,4 +1,5 @@
-//! A small bank as a state machine, and the actions of its customers. Some banks have a bug.
+//! An example of a user's state machine and [`Workload`]: a small bank and its customers. The bank
+//! can be given one of three typical bugs, which the simulator must find.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -21,7 +22,7 @@ pub(super) struct Bank {
     bug: Option<Bug>,
 }
 
-/// The bug of a bank.
+/// A bug that a bank can be given.
 #[derive(Clone, Debug)]
 pub(super) enum Bug {
     /// The snapshot does not contain the number of transfers.

@@ -1,4 +1,5 @@
-//! Runs the simulator on a user's own machine: three banks with a bug each, and one without.
+//! `simulate example`: runs the simulator on three banks with one bug each and on a correct one, to
+//! show what it reports for a user's state machine.
 
 mod bank;
 
@@ -48,7 +49,7 @@ pub(super) fn run(options: &ExampleOptions) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Simulates one seed after the other, and adds their figures.
+/// Simulates the seeds below `seeds`, and adds up their reports.
 fn live(seeds: u64, bug: Option<&Bug>) -> Result<Report, Box<Violation>> {
     let mut total = Report::default();
     for seed in 0..seeds {
