@@ -95,11 +95,13 @@ use workload::sessions::{self, SessionClients};
 /// state machine of each node, `workload` controls the clients, and the run may have every fault of
 /// networks, disks, clocks and processes that the simulator knows.
 ///
-/// It checks the guarantees of Raft, and these requirements of a state machine: equal commands lead to
-/// equal states and equal responses on every replica. A snapshot can be restored at any index, and a
-/// restored machine then behaves like one that was never restored. Every response equals the one of a new
-/// machine that applies the committed log. The workload can check more. Operations are linearizable, and
-/// each is answered unless its node is down. See `docs/build/testing.md` in the repository.
+/// Besides Raft's guarantees and the workload's own checks, it checks that:
+///
+/// - equal commands lead to equal states and equal responses on every replica;
+/// - a snapshot can be restored at any index, and the restored machine then behaves like one that
+///   was never restored;
+/// - every response equals that of a new machine which applies the committed log;
+/// - operations are linearizable, and each is answered unless its node is down.
 ///
 /// States are compared after every batch by their digests, or by their snapshots if the machine has no digest: see
 /// [`Workload::state`]. After the last fault, every request must be answered and every replica must catch up.
@@ -115,7 +117,8 @@ where
     run_plan(&Plan::from_seed(seed), machine, workload)
 }
 
-/// Like [`run`], with a plan that the user has changed, for example its [configuration](Plan::config).
+/// Like [`run`], with your own [`Plan`], for example with a different
+/// [configuration](Plan::config).
 ///
 /// # Errors
 /// The first [`Violation`].
@@ -135,7 +138,7 @@ where
     })
 }
 
-/// Repeats the run of `seed` with a user's state machine, and records everything.
+/// Repeats the run of [`run`] with the same arguments, and records every event.
 pub fn replay<M, F, W>(seed: u64, machine: F, workload: W) -> Replay
 where
     M: StateMachine,
@@ -145,7 +148,7 @@ where
     replay_plan(&Plan::from_seed(seed), machine, workload)
 }
 
-/// Like [`replay`], with a plan that the user has changed.
+/// Repeats the run of [`run_plan`] with the same arguments, and records every event.
 pub fn replay_plan<M, F, W>(plan: &Plan, machine: F, workload: W) -> Replay
 where
     M: StateMachine,
@@ -155,9 +158,9 @@ where
     told(own(plan, &Hosting::lone(plan), machine, workload))
 }
 
-/// Like [`run_plan`], on [hosts](raft_core::host) with many groups, which are created, changed and destroyed during the
-/// faults. Each group has state machines, clients and a clone of the workload of its own. [`Plan::for_hosts`] and
-/// [`Hosting::from_seed`] give suitable arguments.
+/// Like [`run_plan`], on [hosts](raft_core::host) with many groups, which are created, changed and
+/// destroyed during the faults. Each group has its own state machines, clients and clone of the
+/// workload. [`Plan::for_hosts`] and [`Hosting::from_seed`] give suitable arguments.
 ///
 /// ```
 /// use raft_core::StateMachine;
@@ -304,14 +307,14 @@ pub fn replay_hosts(seed: u64) -> Replay {
     told(run_of_host_seed(seed))
 }
 
-/// A run with its events.
+/// The outcome of a repeated run, with its trace.
 #[derive(Clone, Debug)]
 pub struct Replay {
     /// The plan of the run.
     pub plan: Plan,
     /// The result of the run.
     pub outcome: Result<Report, Box<Violation>>,
-    /// The last events, up to a million.
+    /// The trace: the last events, up to a million.
     pub story: Story,
 }
 

@@ -1,4 +1,6 @@
-//! Faults that last after the others have ended, and during which a group must serve its clients.
+//! Mild faults that a group must tolerate without an outage: a slow minority, and a single lost
+//! message. `run::tolerated` injects them after the other faults have ended, and checks that
+//! clients are still served.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

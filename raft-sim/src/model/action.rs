@@ -1,4 +1,8 @@
-//! One action of a trace.
+//! The actions that the model checker can try in a state, such as a timeout, the delivery of a
+//! message or a crash. Each happens at one node. This file also turns an action into that node's
+//! input, and into a line of a counterexample.
+//!
+//! Nodes are named by their *position*, from 0 on.
 
 use std::fmt;
 
@@ -45,7 +49,7 @@ pub(super) enum What {
     Readds(u8),
     LosesDisk,
     GetsOldCopy,
-    /// Its host tells it this contact with the node at this position.
+    /// The node's host reports this state of contact with the node at this position.
     LearnsContact(u8, Contact),
     /// Its transport reports that messages to the node at this position were lost. Only the check of liveness does that.
     LearnsOfLoss(u8),
@@ -171,7 +175,7 @@ pub(super) fn members(bounds: &Bounds) -> Membership {
     Membership::new(voters, learners).expect("there are voters, and they differ")
 }
 
-/// An action in words.
+/// Formats an action for a counterexample.
 pub(super) struct Told<'a>(pub(super) Action, pub(super) &'a Parcels);
 
 impl fmt::Display for Told<'_> {
@@ -225,7 +229,7 @@ impl fmt::Display for Told<'_> {
     }
 }
 
-/// A message as part of a line.
+/// Formats a message briefly, for a counterexample.
 struct Brief<'a>(&'a Parcel);
 
 impl fmt::Display for Brief<'_> {

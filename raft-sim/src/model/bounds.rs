@@ -1,4 +1,5 @@
-//! The bounds of a search.
+//! The limits of a model check. The state space is infinite, so the search allows only a few
+//! timeouts, crashes and other actions of each kind in one trace.
 
 use std::time::Duration;
 
@@ -102,7 +103,7 @@ pub enum Start {
 /// The largest group that can be searched.
 pub const NODES_MAX: u8 = 5;
 
-/// How often each bounded action has happened.
+/// How often each limited action has happened in the trace so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Spent {
     pub(super) timeouts: u8,
@@ -156,7 +157,8 @@ impl Bounds {
         self.nodes.saturating_sub(self.learners).max(1)
     }
 
-    /// Whether the initial membership records no incarnations. A single voter would wait for an operator.
+    /// Whether the search begins with a bootstrap, whose membership records no incarnations. A
+    /// single voter never does, because it would wait for an operator.
     pub(super) fn bootstraps(&self) -> bool {
         self.start == Start::Bootstrap && self.voters() > 1
     }

@@ -1,4 +1,6 @@
-//! Facts about a whole trace, which the simulator's own checkers compare.
+//! Connects the model checker to the simulator's checkers. A node's step yields *facts*, such as a
+//! vote or a commit, and this file checks them against the rest of the trace and against the other
+//! nodes' disks.
 
 use raft_core::id::NodeId;
 use raft_core::membership::Membership;

@@ -1,8 +1,10 @@
-//! A stable hash of 128 bits, by which the search recognises equal states.
+//! A stable 128-bit hash, by which the search recognizes a node state that it has seen before.
 //!
-//! Every node's clock begins at [`CLOCK_START`], which is greater than every other number in the core. So
-//! the hash can distinguish times from other numbers, and uses the difference between a time and the node's
-//! present time. Two states that differ only in their absolute times are equal.
+//! States that differ only in their absolute times must count as equal, or the search would never
+//! end. Every node's clock begins at [`CLOCK_START`], which is greater than every other number in
+//! the core. So the hash can distinguish times from other numbers, and uses the difference between
+//! a time and the node's present time. Two states that differ only in their absolute times are
+//! equal.
 
 use std::hash::{Hash, Hasher};
 

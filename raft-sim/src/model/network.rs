@@ -1,4 +1,4 @@
-//! The messages between nodes: everything that was ever sent.
+//! The model's network: the set of all messages that were ever sent.
 //!
 //! A message stays in the network permanently, so it can arrive late, early, never, or any number of times.
 //! Loss, delay, disorder and repetition therefore need no actions of their own, and have no bound.
@@ -10,7 +10,7 @@ use raft_core::snapshot::SnapshotMeta;
 use super::table::{Id, Table};
 use crate::node::machine::Machine;
 
-/// Something that one node has sent to another.
+/// A message or a snapshot that one node has sent to a different one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Parcel {
     Message(Message),
@@ -30,8 +30,9 @@ pub(super) enum Parcel {
     },
 }
 
-/// All messages, and all sets of them. A set is a list with the greatest number first. Lists share their
-/// ends, so equal sets are the same list.
+/// Interns all messages, and all sets of them, so that a network state is one number. A set is a
+/// linked list with the greatest number first. Lists share their tails, so equal sets are the same
+/// list.
 #[derive(Debug)]
 pub(super) struct Parcels {
     parcels: Table<Parcel>,

@@ -1,5 +1,6 @@
-//! One node of the model: the core, its disk and its state machine. Each action makes one step, as the real
-//! node would.
+//! One node of the model: the real consensus core, with a simulated disk and state machine.
+//! [`Turn`] computes the node's next state from one input, and executes the core's effects as a
+//! real node would.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -91,7 +92,7 @@ pub(super) enum Kept {
     Torn,
 }
 
-/// The result of an event.
+/// The result of one input: the node's next state, its messages, and the facts to check.
 #[derive(Debug)]
 pub(super) struct Turn {
     pub(super) node: Node,
@@ -363,7 +364,8 @@ impl Turn {
         }
     }
 
-    /// Executes everything that happens at once because it is no action of its own.
+    /// Executes everything that follows at once, because the bounds do not make it a separate
+    /// action.
     fn settle(&mut self, bounds: &Bounds) -> CheckResult {
         loop {
             let writes = self.node.unsynced();
@@ -622,7 +624,7 @@ impl Turn {
                     let fact = Fact::State(entry.index(), node.machine.hash);
                     self.facts.push(fact);
                 }
-                // The state stands for the backup.
+                // On a jump, the current state stands in for the backup.
                 if let Some(landing) = entries.last().and_then(Entry::landing) {
                     node.machine.last = landing;
                     node.store_snapshot();

@@ -1,4 +1,5 @@
-//! The result of a search.
+//! The results of a model check: its statistics, its progress, and a violation with its
+//! counterexample.
 
 use std::fmt;
 

@@ -1,4 +1,9 @@
-//! The first state of a search: the disks of the nodes, and the known history.
+//! Builds the initial state of a model check for each [`Start`].
+//!
+//! Interesting situations, such as two leaders that have left conflicting entries (thesis figure
+//! 3.7), lie too many actions deep for a search from an empty group. So this writes the logs and
+//! votes of such a situation directly to the nodes' disks, and tells the checkers the history that
+//! would have led there.
 
 use raft_core::entry::{Entry, Payload, Proposal};
 use raft_core::id::{ChainLink, Incarnation, LogIndex, NodeId, Term};
@@ -12,14 +17,14 @@ use super::node::Node;
 use crate::check::{Broken, Checks};
 use crate::node::disk::Image;
 
-/// The first state of a node.
+/// What a node's disk holds when the search begins.
 struct Begun {
     log: Vec<Entry>,
     hard_state: HardState,
 }
 
 impl Start {
-    /// The nodes, and the checkers with their history.
+    /// Creates the nodes, and checkers that know the entries, votes and elections so far.
     pub(super) fn nodes(self, bounds: &Bounds) -> Result<(Vec<Node>, Checks), Broken> {
         let mut checks = Checks::default();
         let mut nodes = Vec::new();
@@ -54,7 +59,7 @@ impl Start {
         matches!(self, Self::Elected | Self::Deposed)
     }
 
-    /// The leaders of the earlier terms.
+    /// The two earlier leaders with their terms, if this start has conflicting entries.
     fn rivals(self, bounds: &Bounds) -> Option<[(Term, NodeId); 2]> {
         let is_rivalry = matches!(self, Self::TwoRivals | Self::RivalJump) && bounds.voters() >= 3;
         is_rivalry.then(|| {

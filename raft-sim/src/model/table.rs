@@ -1,4 +1,5 @@
-//! Numbers values in the order in which they are found, each once.
+//! An interning table, which gives each distinct value a small number. The search stores millions
+//! of states, so it keeps each part once and refers to it by number.
 
 use std::hash::Hash;
 
@@ -32,7 +33,7 @@ impl<T: Hash + Eq> Table<T> {
     /// The number of `value`, and whether it is new.
     ///
     /// # Panics
-    /// If there are more than four thousand million values.
+    /// If there are more than four billion values.
     pub(super) fn number(&mut self, value: T) -> (Id, bool) {
         let slot = match self.look_up(&value) {
             Ok(id) => return (id, false),

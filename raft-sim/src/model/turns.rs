@@ -1,5 +1,5 @@
-//! The steps of single nodes. The result of a step depends only on the node's state and the event. So it is
-//! computed once, however many states of the group contain that node state.
+//! A cache of the steps of single nodes. A step's result depends only on the node's state and the
+//! action. So it is computed once, however many states of the group contain that node state.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

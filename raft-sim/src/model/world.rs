@@ -1,4 +1,5 @@
-//! A state of the whole group in a few numbers, and the actions that are possible in it.
+//! One state of the whole group in the model check, and the actions that are possible in it. The
+//! state is a few interned numbers, so it is cheap to copy, compare and hash.
 
 use raft_core::id::NodeId;
 use raft_core::internal::sim::Contact;
@@ -21,8 +22,8 @@ pub(super) struct World {
     /// The last state of each node that has lost its disk or got an old copy, as a set like `parcels`.
     pub(super) lost: Id,
     pub(super) spent: Spent,
-    /// The number of nodes that an action has concerned. All others are in the same state, so only the
-    /// first of them needs to be tried.
+    /// Symmetry reduction: the number of nodes that any action has involved. All others are still
+    /// in the same state, so only the first of them needs to be tried.
     pub(super) met: u8,
 }
 
@@ -37,7 +38,7 @@ impl World {
         }
     }
 
-    /// Counts the action.
+    /// Counts the action against the bounds.
     pub(super) fn spend(&mut self, action: Action, bounds: &Bounds) {
         let is_counted_each = bounds.timeouts_each < bounds.timeouts;
         let spent = &mut self.spent;
@@ -137,7 +138,7 @@ impl World {
             }
         }
 
-        // Of the nodes that no action has concerned, only the first can be referred to.
+        // Of the nodes that no action has involved, only the first needs to be tried.
         let named = 0..bounds.nodes.min(self.met.max(actor + 1) + 1);
         if spent.contacts < bounds.contacts {
             for place in named.clone().filter(|place| *place != actor) {

@@ -1,4 +1,5 @@
-//! The callers that wait for the answers of one process of a node.
+//! The open requests to one process of a node. A real caller awaits a channel. The simulator has no
+//! async tasks, so it keeps the receivers here and polls them after each turn.
 
 use raft_core::entry::Proposal;
 use raft_core::id::LogIndex;
@@ -110,7 +111,8 @@ impl Calls {
         }
     }
 
-    /// The callers of the proposals through this number leave, so that the node need not answer them. Returns their numbers.
+    /// Drops the callers of all proposals through this number, so that the node need not answer
+    /// them. Returns their numbers.
     pub(crate) fn leave_through(&mut self, last: u64) -> Vec<u64> {
         let has_left = |(proposer, _): &mut (Proposer, _)| proposer.call <= last;
         let left = self.proposals.0.extract_if(.., has_left);

@@ -1,4 +1,5 @@
-//! The clock of each node. It starts at any time, and runs a little fast or slow.
+//! A node's own clock. It has an arbitrary offset, runs a little fast or slow, and can jump, so
+//! that no code can rely on synchronized clocks.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The copies of its own state that a replica keeps before it is healed.
+//! Stores, in memory, the copies of its own state that a diverged replica saves before it is
+//! healed. The checkers verify that no state is replaced without such a copy.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,8 @@ use raft_core::internal::sim::CopyOrder;
 pub(crate) struct Copies(BTreeMap<String, Bytes>);
 
 impl Copies {
-    /// Stores a copy, and removes the others of its report that the order does not spare, as a real node does.
+    /// Stores a copy. As a real node does, it removes the earlier copies of the same divergence,
+    /// except those that `order` spares.
     pub(crate) fn keep(&mut self, order: CopyOrder) -> Result<String, String> {
         let mut bytes = Vec::new();
         let written = order.view.write(&mut bytes);

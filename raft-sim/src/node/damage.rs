@@ -1,25 +1,25 @@
-//! Damaged bytes on a disk. Every part has a checksum, so reading notices damage, and distinguishes it from
-//! missing data.
+//! Marks which parts of a simulated disk are corrupt. No bytes are changed: a real store checksums
+//! every part, so reading a marked part simply returns an error.
 
 use std::collections::BTreeSet;
 use std::hash::Hash;
 
 use raft_core::id::{LogId, LogIndex};
 
-/// The damaged parts of a disk.
+/// The corrupt parts of a disk.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Damage {
     /// Whether a host cannot even open the stores of the replica.
     pub(crate) store: bool,
     pub(crate) hard_state: bool,
     pub(crate) records: BTreeSet<LogIndex>,
-    /// The last entries of the snapshots with damaged data.
+    /// The snapshots with corrupt data, by their last entries.
     pub(crate) data: BTreeSet<LogId>,
-    /// The last entries of the snapshots with damaged descriptions, which cannot be listed.
+    /// The snapshots with corrupt metadata, by their last entries. They cannot be listed.
     pub(crate) descriptions: BTreeSet<LogId>,
 }
 
-/// The part that was damaged.
+/// One part of a disk that a fault corrupts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rot {
     Record(LogIndex),
@@ -28,7 +28,7 @@ pub(crate) enum Rot {
     Description(LogId),
 }
 
-/// An error for damaged data.
+/// The error for corrupt data, with the name of the part.
 #[derive(Clone, Debug)]
 pub(crate) struct Damaged(pub(crate) String);
 
@@ -48,17 +48,17 @@ impl Damage {
         }
     }
 
-    /// The entries from here on were removed, damaged or not.
+    /// Forgets the corruption of the entries from `from` on, which were truncated.
     pub(crate) fn truncated(&mut self, from: LogIndex) {
         self.records.split_off(&from);
     }
 
-    /// The entries through here were removed.
+    /// Forgets the corruption of the entries through `through`, which were purged.
     pub(crate) fn purged(&mut self, through: LogIndex) {
         self.records = self.records.split_off(&through.next());
     }
 
-    /// A snapshot was replaced or removed.
+    /// Forgets the corruption of a snapshot that was replaced or removed.
     pub(crate) fn without(&mut self, snapshot: LogId) {
         self.data.remove(&snapshot);
         self.descriptions.remove(&snapshot);

@@ -1,8 +1,9 @@
-//! The disk of a node: its durable data, and the data that a loss of power now would destroy.
+//! The simulated disk of one replica: its durable [`Image`], and a queue of writes that a power
+//! failure would lose.
 //!
-//! A database counts its syncs, and contains the identity of its node. The count is also stored outside the
-//! database as a [watermark](raft_core::store::Watermark). A database with a smaller count is older than it
-//! should be.
+//! It also models how a real store notices a replaced database. The database counts its fsyncs and
+//! names its node. The count is also stored outside it, as a
+//! [watermark](raft_core::store::Watermark). A database with a smaller count is outdated.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -27,7 +28,7 @@ pub(crate) struct Disk {
     pub(crate) apart: Apart,
 }
 
-/// The data that a crash leaves.
+/// The durable contents of a disk, which survive a crash.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Image {
     pub(crate) hard_state: HardState,
@@ -37,7 +38,7 @@ pub(crate) struct Image {
     snapshots: Vec<(SnapshotMeta, Machine)>,
     /// The former incarnations, if the stores were rebuilt.
     pub(crate) former: Option<FormerIncarnations>,
-    /// The damaged parts.
+    /// The corrupt parts.
     pub(crate) damage: Damage,
     pub(crate) stamp: Stamp,
     pub(crate) filing: Box<Filing>,
@@ -54,7 +55,8 @@ pub(crate) struct Filing {
     pub(super) others: BTreeMap<&'static str, Vec<u8>>,
 }
 
-/// Lets only the first calls of the stores take effect, as when the power fails during them.
+/// Simulates a power failure in the middle of a commit: only the first few calls of the stores take
+/// effect.
 #[derive(Clone, Copy, Debug, Default)]
 struct Fuse {
     /// The number of calls that take effect. Each appended entry counts as one.
@@ -62,15 +64,16 @@ struct Fuse {
     calls: u64,
 }
 
-/// The database's record of itself. It is not part of the state that is compared, because the number of
-/// syncs does not change the contents.
+/// The database's owner and its count of fsyncs. The model check ignores it when it compares
+/// states, because the count does not change the contents.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Stamp {
     pub(super) owner: Option<NodeId>,
     pub(crate) syncs: u64,
 }
 
-/// The data outside the database, and the changes that somebody has made to the disk.
+/// What is stored outside the database, such as the watermark, and what faults have prepared for
+/// the disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Apart {
     pub(crate) floor: u64,
@@ -78,7 +81,7 @@ pub(crate) struct Apart {
     pub(crate) copy: Option<Box<Image>>,
     /// The image that replaces the database at the next start.
     pub(crate) replaced_by: Option<Box<Image>>,
-    /// A snapshot that cannot be read for another node, until it is stored again.
+    /// A snapshot that cannot be read for sending, until it is stored again.
     pub(crate) spoilt: Option<LogId>,
     /// The data that a host has just erased.
     pub(super) erased: Option<Box<Image>>,
@@ -159,7 +162,7 @@ impl Disk {
         self.queue.is_empty()
     }
 
-    /// The stores have made the writes through this one durable.
+    /// Records that the stores have made the writes through this one durable.
     pub(crate) fn confirm(&mut self, through: Sequence) {
         if self.apart.fuse.is_none() {
             self.queue.retain(|write| write.sequence > through);
@@ -229,12 +232,12 @@ impl Disk {
         last
     }
 
-    /// The power fails. Returns the writes that are lost.
+    /// Discards the unsynced writes, as a power failure does, and returns them.
     pub(crate) fn lose_unsynced(&mut self) -> Vec<Write> {
         self.queue.drain(..).collect()
     }
 
-    /// The process has ended. Returns what has become of its unsynced writes.
+    /// Applies a crash. Returns what has become of the unsynced writes.
     pub(crate) fn crash(&mut self) -> Lost {
         let Fuse { lasts, calls } = self.apart.fuse.take().unwrap_or_default();
         let writes = self.lose_unsynced();
@@ -259,12 +262,12 @@ impl Disk {
         }
     }
 
-    /// Whether anything is damaged, noticed or not.
+    /// Whether anything is corrupt, noticed or not.
     pub(crate) fn is_damaged(&self) -> bool {
         !self.durable().damage.is_empty() || self.is_replaced()
     }
 
-    /// Damages a random part, if anything is stored.
+    /// Corrupts a random part, if anything is stored.
     pub(crate) fn rot(&mut self, chance: &mut Chance) -> Option<Rot> {
         let image = self.durable_mut();
         let records = image.indexes();
@@ -281,13 +284,13 @@ impl Disk {
         Some(rot)
     }
 
-    /// A sync has ended.
+    /// Counts a completed fsync, and raises the watermark.
     pub(crate) fn stamp(&mut self) {
         self.stamp_unsynced();
         self.apart.floor = self.durable().stamp.syncs;
     }
 
-    /// Data reached the disk without a sync. The count is a part of it.
+    /// Counts a write that reached the disk without an fsync. The watermark stays.
     pub(crate) fn stamp_unsynced(&mut self) {
         self.durable_mut().stamp.syncs += 1;
     }
@@ -297,8 +300,8 @@ impl Disk {
         self.apart.replaced_by.is_some()
     }
 
-    /// The checks of a store before it reads anything else: whose database it is, and whether it has lost
-    /// data.
+    /// Checks, as a store does when it opens, that the database belongs to this node and is not
+    /// below the watermark.
     pub(crate) fn look(&mut self, id: NodeId) -> Result<(), Damaged> {
         let found = self.apart.replaced_by.as_deref();
         let stamp = found.unwrap_or(self.durable()).stamp;
@@ -439,8 +442,8 @@ impl Image {
         })
     }
 
-    /// New stores. They get the intact snapshots of these if `keeps` is set, except a snapshot of the
-    /// founding, which does not show whose votes count.
+    /// Rebuilds the stores. If `keeps` is set, the new ones get the intact snapshots, except one
+    /// from the bootstrap, which does not show whose votes count.
     pub(crate) fn rebuilt(&self, former: FormerIncarnations, keeps: bool) -> Disk {
         let Damage {
             data, descriptions, ..
@@ -527,12 +530,12 @@ impl Image {
         self.entries.iter().map(Entry::index).collect()
     }
 
-    /// All snapshots, damaged or not, the newest last.
+    /// All snapshots, corrupt or not, the newest last.
     pub(crate) fn snapshots(&self) -> &[(SnapshotMeta, Machine)] {
         &self.snapshots
     }
 
-    /// The last entries of all snapshots, damaged or not.
+    /// The last entries of all snapshots, corrupt or not.
     pub(crate) fn snapshot_ids(&self) -> Vec<LogId> {
         self.snapshots.iter().map(|(meta, _)| meta.id()).collect()
     }

@@ -1,4 +1,5 @@
-//! The store of a host: the disks of its replicas, while they are lent.
+//! A `HostStore` on simulated disks. Each replica owns its disk, so that faults and checkers can
+//! reach it, and lends it to this store while the host's code runs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
-//! The simulator's own state machine: registers, and a hash of their history.
+//! The state of the simulator's own state machine: a few registers, and a hash of all applied
+//! commands. Equal hashes show that two replicas applied the same history. The type also serves as
+//! a snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,10 +36,10 @@ pub(crate) struct Command {
     pub(crate) value: u64,
 }
 
-/// The bit of a key that only the newer program accepts.
+/// The key bit that only the newer of two simulated program versions can decode.
 pub(crate) const RELAXED_KEY: u8 = 0x80;
 
-/// The register that no command writes.
+/// The register for stray writes, which no command uses.
 const STRAY_KEY: u8 = 0x7f;
 
 impl Machine {
@@ -74,8 +76,8 @@ impl Machine {
         Some(command.value)
     }
 
-    /// Writes a value that no command determines. Snapshots and digests have it. The hash does not, so the checkers can
-    /// still compare the rest.
+    /// Simulates nondeterminism by writing a value that no command determines. Snapshots and
+    /// digests include it. The hash does not, so the checkers can still compare the rest.
     pub(crate) fn stray(&mut self, value: u64) {
         self.registers.insert(STRAY_KEY, value);
     }

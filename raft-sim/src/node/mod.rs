@@ -1,4 +1,8 @@
-//! The replica of one group on one server: its data, its state machine, and the work of its threads.
+//! One group's replica on one simulated server.
+//!
+//! [`SimNode`] holds everything around the product's replica: the disk, the clock, the state
+//! machine with its pending jobs, and the waiting callers. It outlives the process, so it also
+//! remembers former disks for the checkers. The submodules simulate those parts.
 
 pub(crate) mod calls;
 pub(crate) mod clock;
@@ -43,13 +47,14 @@ use self::start::Backup;
 use self::stores::LentDisk;
 use crate::report::coverage::Situation;
 
-/// The part of one server in one group. A host may have no replica of the group, and then the disk is empty.
+/// One server's share of one group. If a host has no replica of the group, the disk is empty.
 pub(crate) struct SimNode {
     pub(crate) id: NodeId,
     pub(crate) group: GroupId,
     /// Changes each time its stores are rebuilt.
     pub(crate) incarnation: Incarnation,
-    /// The last recovery of the group in which it has taken part. Transports reject the nodes of a different one.
+    /// The group's last forced recovery in which this node took part. Transports reject nodes of a
+    /// different epoch.
     pub(crate) epoch: RecoveryEpoch,
     /// The state of the core after its last step. `None` unless the replica runs.
     pub(crate) brief: Option<Brief>,
@@ -68,7 +73,7 @@ pub(crate) struct SimNode {
     /// The replica of a scenario, while it runs.
     #[cfg(test)]
     pub(crate) replica: Option<Replica>,
-    /// Whether its host may delete it: it was discarded, or found corrupt.
+    /// Whether its host may delete the replica, because it was discarded or found corrupt.
     pub(crate) is_given_up: bool,
     /// Whether a state machine has run, and was neither deleted nor lost with its disk.
     pub(crate) has_machine: bool,
@@ -83,7 +88,7 @@ pub(crate) struct SimNode {
     pub(crate) command_version: u16,
     /// Whether it waits at an entry that its program cannot understand, as under a service.
     pub(crate) waits_for_upgrades: bool,
-    /// The disks of earlier incarnations, which were damaged or lost.
+    /// The disks of earlier incarnations, which were corrupt or lost.
     pub(crate) former_disks: Vec<(Incarnation, Image)>,
     /// The state of its state machine, and its position in the log.
     pub(crate) machine: Machine,
@@ -112,11 +117,11 @@ pub(crate) struct SimNode {
     /// The configuration of the last start.
     pub(crate) config: Config,
 
-    /// The jobs of the state machine, in order. Each part has a time of its own.
+    /// The state machine's pending jobs, in order. Each inner list runs at its own scheduled time.
     pub(crate) jobs: VecDeque<Vec<Job>>,
-    /// The number of the first jobs that the event loop does itself, in the present turn.
+    /// How many of the first jobs the event loop runs itself, in the current turn.
     pub(crate) jobs_in_place: usize,
-    /// The reports of the state machine that the replica has not got yet.
+    /// The number of state machine reports that the replica has not received yet.
     pub(crate) unheard_reports: u64,
     /// The time until which the state machine is busy.
     pub(crate) busy_until: Timestamp,
@@ -212,7 +217,7 @@ impl SimNode {
             .start(backup, &mut self.disk, spec, &self.config, machine)
     }
 
-    /// The replica begins to run.
+    /// Resets the per-process state for a replica that has started.
     pub(crate) fn begin(
         &mut self,
         replica: &Replica,
@@ -246,7 +251,8 @@ impl SimNode {
         *self.brief.insert(raft.status_brief())
     }
 
-    /// The replica no longer runs. The caller decides what becomes of the unsynced writes.
+    /// Drops the per-process state of a replica that has stopped. The caller decides what becomes
+    /// of the unsynced writes.
     pub(crate) fn stop(&mut self) {
         self.brief = None;
         self.is_known_whole = false;
@@ -270,7 +276,7 @@ impl SimNode {
         self.disk.durable().filing.identity.is_some()
     }
 
-    /// Whether corruption has taken the replica's record in the catalog.
+    /// Whether corruption has destroyed the replica's record in the catalog.
     pub(crate) fn has_lost_record(&self) -> bool {
         self.disk.durable().filing.record.as_deref() == Some(LOST_RECORD)
     }
@@ -405,8 +411,8 @@ impl SimNode {
         self.disk.is_repairing() && !self.is_known_whole
     }
 
-    /// The disk of each incarnation: the present disk, and the former ones as they were when they were damaged
-    /// or lost.
+    /// The disk of each incarnation: the current one, and the former ones as they were when they
+    /// were corrupted or lost.
     pub(crate) fn disks(&self) -> impl Iterator<Item = (Incarnation, &Image)> {
         let former = self.former_disks.iter().map(|(of, disk)| (*of, disk));
         former.chain([(self.incarnation, self.disk.durable())])
@@ -425,8 +431,8 @@ impl SimNode {
         terms.max().unwrap_or_default()
     }
 
-    /// Rebuilds the stores. The readable part of the damaged ones shows whose they were. Without that,
-    /// their snapshots belong to no node.
+    /// Rebuilds the stores as a new incarnation. If `is_readable`, the corrupt stores still show
+    /// whose they were, and `keeps` retains their intact snapshots.
     pub(crate) fn rebuild(&mut self, reason: &str, is_readable: bool, keeps: bool) {
         let image = self.disk.durable();
         let identity = Some(self.identity()).filter(|_| is_readable);
@@ -438,7 +444,7 @@ impl SimNode {
         self.disk.durable_mut().filing.identity = Some(self.identity());
     }
 
-    /// The next incarnation begins on this disk.
+    /// Begins the next incarnation on this disk.
     fn renew(&mut self, disk: Disk) {
         let lost = std::mem::replace(&mut self.disk, disk);
         self.end_incarnation(lost.durable().clone());

@@ -1,4 +1,6 @@
-//! The simulator's own state machine in the form that a node's applier uses.
+//! Implements the product's `StateMachine` trait for the simulator's own [`Machine`]. The node's
+//! real applier owns one handle. The simulator keeps a second, to see what was applied and to
+//! inject nondeterminism.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -26,7 +28,7 @@ pub(crate) struct OwnMachine {
     is_strict: bool,
 }
 
-/// The state machine, and the information that it was given.
+/// The state behind the handles, with a record of the calls so far.
 #[derive(Debug, Default)]
 struct Told {
     machine: Machine,
@@ -78,7 +80,7 @@ impl OwnMachine {
         std::mem::take(&mut self.told.lock().executed)
     }
 
-    /// Makes the next command write this value too, as an `apply` does that reads a clock.
+    /// Makes the next command also write this value, like an `apply` that reads a clock.
     pub(crate) fn set_stray_value(&self, value: Option<u64>) {
         self.told.lock().stray_value = value;
     }

@@ -1,8 +1,9 @@
-//! The received part of a snapshot. After a crash, the rules of the snapshot store for files decide what is
-//! valid and which transfer may continue it.
+//! Simulates the files of a partly received snapshot, to test that a transfer resumes correctly
+//! after a crash.
 //!
-//! The two files are kept in memory. Some of their bytes are synced. A crash keeps these, and any number of
-//! the others, which may have any value.
+//! As in the real file store, one file has the data and one has *marks*: checksums of the data so
+//! far. Both are in memory here. A crash keeps their synced bytes and any number of the others, one
+//! of which may be wrong. The real store's code then decides how much is valid.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -72,7 +73,7 @@ impl Parts {
         self.0.lock()
     }
 
-    /// The power fails. The sinks are not told, and their next writes fail.
+    /// Applies a power failure. The sinks are not told, and their next writes fail.
     pub(crate) fn crash(&self, chance: &mut Chance) {
         let mut slot = self.slot();
         slot.attempts += 1;
@@ -239,7 +240,7 @@ impl SnapshotSink for PartSink {
 }
 
 impl Drop for PartSink {
-    /// The connection was lost. The received bytes are made durable.
+    /// Makes the received bytes durable when the connection is lost.
     fn drop(&mut self) {
         self.with(|part| {
             part.mark();

@@ -1,4 +1,5 @@
-//! Starts a node on its disk. The node's own code reads the disk (`node::stores`).
+//! Starts a lone node on its simulated disk with the product's own recovery code, and notes which
+//! rare situations that start has met, for the coverage report.
 
 use bytes::Bytes;
 use raft_core::config::Config;
@@ -50,7 +51,8 @@ impl LentDisk {
             epoch: identity.epoch,
         };
 
-        // The start would draw an incarnation that no seed determines.
+        // Store the identity first. Otherwise the start would draw a random incarnation, which no
+        // seed determines.
         disk.durable_mut().filing.identity = Some(identity);
         let stores = self.stores();
         let (newest, purged) = (disk.newest_stored(), disk.durable().purged());

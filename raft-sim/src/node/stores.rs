@@ -1,4 +1,5 @@
-//! The disk of a node as stores, which its start-up code, its log writer and its applier use.
+//! Implements the store traits on a simulated [`Disk`], for the product's start-up code, log writer
+//! and applier.
 //!
 //! The node owns the disk, and lends it to the stores while they work. Nothing else happens during that
 //! time. Everything that the stores write is durable at once. The writes that a crash may lose wait in

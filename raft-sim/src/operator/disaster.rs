@@ -1,5 +1,6 @@
-//! Disaster recovery: a group that has lost its quorum is recovered from its survivors by the real
-//! [`raft_core::recover`], or a new group is bootstrapped from a backup.
+//! The operator's disaster recovery. A group that has lost its quorum is recovered from its
+//! survivors with the real [`raft_core::recover`], or a new group is bootstrapped from a backup.
+//! The checkers' history is then cut back to what has survived.
 
 use std::time::Duration;
 
@@ -20,8 +21,9 @@ use crate::world::{Cluster, FIRST_GROUP, Happening};
 const ADD_ATTEMPTS: u32 = 20;
 const ADD_EVERY: Duration = Duration::from_millis(200);
 
-/// All nodes crash, and all but a minority lose their disks. The operator forces a new membership on the survivor
-/// with the greatest log. Returns the entry with that membership, or `None` if no minority is fit to survive.
+/// Crashes all nodes, destroys the disks of all but a minority, and forces a new membership on the
+/// survivor with the most complete log. Returns that membership's entry, or `None` if no minority
+/// is fit to survive.
 pub(crate) fn lose_quorum(
     cluster: &mut Cluster,
     chance: &mut Chance,
@@ -157,7 +159,7 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
     Ok(forced)
 }
 
-/// The hosts whose empty replicas have missed a recovery become learners of the recovered group.
+/// Adds the hosts whose empty replicas have missed a recovery to the recovered group, as learners.
 pub(crate) fn take_emptied_back(cluster: &mut Cluster) {
     let nodes = cluster.group.nodes.values();
     let latest = nodes.clone().map(|it| it.epoch).max();
@@ -185,7 +187,8 @@ fn add_learner(cluster: &mut Cluster, id: NodeId, attempts: u32) {
     });
 }
 
-/// All disks are lost. The first nodes bootstrap a new group, with the state that any node had as their backup.
+/// Destroys all disks, and bootstraps a new group on the first nodes. The backup is the state of a
+/// random node.
 pub(crate) fn restore_into_new_group(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
     let ids = cluster.ids();
     let source = chance.pick(&ids).and_then(|id| cluster.group.nodes.get(id));
@@ -229,7 +232,8 @@ pub(crate) fn restore_into_new_group(cluster: &mut Cluster, chance: &mut Chance)
     start_all(cluster)
 }
 
-/// A lost server gets a new disk after a disaster, unless other groups may be replacing it.
+/// Whether a lost server stays lost after a disaster, because other groups may be replacing it.
+/// Otherwise it gets a new disk.
 fn stays_lost(cluster: &Cluster, id: NodeId) -> bool {
     let mut nodes = cluster.groups().filter_map(|group| group.nodes.get(&id));
     cluster.hosting.has_hosts() && (cluster.is_lost(id) || nodes.any(|it| it.disk.is_replaced()))
@@ -249,7 +253,7 @@ fn empty_replica(cluster: &mut Cluster, id: NodeId) -> bool {
     true
 }
 
-/// The server loses everything of the group.
+/// Erases everything that the server has of the group.
 fn replace_disk(cluster: &mut Cluster, id: NodeId) {
     if stays_lost(cluster, id) {
         return super::lose(cluster, id);

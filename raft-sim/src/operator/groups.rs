@@ -1,4 +1,5 @@
-//! An operator who creates, restarts, discards and destroys replicas, and drains hosts, while the faults go on.
+//! Exercises the lifecycle of groups on hosts. While the faults continue, an operator creates and
+//! destroys groups, restarts and discards replicas, and drains hosts.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -25,7 +26,7 @@ pub(crate) struct GroupOperator {
     stale_destructions: RefCell<BTreeSet<(GroupId, NodeId, u64)>>,
 }
 
-/// The rate of creations while groups are lacking, for each millisecond, in a million.
+/// How often groups are created while there are too few, per million milliseconds.
 const CREATIONS: u64 = 10_000;
 /// The number of destroyed groups that a run replaces by new ones.
 const REPLACEMENTS_MAX: u64 = 12;
@@ -41,7 +42,7 @@ impl GroupOperator {
         }
     }
 
-    /// Enters a new group, if one is lacking.
+    /// Plans a new group, if there are too few.
     fn plan_group(&self, cluster: &mut Cluster) -> CheckResult {
         let wanted = cluster.hosting.groups;
         let living = cluster.groups().filter(|it| !it.is_doomed()).count() as u64;
@@ -56,7 +57,8 @@ impl GroupOperator {
         cluster.within(group, |cluster| self.create_rival(cluster))
     }
 
-    /// Creates a new group on any of its voters, with a label that may come before or after that of its founder.
+    /// Creates the same group a second time on one of its voters, with a label that sorts before or
+    /// after the first creator's.
     fn create_rival(&self, cluster: &mut Cluster) -> CheckResult {
         let mut voters = cluster.ids();
         voters.retain(|id| cluster.is_awake(*id) && cluster.group.initial.is_voter(*id));
@@ -158,7 +160,8 @@ impl Fault for GroupOperator {
         }
     }
 
-    /// A former member that is added again while its call is pending destroys the group rightly.
+    /// Notes when a former member is added again while its `destroy` call is pending. It may then
+    /// rightly destroy the group.
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         if let Occasion::Published(host, event) = occasion
             && ends_destroy_call(event)

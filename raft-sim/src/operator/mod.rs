@@ -1,6 +1,9 @@
-//! The operator of the group. A node whose disk is lost or corrupt is repaired, or a node with a new id takes its
-//! place. The operator also moves and upgrades nodes, changes their settings, restores backups, and recovers
-//! from disasters.
+//! The simulated operator, who does what a person would do during the faults.
+//!
+//! Without one, lost disks would add up until no group had a quorum. [`Operator`] checks each group
+//! regularly: a node whose disk is lost or corrupt is repaired, or replaced by one with a new ID.
+//! The submodules move and upgrade nodes, change settings, restore backups and recover from
+//! disasters.
 
 pub(crate) mod disaster;
 pub(crate) mod groups;
@@ -44,7 +47,8 @@ pub(crate) struct Operator {
     harms_left: Cell<u64>,
     /// The random numbers of nodes that are rebuilt.
     repairs: SharedChance,
-    /// Whether nodes are rebuilt although there are ids for successors. They are in half of the runs.
+    /// Whether nodes are rebuilt even while unused IDs remain for replacements. True in half of the
+    /// runs.
     rebuilds: bool,
     /// The random numbers of nodes that restart empty.
     wipes: SharedChance,
@@ -59,13 +63,13 @@ pub(crate) struct Operator {
 /// The interval at which the operator checks the group.
 const LOOKS: Duration = Duration::from_millis(200);
 
-/// A host repairs no replica more often while it runs.
+/// A running host repairs a replica at most this often.
 const REPAIRS_MAX: usize = 3;
 
 /// The largest number of new nodes in a run.
 const RESERVE: u64 = 4;
 
-/// The largest number of lost or damaged disks in a run.
+/// The largest number of lost or corrupt disks in a run.
 const HARMS: u64 = 12;
 
 impl Operator {
@@ -178,7 +182,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Whether there is a new node for the next one that never runs again.
+    /// Whether an unused ID remains to replace one more lost node.
     pub(crate) fn has_spare_name(&self, cluster: &Cluster) -> bool {
         let successors = self.successors.borrow();
         let lost = cluster
@@ -214,8 +218,8 @@ impl Fault for Operator {
         Ok(true)
     }
 
-    /// After the last fault, restarts the nodes with damage so that they notice it. Then the operator
-    /// continues until every lost node is replaced.
+    /// After the last fault, restarts the nodes with corruption so that they notice it. The
+    /// operator then continues until every lost node is replaced.
     fn end(&self, cluster: &mut Cluster) -> CheckResult {
         for id in cluster.ids() {
             if !cluster.groups_where(|it| needs_restart(it, id)).is_empty() {
@@ -240,7 +244,7 @@ fn needs_restart(cluster: &Cluster, id: NodeId) -> bool {
         })
 }
 
-/// Marks a server that never runs again, because it must not act without the data that it has lost.
+/// Marks a server as permanently lost. It must not run without the data that it has lost.
 pub(crate) fn lose(cluster: &mut Cluster, id: NodeId) {
     if let Some(server) = cluster.servers.get_mut(&id) {
         server.is_lost = true;
@@ -251,8 +255,8 @@ pub(crate) fn lose(cluster: &mut Cluster, id: NodeId) {
     cluster.mark(id, "is lost permanently");
 }
 
-/// A running lone node that has moved, and knows only nodes that have left the group since. No node could
-/// tell the leader where it is.
+/// After the last fault, finds a lone member that has moved, and knows only nodes that have left
+/// the group since. No node can tell the leader its address, so the operator must.
 fn cannot_be_found(cluster: &Cluster, leader: NodeId, membership: &Membership) -> Option<NodeId> {
     let mut members = membership.members().keys().copied();
     let is_astray =

@@ -1,4 +1,5 @@
-//! Members that move to other addresses, some of them while others are down.
+//! Restarts lone nodes at new addresses, some while other members are down. The group must learn
+//! each new address by itself.
 
 use std::rc::Rc;
 
@@ -31,8 +32,8 @@ impl Fault for Moves {
         cluster.servers_move = true;
     }
 
-    /// A lone node has started, perhaps at a new address. A host has its address before it reads any membership, so it is
-    /// moved when it stops (`faults::servers`).
+    /// Sometimes gives a lone node a new address when it starts. A host has its address before it
+    /// reads any membership, so it is moved when it stops (`faults::servers`).
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         let Occasion::Started(id) = occasion else {
             return Ok(());

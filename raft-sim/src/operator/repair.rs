@@ -1,4 +1,5 @@
-//! Damaged and lost disks. The nodes are rebuilt with the same ids and without an operator.
+//! Decides what becomes of a node whose disk is corrupt or lost. Its stores are rebuilt under the
+//! same ID, or it restarts empty, or it stays down until a node with a new ID replaces it.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::report::trace::Mark;
 use crate::world::{Cluster, FIRST_GROUP, Happening};
 
 impl Operator {
-    /// A node loses its whole disk.
+    /// Destroys a node's whole disk.
     pub(crate) fn lose_disk(&self, cluster: &mut Cluster, victim: NodeId) {
         self.count_harm();
         cluster.count("lost disks");
@@ -22,8 +23,8 @@ impl Operator {
         self.on_lost_disk(cluster, victim);
     }
 
-    /// A node does not start with damaged stores. Either they are rebuilt, or the node waits for the
-    /// operator.
+    /// Handles corruption that a node has found at its start. Either its stores are rebuilt, or it
+    /// waits for the operator.
     pub(super) fn on_damage_at_start(
         &self,
         cluster: &mut Cluster,
@@ -73,7 +74,8 @@ impl Operator {
         cluster.schedule(after, Happening::Restart(id));
     }
 
-    /// Whether the next damaged node is rebuilt. Otherwise it never runs again, and needs a successor.
+    /// Whether the next corrupt node is rebuilt. Otherwise it never runs again, and must be
+    /// replaced.
     fn lets_rebuild(&self, cluster: &Cluster) -> bool {
         (self.rebuilds && self.repairs.below(5) > 0) || !self.has_spare_name(cluster)
     }

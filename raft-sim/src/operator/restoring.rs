@@ -1,7 +1,8 @@
-//! Asks leaders to restore backups, and supplies the bytes, sometimes with mistakes. The replicas do the rest.
+//! Restores backups into running groups, and checks the results. It plays the caller: it asks a
+//! leader to restore, and supplies the bytes, sometimes corrupt or not to the end.
 //!
-//! The results that callers were told are recorded. If a caller was told that a backup will never become
-//! the state, this must never happen.
+//! If the caller was told that a restore has failed for good, no replica may ever complete it.
+//! Otherwise a completed restore must have exactly the backup's bytes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +37,7 @@ pub(crate) struct Restorer {
     taken: RefCell<BTreeMap<GroupId, Bytes>>,
 }
 
-/// An entry of one group.
+/// A log position in one group.
 type Place = (GroupId, LogId);
 
 /// A restore in progress.
@@ -186,7 +187,8 @@ impl Restorer {
         }
     }
 
-    /// Without any other traffic a restore ends, or reaches its deadline if its source hangs (rule 210).
+    /// Checks that a restore needs no other traffic to end, or to reach its deadline if its source
+    /// hangs.
     fn restore_without_clients(&self, cluster: &mut Cluster) -> CheckResult {
         let timeout = cluster.plan.config.election_timeout;
         let hangs = self.chance.below(4) == 0;

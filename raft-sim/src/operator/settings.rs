@@ -1,4 +1,5 @@
-//! An operator who changes the settings of running nodes.
+//! Changes the settings of running nodes, to test that they may differ between nodes and take
+//! effect at any moment.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The liveness property: from every state, a group commits once its faults have ended.
+//! The model's liveness check: from every state, the group must commit again once its faults have
+//! ended.
 //!
 //! The check runs one fair schedule. The messages in flight are lost, every later one arrives, and
 //! election timeouts expire in turn until there is a leader. The safety properties are checked on the way,
@@ -139,7 +140,7 @@ impl Search {
         Ok(())
     }
 
-    /// A contact may be wrong only for a bounded time (rule 196).
+    /// A host's information on contacts may be wrong only for a limited time, so correct it.
     fn end_wrong_contacts(&mut self, world: &mut World) -> CheckResult {
         if world.spent.contacts == 0 {
             return Ok(());

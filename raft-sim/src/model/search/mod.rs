@@ -1,4 +1,6 @@
-//! The search. It is breadth first, so the first violation has a shortest trace.
+//! The model checker's main loop. It visits the group's states breadth first, so the first
+//! violation that it finds has a shortest trace. States are interned, and each remembers its
+//! parent, from which the counterexample is rebuilt.
 
 mod liveness;
 
@@ -22,7 +24,8 @@ pub(super) struct Search {
     turns: Turns,
     parcels: Parcels,
     checks: Table<Checks>,
-    /// The results of adding new facts to known facts.
+    /// A cache: the pairs of checker state and new facts that were seen, and the checker state that
+    /// each led to.
     noted: Table<(Id, Id)>,
     noted_to: Vec<Id>,
     worlds: Table<World>,
@@ -261,8 +264,9 @@ impl Search {
         facts.try_for_each(|fact| check_disks(node, fact, find, &lost))
     }
 
-    /// Answers the pre-votes that a node has just requested. All nodes are asked, and then the node
-    /// receives the grants. Refusals are sent like other messages.
+    /// Answers the pre-votes that a node has just requested, within the same action, to keep the
+    /// state space small. All nodes are asked, and then the node receives the grants. Rejections
+    /// are sent like other messages.
     fn poll(&mut self, before: &World, world: &mut World, actor: u8) -> CheckResult {
         let asked = self.take_back(before, world, |body| matches!(body, Body::PreVote { .. }));
         for question in asked {
