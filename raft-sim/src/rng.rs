@@ -1,5 +1,5 @@
-//! Random numbers from a seed. Each part of the simulator has a stream of its own, so that a change of one
-//! part does not affect the others.
+//! The simulator's only source of randomness. Each part draws from its own stream of the seed, so a
+//! change to one part does not alter the choices of the others.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -86,7 +86,8 @@ pub(crate) enum Stream {
     Config = 3_000,
 }
 
-/// A stream of random choices. The same seed always gives the same stream.
+/// A deterministic generator of random numbers: the same seed always gives the same sequence. A
+/// workload must make all its random choices with it.
 #[derive(Clone, Debug)]
 #[doc(alias = "Rng")]
 pub struct Chance(Pcg64Mcg);
@@ -119,7 +120,7 @@ impl Chance {
         ))
     }
 
-    /// Returns any number.
+    /// Returns a uniformly random number.
     pub fn number(&mut self) -> u64 {
         self.0.next_u64()
     }
@@ -134,7 +135,7 @@ impl Chance {
         low + self.below(high - low + 1)
     }
 
-    /// Returns true with this probability in a million.
+    /// Returns true with a probability of `per_million` in a million.
     pub fn happens(&mut self, per_million: u64) -> bool {
         self.below(1_000_000) < per_million
     }

@@ -1,6 +1,9 @@
-//! The operator's part in the recovery of hosts. It follows the advice in their status.
+//! The manual steps that hosts need after the faults: discarding orphaned replicas, raising limits,
+//! upgrading lone nodes, and telling addresses. The operator follows the advice in the hosts'
+//! status.
 //!
-//! The simulator's own knowledge withholds that help wherever the hosts must manage by themselves.
+//! It helps only where the simulator knows that the hosts cannot manage alone. Otherwise the help
+//! would hide a bug in their own recovery.
 
 use raft_core::change::MembershipChange;
 use raft_core::consensus::Raft;
@@ -37,7 +40,7 @@ pub(crate) fn upgrade(cluster: &mut Cluster, id: NodeId) {
     }
 }
 
-/// From now on the group does not count on this replica.
+/// Marks a replica as one that the group must not count on.
 pub(super) fn give_up(cluster: &mut Cluster, id: NodeId) {
     if let Some(node) = cluster.group.nodes.get_mut(&id) {
         node.is_given_up = true;
@@ -53,7 +56,7 @@ pub(super) fn discard(cluster: &mut Cluster, id: NodeId, what: &'static str) -> 
 
 pub(super) fn destroy(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let own = cluster.raft(id).map(Raft::membership);
-    // A learner's word counts only until the next membership.
+    // A learner's request to destroy counts only until the next membership.
     let is_sure = cluster.group.is_settled()
         && own.is_some_and(|own| own == cluster.group.membership() && own.is_voter(id));
     cluster.group.destroy_state.get_or_insert(match is_sure {
@@ -71,7 +74,8 @@ fn is_unreadable(cluster: &Cluster, id: NodeId) -> bool {
     node.is_some_and(|node| node.may_be_corrupt() || node.has_lost_record())
 }
 
-/// Resumes a drained host, and deletes the replicas that cannot find out.
+/// Resumes a drained host, and deletes the replicas that cannot learn by themselves that they are
+/// unneeded.
 fn tidy_up_host(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let stays = cluster.process(id).is_some_and(|it| it.leaving.is_none());
     if stays && cluster.host(id).is_some_and(|it| it.status().is_draining) {
@@ -91,7 +95,8 @@ fn tidy_up_host(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     raise_groups_max(cluster, id)
 }
 
-/// A replica that could not be set aside names the cause. The advice is to fix that, or else to give the data up.
+/// Follows the advice for a stopped replica. If it could not be set aside, the status names the
+/// cause, and advises to fix that or to erase the data.
 fn attend_to_stopped(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let group = cluster.group.id;
     let problem = cluster.host(id).and_then(|it| it.summary(group)?.problem);
@@ -169,7 +174,8 @@ fn raise_groups_max(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     cluster.shut_down(id)
 }
 
-/// A lone node creates no replica on a host, and never deletes its own.
+/// Whether a lone node must become a host for its group to recover. A lone node creates no replica
+/// on a host, and never deletes its own.
 fn holds_up_its_group(cluster: &Cluster, id: NodeId) -> bool {
     let group = &cluster.group;
     let is_unwanted = group.is_doomed() || (group.is_settled() && !group.membership().contains(id));
@@ -181,7 +187,8 @@ fn holds_up_its_group(cluster: &Cluster, id: NodeId) -> bool {
     is_unwanted || (would_invite && cluster.ids().iter().any(|it| lacks(cluster, *it)))
 }
 
-/// A host that has moved can state its address to nobody if it knows no present member at its present address.
+/// Tells the leader the new address of a host that cannot announce it, because it knows no current
+/// member's current address.
 fn tell_addresses(cluster: &mut Cluster) -> CheckResult {
     let Some((leader, membership)) = cluster.led_membership() else {
         return Ok(());

@@ -1,4 +1,5 @@
-//! Decides whether the group can spare a disk. Raft guarantees nothing to a group that loses more.
+//! Decides whether a fault may destroy a disk. Raft guarantees nothing once a quorum's data is
+//! lost, so a run that went further would report false violations. The faults ask here first.
 
 use raft_core::id::NodeId;
 use raft_core::membership::Membership;
@@ -23,7 +24,7 @@ impl Operator {
         self.harms_left.get() > 0 && !cluster.is_lost(victim) && cluster.groups().all(bears_it)
     }
 
-    /// The same for its data of the group in focus.
+    /// Whether a server's data of the group in focus may be lost now.
     pub(crate) fn may_lose_replica(&self, cluster: &Cluster, victim: NodeId) -> bool {
         self.harms_left.get() > 0 && self.can_spare_replica(cluster, victim)
     }
@@ -98,10 +99,10 @@ impl Operator {
     }
 }
 
-/// Whether the founders cannot found the group a second time after this disk is lost, if the group ever
-/// had a leader. One founder must never run again, or must have a disk that shows that the group
-/// exists. Otherwise, if all founders had new disks and could not reach the other members, none of them
-/// could know that the group exists.
+/// Whether the group cannot be bootstrapped a second time after this disk is lost. If it ever had a
+/// leader, one initial voter must be permanently down, or must keep a disk that shows that the
+/// group exists. Otherwise the initial voters, all on new disks and cut off from the other members,
+/// could not know of it.
 fn is_remembered_without(cluster: &Cluster, group: &Group, victim: NodeId) -> bool {
     let founding = group.checks.first_index();
     let remembers = |id: NodeId, node: &SimNode| {
@@ -110,8 +111,8 @@ fn is_remembered_without(cluster: &Cluster, group: &Group, victim: NodeId) -> bo
     };
     let is_founder = |id: NodeId| group.initial.is_voter(id);
     let mut founders = group.nodes.iter().filter(|(id, _)| is_founder(**id));
-    // The catalog of a host records the bootstrap, and a host with a new disk bootstraps nothing. But a replica that has
-    // missed the bootstrap invites the other founders to one.
+    // A host's catalog records the bootstrap, and a host with a new disk bootstraps nothing. But a
+    // replica that has missed the bootstrap invites the other initial voters to one.
     let may_invite = |(id, node): (&NodeId, &SimNode)| {
         *id != victim && node.is_stored() && node.disk.durable().last() <= founding
     };

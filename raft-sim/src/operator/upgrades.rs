@@ -1,10 +1,10 @@
-//! Versions of the program. In some runs there is a newer program that knows more commands. Nodes get it
-//! one after another when they restart. Clients use the new commands as soon as the node that they ask
+//! Simulates a rolling upgrade to a program that knows more commands. Nodes get the newer program
+//! one by one, when they restart. Clients use the new commands as soon as the node that they ask
 //! accepts them.
 //!
-//! A node that was not a member when the group began to use the new commands may be added with the old
-//! program. It stops at the first new command, and restarts with the newer program. This never happens to
-//! another node.
+//! A node that was not a member when the group began to use the new commands may be added with the
+//! old program. It stops at the first new command, and restarts with the newer program. No other
+//! node may ever stop for that reason.
 //!
 //! In half of these runs the nodes behave as under a service, and wait for their upgrade in place of that stop. The newer
 //! program then also takes values that the old one cannot decode, and that no version holds back. So any number of members may
@@ -33,7 +33,7 @@ pub(crate) struct Upgrades {
     members: RefCell<BTreeMap<(GroupId, LogId), BTreeSet<NodeId>>>,
     /// Whether nodes wait at an entry that they cannot understand.
     waits: bool,
-    /// Whether the old program is gone for good.
+    /// Whether the old program has been removed permanently.
     is_complete: Cell<bool>,
 }
 
@@ -82,7 +82,8 @@ impl Upgrades {
         }
     }
 
-    /// Whether the node was not a member at some time before this entry when the new commands came into use.
+    /// Whether the node was not a member when the new commands came into use, at or before this
+    /// entry.
     fn has_joined_late(&self, group: GroupId, id: NodeId, entry: LogId) -> bool {
         self.members
             .borrow()

@@ -1,6 +1,6 @@
-//! Nodes that lose their whole disks and restart empty with the same ids, as after a careless
-//! reinstallation (rules 25 and 26). They do not vote, because another incarnation has their vote, until an
-//! operator removes them. Some are added again later with the same id.
+//! Nodes that lose their whole disks and restart empty under the same ID, as after a careless
+//! reinstallation. Such a node must not vote, because the membership records its former
+//! incarnation. The operator removes it, and sometimes adds it again under the same ID.
 //!
 //! A group can be bootstrapped only with the agreement of every initial member, so empty ones cannot bootstrap it a
 //! second time. Therefore disks may also be emptied during the bootstrap. Beyond the contract, this may even happen
@@ -21,10 +21,12 @@ use crate::rng::{Chance, Stream};
 use crate::world::{Cluster, FIRST_GROUP, Happening};
 
 impl Operator {
-    /// The node restarts empty. Either it is added again with the same id, or another node replaces it.
+    /// Restarts a node with an empty disk. Later it is either added again under the same ID, or
+    /// replaced.
     pub(super) fn come_back_empty(&self, cluster: &mut Cluster, id: NodeId, is_added_again: bool) {
         let after = self.new_disk_takes();
-        // A founder that is started as before tries to found the group again. A single one would need no other vote.
+        // An initial member that starts with its old configuration tries to bootstrap the group
+        // again. A single one would succeed, because it needs no other vote.
         let founds_again = self.wipes.coin() && cluster.plan.nodes > 1;
         let is_lone = cluster.is_lone(id);
         for node in cluster.nodes_on(id) {
@@ -39,8 +41,8 @@ impl Operator {
         cluster.schedule(after, Happening::Restart(id));
     }
 
-    /// Lets the operator handle these nodes through the leader. Its membership must not be changing.
-    /// Returns whether there was something to do.
+    /// Asks the leader to remove or add again the next node that has restarted empty. The
+    /// membership must not be changing. Returns whether there was something to do.
     pub(super) fn look_after_wiped(
         &self,
         cluster: &mut Cluster,

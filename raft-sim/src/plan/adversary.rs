@@ -1,9 +1,10 @@
-//! The rates of targeted faults. They are drawn from random numbers of their own, so a seed without them always
-//! gives the same run.
+//! The part of a plan that sets the rates of targeted faults. It is drawn from its own random
+//! numbers, so it does not affect the rest of a seed's plan.
 
 use crate::rng::{Chance, Stream};
 
-/// The targeted faults of one run. Rates are per million. All of them are zero in every second run.
+/// The faults that an adversary aims at critical moments in one run. Rates are probabilities in a
+/// million. In half of the runs all are zero.
 #[derive(Clone, Debug, Default)]
 pub struct Adversary {
     /// The rate of crashes right after a node has voted, won an election, or begun an fsync.
@@ -18,19 +19,21 @@ pub struct Adversary {
     /// The rate, for each millisecond, at which the newest leader is paused for longer than its replacement
     /// takes.
     pub leader_pause: u64,
-    /// Whether the events of a paused node arrive one by one when it continues, with requests of clients in
-    /// between.
+    /// Whether a paused leader that resumes gets its pending events one by one, with clients' reads
+    /// in between.
     pub asks_the_resumed: bool,
-    /// Whether a node that continues after a pause notices the time before it receives its messages.
+    /// Whether a node that resumes after a pause notices the elapsed time before it receives its
+    /// messages.
     pub wakes_first: bool,
-    /// Whether the newest leader crashes when the network heals, and the nodes that were cut off campaign.
+    /// Whether, at the end of a partition, the newest leader crashes and the nodes that were cut
+    /// off campaign.
     pub strikes_at_healing: bool,
     /// The rate, for each millisecond, of elections that followers begin without a reason.
     pub kick: u64,
     /// The rate of messages that arrive a second time much later.
     pub old_copies: u64,
-    /// The rate, for each millisecond, of two kinds of wrong messages: messages of another group with the
-    /// same nodes, and orders to campaign from a node that does not lead.
+    /// The rate, for each millisecond, of two kinds of wrong messages: those of a different group
+    /// with the same node IDs, and a `TimeoutNow` from a node that does not lead.
     pub strangers: u64,
     /// Whether a state machine takes up to seconds to restore a snapshot.
     pub slow_restore: bool,

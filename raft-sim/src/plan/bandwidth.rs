@@ -1,4 +1,5 @@
-//! The speed of links.
+//! The part of a plan that limits the speed of links, so that large messages and snapshots take
+//! time.
 
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ pub struct Bandwidth {
     /// The speed of each link for entries and forwarded commands, in bytes a second. If `None`, the size of
     /// a message does not matter, and messages may overtake each other.
     pub entries: Option<u64>,
-    /// The time that a whole snapshot takes, whatever its size. A part of it takes its share. If `None`,
-    /// the stream decides.
+    /// How long the transfer of a whole snapshot takes, whatever its size. If `None`, each part
+    /// takes a random short time.
     pub snapshot_time: Option<Duration>,
 }
 

@@ -7,8 +7,9 @@ use raft_core::host::HostLimits;
 use super::Plan;
 use crate::rng::{Chance, Stream};
 
-/// The hosts and groups of a run. It complements a [`Plan`], whose `nodes` and `spares` together are the number of
-/// servers. The seed also determines how often an operator creates, restarts, discards and destroys replicas.
+/// The hosts and groups of a run. It complements a [`Plan`], in which `nodes + spares` is the
+/// number of servers. Its seed also determines how often the simulated operator creates, restarts,
+/// discards and destroys replicas.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Hosting {
@@ -54,18 +55,18 @@ pub(crate) struct Rates {
     pub(crate) slow_work: u64,
     /// For each call that opens or deletes a state machine: the rate of failures.
     pub(crate) machine_failure: u64,
-    /// Of broken connections to a server that is running.
+    /// Broken connections to a server that is still running.
     pub(crate) false_hint: u64,
     pub(crate) shutdown: u64,
     pub(crate) destroy: u64,
     pub(crate) discard: u64,
     pub(crate) restart: u64,
     pub(crate) handover: u64,
-    /// Of lone nodes that become hosts.
+    /// Upgrades of lone nodes to hosts.
     pub(crate) upgrade: u64,
-    /// Of hosts that start again at a different address, in the runs in which servers move.
+    /// Restarts of a host at a different address, in the runs in which servers move.
     pub(crate) moving: u64,
-    /// Of corruption in a host's whole store, and in the store of one running replica.
+    /// Corruption of a host's whole store. The next field is for the store of one running replica.
     pub(crate) corruption: u64,
     pub(crate) replica_corruption: u64,
 }

@@ -1,9 +1,10 @@
-//! The rates of faults of disks, clocks and links. They have random numbers of their own, so adding a fault
-//! does not change the runs of old seeds.
+//! The part of a plan that sets the rates of faults of disks, clocks and links. It is drawn from
+//! its own random numbers, so it does not affect the rest of a seed's plan.
 
 use crate::rng::{Chance, Stream};
 
-/// The rate of each of these faults in one run, in a million. All are zero in half of the runs.
+/// The faults of disks, clocks and links in one run. Rates are probabilities in a million. In half
+/// of the runs all are zero.
 #[derive(Clone, Debug, Default)]
 pub struct Mishaps {
     /// The rate at which disks have no space left for up to three seconds, for each millisecond.
@@ -22,8 +23,8 @@ pub struct Mishaps {
     pub clock_jump: u64,
     /// The rate at which links become unstable, for each millisecond.
     pub flapping: u64,
-    /// Whether more disks may be lost or corrupted than a quorum can spare. Such a group need not continue,
-    /// but everything that it does must be correct.
+    /// Whether the run may lose or corrupt more disks than Raft tolerates. The group then need not
+    /// make progress, but everything that it does must still be correct.
     pub is_beyond_contract: bool,
 }
 

@@ -16,8 +16,12 @@ use self::bandwidth::Bandwidth;
 use self::mishaps::Mishaps;
 use crate::rng::{Chance, Stream};
 
-/// The plan of one simulated run. Rates are per million. Many are zero for many seeds, so that each fault
-/// also occurs without the others (swarm testing).
+/// The plan of one simulated run: the cluster's size and settings, and how often each fault occurs.
+/// Start from [`Plan::from_seed`], and change the fields that you need.
+///
+/// Rates are probabilities in a million, for each event or, where stated, for each millisecond. A
+/// seed sets many of them to zero, so that each fault also occurs without the others (swarm
+/// testing).
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The seed of all random numbers.
@@ -30,15 +34,17 @@ pub struct Plan {
     pub churn: u64,
     /// The rate of leadership transfers, for each millisecond.
     pub transfer: u64,
-    /// The duration of the faults. After that everything heals, and the cluster must recover. Some runs then
-    /// have a fault that lasts. Others, if a node has crashed, have the same faults for up to 12 more seconds,
-    /// together with corrupt and very late messages, or with reverted disks and conflicting settings.
+    /// How long faults are injected. Then all faults end, and the cluster must recover.
+    ///
+    /// Some runs continue with one permanent fault. Others, if a node has crashed, repeat the
+    /// faults for up to 12 seconds, together with corrupt and very late messages, or with reverted
+    /// disks and conflicting settings.
     pub length: Duration,
     /// The configuration of every node. Its limits are small, so that they are reached.
     pub config: Config,
-    /// Whether some nodes have other limits and shorter timeouts than [`config`](Self::config) from one of
-    /// their starts on, or while they run, as if an operator changed the configuration node by node. Set it to
-    /// false if every node must have exactly that configuration.
+    /// Whether nodes may get different limits and shorter timeouts than [`config`](Self::config),
+    /// at a restart or while they run, as if an operator changed the configuration node by node.
+    /// Set it to false if every node must have exactly that configuration.
     pub mixes_configs: bool,
     /// The rate of lost messages.
     pub loss: u64,
@@ -78,11 +84,12 @@ pub struct Plan {
     pub adversary: Adversary,
     /// The faults of disks, clocks and links.
     pub mishaps: Mishaps,
-    /// The rate at which a disk is replaced by an older image or by another node's disk, for each
-    /// millisecond. Zero unless lost nodes are replaced.
+    /// The rate, for each millisecond, at which a disk is replaced by an older image or by a
+    /// different node's disk. Zero unless the run also loses or corrupts disks.
     pub tampering: u64,
-    /// Whether the older images are copies of the whole disk, including the data by which a store notices a
-    /// loss. Such a node learns from its leader that it lacks acknowledged entries.
+    /// Whether those older images are copies of the whole disk, including the watermark by which a
+    /// store would notice the loss. Such a node learns from its leader that it lacks acknowledged
+    /// entries.
     pub restores_old_copies: bool,
 }
 
@@ -157,7 +164,8 @@ impl Plan {
         plan
     }
 
-    /// Changes the plan of a run as the targeted faults require.
+    /// Shifts the settings toward values with which the targeted faults find more, such as frequent
+    /// snapshots and slow fsyncs.
     fn sharpen(&mut self) {
         let mut chance = Chance::new(self.seed, Stream::Sharpening);
         if self.adversary.lockstep {

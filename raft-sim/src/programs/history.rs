@@ -1,4 +1,5 @@
-//! The events in the log of one group that its programs must see.
+//! What the [programs](super) of one group must observe: the applied commands and the restores, by
+//! log index. Their checks compare with this record.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! A leader task runs only on the leader of its term, and begins with the current state.
+//! Checks `Node::while_leader` in simulated runs: its task must run only on the leader of its term,
+//! and must begin with the current state.
 
 use std::cell::Cell;
 use std::future::pending;
@@ -22,11 +23,11 @@ pub(super) struct LeaderTask {
 enum State {
     Waiting,
     Called(Term),
-    /// It has loaded the state at this index.
+    /// The task runs in this term, and has loaded the state at this index.
     Running(Term, LogIndex),
 }
 
-/// Notices that the task is dropped.
+/// Resets the phase when the task is dropped.
 struct Guard(Rc<Cell<State>>);
 
 impl LeaderTask {

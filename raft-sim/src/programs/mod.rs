@@ -1,5 +1,9 @@
-//! The programs beside the replicas. Each has the product's [`Node`], with which it subscribes to the log, runs a leader
-//! task and verifies the state. The runs that have them also have long stretches without any client.
+//! Tests the async API of [`Node`] under faults. In some runs each replica has a small *program*,
+//! which uses its handle as an application would: it subscribes to the log, runs a leader task, and
+//! verifies the state.
+//!
+//! These runs also have long stretches without clients, so that no call can depend on other traffic
+//! to complete.
 
 mod history;
 mod leader_task;

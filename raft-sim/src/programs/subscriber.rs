@@ -1,4 +1,5 @@
-//! A subscription returns every applied command once and in order, or ends with the reason.
+//! Checks `Node::subscribe` in simulated runs: a subscription must return every applied command
+//! once and in order, or end with an error that has a real cause.
 
 use raft_core::id::{LogIndex, NodeId};
 use raft_core::node::{Node, Subscription, SubscriptionError};
@@ -12,8 +13,8 @@ use crate::world::Cluster;
 
 pub(super) struct Subscriber {
     subscription: Subscription,
-    /// The node must keep the entries for it, as long as it has installed only this number of snapshots. `None` if they
-    /// may have been gone at the start.
+    /// The node's count of installed snapshots when the subscription began. Until that changes, the
+    /// node must keep the subscriber's entries. `None` if they may have been purged already.
     kept_until: Option<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! Runs the futures of a program without an executor.
+//! Runs a program's futures without an executor, whose scheduling would not be deterministic.
 
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};

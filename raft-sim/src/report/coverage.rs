@@ -1,10 +1,11 @@
-//! Rare situations that simulated runs should reach sometimes. They prove that rare paths of the code were
-//! taken.
+//! Coverage points. A simulation that finds nothing proves little unless it has reached the rare
+//! paths, so each run counts the situations listed here.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The words for people. They differ from the released text where that lacks the field's term.
+/// A situation's text for people: the second text if there is one, and otherwise its JSON key,
+/// which must not change.
 macro_rules! words {
     ($text:literal) => {
         $text
@@ -29,7 +30,7 @@ macro_rules! situations {
             /// All situations.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
-            /// Describes the situation in words that never change. They are its key in JSON.
+            /// The situation's key in JSON output. Unlike its `Display` text, it never changes.
             pub const fn text(self) -> &'static str {
                 match self {
                     $(Self::$name => $text,)*

@@ -1,4 +1,4 @@
-//! The figures of a run.
+//! What a simulated run returns: a [`Report`] with its statistics, or a [`Violation`].
 
 pub(crate) mod coverage;
 pub(crate) mod trace;
@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use self::coverage::Situations;
 
-/// The figures of a run without a violation.
+/// The statistics of a run without a violation. Use them to see whether the run has exercised
+/// enough.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// The simulated time.
@@ -18,7 +19,7 @@ pub struct Report {
     pub faulty_time: Duration,
     /// The number of voters.
     pub nodes: u64,
-    /// The number of calls of [`raft_core::consensus::Raft::step`].
+    /// The number of events that the nodes' consensus cores have handled.
     pub steps: u64,
     /// The number of committed entries.
     pub committed: u64,
@@ -89,9 +90,9 @@ pub struct Violation {
     pub seed: u64,
     /// The simulated time of the violation.
     pub at: Duration,
-    /// The property, by its name in the thesis.
+    /// The name of the violated property, such as `election safety`.
     pub property: &'static str,
-    /// The observation.
+    /// What was observed, with the nodes and values.
     pub detail: String,
     /// The last steps before it.
     pub trace: Vec<String>,
@@ -112,7 +113,7 @@ impl Report {
         self.elections == 0 || self.committed < COMMITTED_LEAST || self.faults() == 0
     }
 
-    /// Adds the figures of another run.
+    /// Adds the statistics of a different run to these.
     pub fn add(&mut self, other: &Self) {
         self.time += other.time;
         self.faulty_time += other.faulty_time;

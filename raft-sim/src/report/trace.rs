@@ -1,4 +1,5 @@
-//! The recorded events of a run, for people: every step in words, and every message with its way.
+//! The trace of a run, for a person who debugs it: every event as a line of text, and every message
+//! with its sender, receiver and times.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -19,7 +20,7 @@ pub struct Story {
     lines_max: usize,
 }
 
-/// An event.
+/// One event of a trace.
 #[derive(Clone, Debug)]
 pub struct Line {
     /// The simulated time.
@@ -47,7 +48,7 @@ pub enum Mark {
     Down,
 }
 
-/// A message between two nodes.
+/// One message of a trace.
 #[derive(Clone, Debug)]
 pub struct Arrow {
     /// The sender.

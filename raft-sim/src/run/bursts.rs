@@ -1,5 +1,6 @@
-//! Runs in which clients send several times as much as the state machines can apply, and give up. The group must serve at the pace of
-//! its machines meanwhile, and recover soon afterwards.
+//! Simulated runs that test backpressure. Clients send several times as much as the state machines
+//! can apply, and give up after a timeout. The group must keep serving at its machines' pace, and
+//! recover soon after the burst.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,6 +1,8 @@
-//! One state machine is not deterministic, and cannot keep the copy that its healing needs. A verification reports exactly
-//! that member, which then neither leads nor gives snapshots or reads, until it agrees again. Before that, a check may fail
-//! on all members, which must stop none.
+//! A phase that tests the containment of a diverged replica. One state machine diverges, and cannot
+//! be healed, because saving its copy fails. A verification must report exactly that member, which
+//! must then neither lead nor serve snapshots or reads until it agrees again.
+//!
+//! Sometimes an integrity check first fails on all members at once, which must stop none.
 
 use raft_core::StateMachineError;
 use raft_core::id::NodeId;
@@ -92,7 +94,8 @@ pub(super) fn find_divergence(cluster: &mut Cluster, chance: &mut Chance) -> Che
     }
 }
 
-/// No member can show an intact state, so all keep theirs. The next verification ends the doubt.
+/// Reports a corrupt state on every member. None can show an intact one, so all must keep running
+/// until the next verification clears them.
 fn fail_check_everywhere(cluster: &mut Cluster) -> CheckResult {
     let members = cluster.members();
     let knows_leader = |id: &NodeId| {
@@ -120,7 +123,8 @@ fn fail_check_everywhere(cluster: &mut Cluster) -> CheckResult {
     }
 }
 
-/// Only `verify_interval` wakes an idle leader here.
+/// Checks that a scheduled verification finds the diverged member, although only `verify_interval`
+/// wakes the idle leader.
 fn find_on_schedule(cluster: &mut Cluster, odd: NodeId) -> CheckResult {
     let before = cluster.group.checks.committed();
     let interval = 10 * cluster.plan.config.election_timeout;

@@ -1,5 +1,6 @@
-//! A group without writes. Its followers, and a node that restarts, learn that all entries are committed
-//! without a new entry. Every member answers reads.
+//! The phase of a run without writes. Constant traffic can hide a missing message, so the clients
+//! stop. Followers and restarted nodes must still learn the commit index, and every member must
+//! answer reads.
 
 use std::time::Duration;
 
@@ -19,7 +20,8 @@ const TIMEOUTS: u32 = 10;
 /// The number of the first client that reads at the end.
 pub(super) const READERS: u64 = 1_000;
 
-/// At the end of the run the clients stop writing. Then one member, or every member, is restarted.
+/// Stops the clients, restarts one member or all, and checks that the group catches up and answers
+/// reads.
 pub(super) fn be_idle(cluster: &mut Cluster) -> CheckResult {
     if cluster.plan.mishaps.is_beyond_contract {
         return Ok(());

@@ -1,7 +1,7 @@
-//! In some runs the last fault stays. Either links between voters are broken for good, or the state machine
-//! of one node is busy for minutes. The node with the highest priority is one that most voters cannot hear,
-//! or the busy one. A majority whose members all hear each other must still serve clients, whatever the
-//! priorities are.
+//! A last phase in which one fault is permanent, to test that priorities cannot block a healthy
+//! majority. Either links between voters stay broken, or one node's state machine is busy for
+//! minutes. The affected node has the highest priority. A majority whose members hear each other
+//! must still serve clients.
 
 use raft_core::change::MembershipChange;
 use raft_core::id::NodeId;
@@ -25,7 +25,7 @@ const STALL_TIMEOUTS: u32 = 34;
 /// node with a higher priority after ten.
 const WATCHED_TIMEOUTS: u32 = 150;
 
-/// At the end of one run in three with enough voters. Returns whether this is such a run.
+/// Runs this phase in one in three of the runs with enough voters. Returns whether it did.
 pub(super) fn bear_a_lasting_fault(cluster: &mut Cluster) -> Result<bool, Broken> {
     let mut chance = Chance::new(cluster.plan.seed, Stream::LastingFault);
     let is_apt = !cluster.plan.mishaps.is_beyond_contract && cluster.group.subject.is_none();

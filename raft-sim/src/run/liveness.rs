@@ -1,4 +1,6 @@
-//! After the last fault the cluster recovers within a limited time.
+//! The recovery phase of a run, which checks liveness. After the last fault, the group must elect a
+//! leader, apply a new entry on every member, and answer all callers. The time limit grows with the
+//! log and with the number of lost disks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

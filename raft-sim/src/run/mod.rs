@@ -1,5 +1,9 @@
-//! The phases of a simulated run: faults, recovery, stable operation, an idle group, and then a fault that lasts
-//! or a second round of faults. Each phase after the first checks a liveness property.
+//! Drives one simulated run through its phases: faults, recovery, stable operation, an idle group,
+//! and then a permanent fault or a second round of faults.
+//!
+//! The safety checkers run throughout. Each phase after the first adds a liveness check, and has
+//! its own file. Some seeds instead get a special run with bursts, overload, diverging states or an
+//! operator's mistakes.
 
 mod bursts;
 mod divergence;

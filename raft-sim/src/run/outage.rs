@@ -1,4 +1,6 @@
-//! One server fails for long, one host is drained, or the state machines of one group hang. All groups that can must serve.
+//! A phase that checks that one failure does not spread. One server is down for long, one host is
+//! drained, or one group's state machines hang. Every group that still has a quorum must serve
+//! meanwhile.
 
 use raft_core::id::{GroupId, NodeId};
 
@@ -11,7 +13,7 @@ use crate::world::Cluster;
 
 /// The election timeouts in which the groups beside a hung one must serve.
 const HUNG_TIMEOUTS: u32 = 15;
-/// So many writes take all that a low `unapplied_bytes_max` allows.
+/// This many writes use up a low `unapplied_bytes_max`.
 const HUNG_WRITES: usize = 50;
 
 /// Begins one of the faults in a cluster that has settled, checks the groups during it, and lets them settle again.

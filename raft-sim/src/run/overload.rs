@@ -1,5 +1,6 @@
-//! Runs in which hosts with many groups are short of CPU time, and then meet an event that concerns all groups. They must
-//! recover at that speed, and with a bounded amount of work for each replica.
+//! Simulated runs that test hosts against overload that feeds itself. Hosts with many groups are
+//! short of CPU time, and then a crash or a similar event hits all groups at once. They must
+//! recover at their slow speed, with a bounded amount of work for each replica.
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
-//! Counts the election timeouts of a wait, without those in which a replica catches up.
+//! A timeout for liveness checks that stands still while replicas catch up.
 //!
-//! Some plans replicate one entry in each round trip, so a backlog alone can outlast any fixed limit.
+//! Some plans replicate one entry in each round trip, so a backlog alone can outlast any fixed
+//! limit. Only election timeouts without progress are therefore counted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

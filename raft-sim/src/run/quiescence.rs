@@ -1,5 +1,5 @@
-//! When all faults have ended, the group stays stable. The leader keeps its leadership, and no node
-//! disturbs it.
+//! The phase of a run that checks stability. After the recovery no node may campaign, and a member
+//! that is forced to campaign must not depose the leader.
 
 use std::ops::Range;
 

@@ -1,5 +1,6 @@
-//! In some runs the faults begin a second time, together with corrupt and very late messages, and sometimes with a
-//! disaster in their midst; or together with an operator's mistakes. Then the group must recover again.
+//! A last phase in which the faults begin again, to test the rarer ones on a group that has a
+//! history. The second round adds corrupt and very late messages, and sometimes a lost quorum. Or
+//! it adds reverted disks and conflicting settings. The group must then recover again.
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,5 +1,7 @@
-//! Runs whose state machines diverge during the faults. Afterwards the replicas must become equal. Then, without faults, they
-//! diverge once more: with nobody who asks for a comparison, with the leader lost in a healing, or by a faulty digest.
+//! Simulated runs that test the healing of diverged states. State machines diverge during the
+//! faults, and the replicas must become equal afterwards. Then one more case runs without faults:
+//! nobody requests a comparison, the leader is lost while it heals a member, or the digest itself
+//! is faulty.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -124,7 +126,8 @@ fn needs_recovery(cluster: &Cluster) -> bool {
         || (membership.is_joint() && lacks_quorum(membership.outgoing()))
 }
 
-/// One command makes the states differ, and nothing else happens. The schedule must find that, and then end.
+/// Makes the states differ by one command. The scheduled comparisons alone must find and heal that,
+/// and then stop.
 fn heal_unasked(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
     let victims = one_or_all(cluster, chance);
     diverge(cluster, &victims, chance)?;

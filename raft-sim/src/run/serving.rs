@@ -1,4 +1,5 @@
-//! Checks that a group serves its clients during a fault, and that its background work continues.
+//! The check that several phases share: during a fault that it should tolerate, a group must keep
+//! applying commands and taking snapshots.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

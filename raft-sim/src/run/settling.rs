@@ -1,4 +1,8 @@
-//! After the last fault and without any request, every group becomes complete, and every host idle.
+//! Checks that the cluster recovers without any client. An idle group on a host has no timers, so a
+//! missed wake-up would leave it stuck until the next request.
+//!
+//! After the last fault the clients stop. Every group must become complete, and every host must
+//! then fall idle and give back its resources.
 
 use raft_core::host::HostStatus;
 use raft_core::id::{GroupId, NodeId};

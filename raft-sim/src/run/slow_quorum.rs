@@ -1,4 +1,5 @@
-//! In some runs the leader is lost, and the next one needs disks that are slower than the election timeout.
+//! A phase that checks that slow disks cannot prevent an election. The leader is lost, and the
+//! remaining quorum includes disks whose fsyncs take longer than the election timeout.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

@@ -1,4 +1,5 @@
-//! In some runs the group must serve its clients during a fault that Raft tolerates.
+//! A last phase with one lasting fault that Raft must tolerate: full or slow disks on a minority,
+//! very short timeouts, or single lost messages. The group must keep serving its clients.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

@@ -1,4 +1,6 @@
-//! The checks that compare hosts with each other, or a host's sums with its replicas. A lone node has no links, labels or sums.
+//! Periodic checks that only apply to hosts. A replica that has delegated its heartbeats to its
+//! host must notice in time when its peer is gone, all replicas of a group must have one label, and
+//! a host's totals must match its replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! A group without faults and without clients. No call of a program may need their traffic to end (rule 210).
+//! A phase without faults and without clients. It checks that the calls of `Node`, such as a wait,
+//! a snapshot or a restore, complete without other traffic to wake the replica.
 
 use std::pin::pin;
 

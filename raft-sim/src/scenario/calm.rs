@@ -1,4 +1,6 @@
-//! After every fault a group serves clients again, unless it has lost too many disks.
+//! The scenario command `serves`, which checks liveness at the end of a scenario test. It ends all
+//! faults, and then every member must apply a new command and answer a read. A group that has lost
+//! too many disks is exempt.
 
 use std::time::Duration;
 
@@ -13,8 +15,8 @@ use super::command::Command;
 use super::script::Script;
 use crate::node::SimNode;
 
-/// The time in which a group must recover, unless a scenario sets another. A snapshot that has failed
-/// repeatedly is tried again after 12.8 s.
+/// The time in which a group must recover, unless a scenario sets a different one. A snapshot that
+/// has failed repeatedly is tried again after 12.8 s.
 const PATIENCE_MS: u64 = 30_000;
 /// The time in which every request is answered. A node that was removed waits for an entry for ten times
 /// two election timeouts.
@@ -63,7 +65,7 @@ pub(crate) fn serves(script: &mut Script, command: &Command<'_>) {
     let has_majority = !script.has_faulty_peers() && has_majority(script);
     match has_majority {
         true => wait_for_all(script, command.number("within").unwrap_or(PATIENCE_MS)),
-        // The remaining nodes must not found another group.
+        // The remaining nodes must not bootstrap a second group.
         false => script.advance(Duration::from_secs(3), true),
     }
     script.hide_routine = false;
@@ -117,7 +119,7 @@ fn take_delayed_campaign(script: &mut Script) -> Option<Timestamp> {
     Some(campaign)
 }
 
-/// A group of one needs an explicit request to be founded.
+/// Bootstraps a group of one, which needs an explicit request.
 fn found_alone(script: &mut Script) {
     let rafts = script.nodes().filter_map(|member| member.raft());
     let statuses = rafts.map(Raft::status);
@@ -127,8 +129,8 @@ fn found_alone(script: &mut Script) {
     }
 }
 
-/// Whether all memberships that may come into force have a majority of disks that were never lost. While a
-/// group is being founded, it needs all of them.
+/// Whether every membership that may come into force has a majority of disks that were never lost.
+/// During the bootstrap, all disks are needed.
 pub(crate) fn has_majority(script: &Script) -> bool {
     let latest = script.histories.last_key_value();
     let memberships =

@@ -1,5 +1,6 @@
-//! Clients with sessions. They use the library's own client, which sends its requests to a node of the
-//! scenario.
+//! The scenario commands for clients with sessions: `client`, `ask`, `keep`, `close`, `turn` and
+//! `miss`. They run the library's real session client on a paused runtime, and pass its requests to
+//! the scenario's nodes, so that a test can lose an answer and watch the retry.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
@@ -76,7 +77,7 @@ struct Waiting {
 
 type Reply = oneshot::Sender<ProposeResult>;
 
-/// The time for which clients wait for an answer, unless a scenario sets another.
+/// How long clients wait for an answer, unless a scenario sets a different time.
 const PATIENCE_MS: u64 = 60_000;
 
 impl Proposer for Door {
@@ -201,7 +202,7 @@ impl Clients {
         self.clients.contains_key(name)
     }
 
-    /// Passes on all answers and requests that are possible now.
+    /// Passes on all answers and requests until no client can make progress.
     pub(crate) fn go_on(&mut self, script: &mut Script) {
         if !self.clients.is_empty() {
             self.let_time_pass(script.cluster.now);

@@ -1,4 +1,5 @@
-//! Parses a command.
+//! Parses one line of a scenario test into its command name, its words and its `key=value` pairs.
+//! The accessors read nodes, links, durations and log IDs, and panic on a malformed line.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

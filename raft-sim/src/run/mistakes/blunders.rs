@@ -1,4 +1,6 @@
-//! Commands at any host and any moment, repeated and interrupted, and disks that are emptied, corrupt or old.
+//! The operator's mistakes during the faults. Commands go to any host at any moment, and are
+//! repeated or interrupted. Disks are emptied, corrupted or replaced by old copies. Each run draws
+//! a subset of these.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -24,13 +26,13 @@ use crate::world::{Cluster, Failure, Fault, Rigor};
 pub(super) struct Blunders {
     chance: SharedChance,
     console: Rc<Console>,
-    /// The deeds of this run, each with its rate.
+    /// The actions of this run, each with its rate.
     deeds: Vec<(Deed, u64)>,
     /// The last backup of each host's disk.
     images: RefCell<BTreeMap<NodeId, BTreeMap<GroupId, Image>>>,
 }
 
-/// Something that is done to a host, for the group in focus.
+/// An action on one host, for the group in focus.
 type Deed = fn(&Blunders, &mut Cluster, NodeId) -> CheckResult;
 
 /// The work of every run, with its rate for each millisecond, in a million.
@@ -59,7 +61,7 @@ const MISTAKES: [(Deed, u64); 12] = [
 const LABEL: &str = "simulated";
 
 impl Blunders {
-    /// Also enters the groups of the run.
+    /// Also plans the groups of the run.
     pub(super) fn new(cluster: &mut Cluster, console: Rc<Console>) -> Self {
         let chance = SharedChance::new(cluster.plan.seed, Stream::Blunders);
         let mistakes = MISTAKES.into_iter().filter(|_| chance.below(3) == 0);
@@ -138,7 +140,7 @@ impl Blunders {
         change(cluster, leader, wanted)
     }
 
-    /// It may be a stale one.
+    /// Any node that considers itself the leader, perhaps wrongly.
     fn any_leader(&self, cluster: &Cluster) -> Option<NodeId> {
         let mut leaders = cluster.ids();
         leaders.retain(|id| cluster.leads(*id));
@@ -308,7 +310,8 @@ impl Fault for Blunders {
     }
 }
 
-/// Takes `destroy` for the way to clear a replica that its leader does not list.
+/// Calls `destroy` on a replica that its leader does not list, as an operator would who mistakes
+/// that for the way to remove one replica.
 fn destroy_if_unlisted(console: &Console, cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let view = console.view(cluster);
     let listed = view.leader().and_then(|(_, it)| it.membership.as_ref());

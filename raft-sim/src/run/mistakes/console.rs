@@ -1,4 +1,5 @@
-//! All that the operator has: the hosts' lists of groups and copies, and their calls. Each call must get its answer.
+//! The operator's only access to the hosts in runs with mistakes: their public lists of groups and
+//! copies, and their commands. It also checks that every command gets an answer.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,8 @@
-//! Runs of hosts with an operator who is only human. No guard keeps a mistake from costing a group its quorum or its data, or
-//! from forking its history. The checks are those that hold even then.
+//! Simulated runs of hosts whose operator makes mistakes.
+//!
+//! In other runs a guard keeps the faults within what Raft tolerates. Here a mistake may cost a
+//! group its quorum or its data, or fork its history. So only weaker properties are checked: no
+//! replica is deleted without a cause, the status hides no problem, and its advice works.
 //!
 //! | file | contents |
 //! |---|---|

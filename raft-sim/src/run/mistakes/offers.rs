@@ -1,4 +1,6 @@
-//! The snapshots that leaders have offered, as causes for which a host sets its replica aside (rule 227).
+//! Records which snapshots leaders have offered to whom, in runs with mistakes. A snapshot whose
+//! membership leaves the receiver out is a valid cause for its host to set the replica aside. The
+//! witness asks here before it reports such a deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 

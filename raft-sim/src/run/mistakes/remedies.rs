@@ -1,4 +1,6 @@
-//! The operator follows the advice of the errors and of `raftctl status`. Every decision here rests on a [`GroupView`].
+//! How the operator repairs a group after the mistakes: by following the advice in errors and in
+//! `raftctl status`. Every decision uses only a [`GroupView`], so this tests that the public advice
+//! is sufficient.
 
 use raft_core::change::MembershipChange;
 use raft_core::host::{Finding, GroupState, GroupSummary};

@@ -1,4 +1,7 @@
-//! The checks that hold after any mistake. They need no single history of a group, so they go on when that has forked.
+//! The checker of runs with mistakes. A group's history may fork in them, so the usual checkers do
+//! not always apply. This one observes every replica, and checks that none is deleted without a
+//! cause, that the last copy of a committed entry is never erased, and that the status reports
+//! conflicts.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +23,7 @@ use crate::operator::groups::ends_destroy_call;
 use crate::rng::TICK;
 use crate::world::{Cluster, DestroyState, Fault, Occasion, Rigor};
 
-/// A call of a host for one group.
+/// An operator's command to a host, for one group.
 #[derive(Clone, Debug)]
 pub(super) enum Command {
     /// With the label and the initial members.
@@ -251,7 +254,8 @@ impl GroupFacts {
                     .leave_out(id, replica.committed.id.index, own.voters())
             });
 
-        // A former member's word counts for a replica that does not know of the removal.
+        // A former member's request to destroy counts for a replica that does not know of the
+        // removal.
         let is_current = !is_forked(cluster)
             && cluster.group.membership().incarnation(id) == Some(replica.incarnation);
         let is_destroyed = cluster.group.is_doomed() || (self.was_asked_to_destroy && !is_current);
@@ -348,7 +352,7 @@ impl ReplicaFacts {
     }
 }
 
-/// From now on the group may have several histories, so Raft promises nothing.
+/// Marks the group as one that may have several histories, for which Raft promises nothing.
 pub(super) fn fork(cluster: &mut Cluster) {
     cluster.group.rigor = Rigor::Forked;
 }
