@@ -17,7 +17,7 @@ use raft_core::time::ClusterTime;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ExactlyOnce {
     sessions: BTreeMap<SessionId, Promised>,
-    /// The commands that were sent with an idempotency key instead of a session: until when each is
+    /// The one-off commands, which carry a token instead of a session ID: until when each is
     /// remembered, and its first answer.
     once: BTreeMap<u128, (ClusterTime, Bytes)>,
     /// The number of commands that the machine has applied.

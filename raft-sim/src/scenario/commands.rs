@@ -1,4 +1,4 @@
-//! The commands of the scenarios.
+//! The command language of the scenario tests, and the [`Harness`] that executes it.
 //!
 //! Nodes are numbers, and a list of them is `1,3` or `1..3`. `quiet` at the end of a command hides its
 //! output, except for the output of clients.
@@ -10,7 +10,7 @@
 //! | `campaign 1`, `elect 1` | requests an election at node 1; `elect` also lets it win |
 //! | `propose 1 a b [by=leader] [term=2] [bytes=1000] [version=1]` | proposes commands at node 1, which forwards them to its leader; only in term 2; with this many bytes; of this version |
 //! | `change 1 voter=4 learner=5 promote=4 demote=2 remove=3 [since=1.1]`, `change 1 abort` | requests a change of the membership at node 1 |
-//! | `change 1 readdress=2`, `change 1 priority=2:50` | node 2 gets another address or another priority |
+//! | `change 1 readdress=2`, `change 1 priority=2:50` | node 2 gets a new address or a new priority |
 //! | `transfer 1 [to=2]` | requests a transfer of the leadership at node 1, to the most suitable node if there is no target |
 //! | `read 1 [lease] [at=5] [lag=100] [timed=100]` | requests a linearizable read at node 1, by lease if there is one; or one that reflects at least entry 5, or everything that was committed 100 ms ago; or one that returns a group time of the last 100 ms |
 //! | `deliver [KIND] [from=1] [to=2,3] [count=1]` | delivers the messages that are on their way now, in the order in which they were sent |
@@ -29,7 +29,7 @@
 //! | `run 300ms` | time passes, everything arrives at once; heartbeats and losses are not shown |
 //! | `crash 1 [keep=1] [torn]` | node 1 loses power; `keep` unsynced writes had become durable, and with `torn` also term and vote of the next one |
 //! | `wipe 1 [joins] [voters=1,4]` | node 1 lost its disk, and starts with the initial membership, without any, or with a different one |
-//! | `damage 1 [unreadable]` | node 1 has found its disk damaged, and starts with rebuilt stores; with `unreadable` they do not know their former owner |
+//! | `damage 1 [unreadable]` | node 1 has found its disk corrupt, and starts with rebuilt stores; with `unreadable` they do not know their former owner |
 //! | `copy 1`, `put-back 1` | keeps a copy of the disk of node 1; starts the node on that copy, as the incarnation that it was then |
 //! | `forget 2` | the checks accept the loss of the committed entries that the disk of node 2 lacks |
 //! | `remember 1 2,3 program=1` | node 1's service remembers that nodes 2 and 3 have announced this command version |
@@ -83,7 +83,7 @@ use super::survivors::Survivors;
 use crate::node::SimNode;
 use crate::world::Rigor;
 
-/// Carries out the commands of one scenario.
+/// Executes the commands of one scenario.
 #[derive(Default)]
 pub(crate) struct Harness {
     pub(crate) script: Script,

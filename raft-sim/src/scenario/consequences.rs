@@ -1,4 +1,6 @@
-//! Shows what the cluster does, and decides which consequences follow at once and which wait for a command.
+//! Handles what the cluster does in a scenario test. A simulated run puts each resulting event on
+//! its timeline. A scenario has none, so this prints each effect, and decides whether its event
+//! follows at once or waits for a command such as `fetch`.
 
 use std::time::Duration;
 
@@ -10,7 +12,8 @@ use super::print::{self, Parcel};
 use super::script::{Note, Script, due, sync};
 use crate::world::{Cluster, Happening, Own, Way};
 
-/// The delay of entries that are read. Any delay makes them come back as an event of their own.
+/// The delay of a log read. Its length does not matter: any delay makes the result a separate
+/// event.
 const LATER: Duration = Duration::from_millis(1);
 
 impl Script {
@@ -55,7 +58,7 @@ impl Script {
         self.seen.extend(line.map(|line| format!("{node}: {line}")));
     }
 
-    /// Decides when an event within a node happens.
+    /// Queues an event within a node: to happen at once, or to wait for a command.
     fn sort(&mut self, node: NodeId, process: u64, mut own: Own) {
         // The result of some work comes next or, if that is slow, by the command `fetch`.
         let mut is_slow = None;

@@ -1,4 +1,5 @@
-//! Catches the panic of a failed check, so that a test can report it and continue.
+//! Catches the panic of a failed check in a scenario, so that a test can report it, or shorten the
+//! scenario, and continue with the next one.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{self, AssertUnwindSafe};
@@ -38,7 +39,8 @@ pub(crate) fn caught(act: impl FnOnce()) -> Option<Failure> {
     ended.err().map(failure)
 }
 
-/// From now on, a panic of a thread that runs a scenario is kept for it. Panics of other threads are printed.
+/// Installs the panic hook, once. It records the panics of threads that run a scenario, and prints
+/// all others.
 fn watch_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {

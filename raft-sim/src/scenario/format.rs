@@ -1,4 +1,5 @@
-//! The format of a scenario: comments, commands, a line of dashes, the output, and a blank line.
+//! Reads and writes scenario files, and shows where two differ. A file is a list of scenes. Each
+//! has comments, commands, a line of dashes, the expected output, and a blank line.
 
 /// A comment, some commands, and their output.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,4 +1,8 @@
-//! The past of a group in one recovery epoch: the simulator's checkers, and the facts that commands ask for.
+//! A scenario's record of one group in one recovery epoch: the checkers' state, all entries, and
+//! the times of commits.
+//!
+//! After a forced recovery, nodes of the old epoch may keep running with a different log, so each
+//! epoch has its own record.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,7 +58,8 @@ impl History {
         before.map_or(LogIndex::ZERO, |(index, _)| *index)
     }
 
-    /// The header of a snapshot of `machine` would have the time and the membership of the log.
+    /// Checks that the time and the membership of `machine`, which go into a snapshot's header,
+    /// match the committed log.
     pub(crate) fn check_position(&self, machine: &Machine) {
         let jump = self.checks.jump_to(machine.applied());
         let last = jump.unwrap_or(machine.last).id;
@@ -82,8 +87,8 @@ impl History {
             .any(|(_, membership)| membership.voters().len() == 1 && membership.is_voter(node))
     }
 
-    /// The last committed membership, and all that were written after it. A recovery ends all memberships
-    /// before the term `since`.
+    /// The memberships that may be in force: the last committed one, and all that were written
+    /// after it. A recovery has ended those before the term `since`.
     pub(crate) fn memberships_in_question(
         &self,
         since: Term,

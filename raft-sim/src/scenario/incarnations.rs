@@ -1,4 +1,5 @@
-//! Nodes that lose the contents of their disks, and restart with the same ids.
+//! The scenario commands `wipe`, `damage`, `copy` and `put-back`. They restart a node under the
+//! same ID on an empty, rebuilt or outdated disk.
 
 use raft_core::FormerIncarnations;
 use raft_core::consensus::Event;
@@ -10,8 +11,8 @@ use super::member::INCARNATIONS_APART;
 use super::script::{DiskCopy, Script};
 use crate::node::SimNode;
 
-/// A node that has lost its disk starts with the same id. It has the initial membership or, with `joins`,
-/// none. With `voters` it has a different one than the group had.
+/// `wipe`: restarts a node on an empty disk. It gets the initial membership, or none with `joins`,
+/// or a different one with `voters`.
 pub(crate) fn wipe(script: &mut Script, command: &Command<'_>) {
     let joins = command.words.contains(&"joins");
     let terms: &[u64] = if joins { &[] } else { &[1] };
@@ -51,8 +52,8 @@ pub(crate) fn put_back(script: &mut Script, command: &Command<'_>) {
     script.show_status(node);
 }
 
-/// Starts a node whose stores were damaged and rebuilt. They know their former owner, unless the old stores
-/// were unreadable.
+/// `damage`: restarts a node whose stores were corrupt and have been rebuilt. They know their
+/// former owner, unless the old stores were `unreadable`.
 pub(crate) fn damage(script: &mut Script, command: &Command<'_>) {
     let node = command.node();
     let is_readable = !command.words.contains(&"unreadable");

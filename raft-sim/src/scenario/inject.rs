@@ -1,4 +1,6 @@
-//! Invented messages, such as old, false or broken nodes might send.
+//! The scenario command `inject`, which delivers an invented message, as a stale, lying or broken
+//! node might send. Unless the message is from an earlier term, the checks that assume correct
+//! peers are turned off.
 
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, FoundingId, GroupId, Incarnation, LogIndex, NodeId, Term};

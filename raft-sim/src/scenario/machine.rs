@@ -1,4 +1,6 @@
-//! The state machine of the scenarios. It is a list of the applied commands, with or without sessions.
+//! The state machine of the scenario tests: a list of the applied commands, which is easy to print
+//! and compare. It runs with or without sessions. The file also formats entries' payloads for the
+//! output.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -58,7 +60,7 @@ impl SharedList {
         state.sessions.as_ref().map_or(0, Sessions::count)
     }
 
-    /// Records the hash of the present state as that after `index`.
+    /// Records the hash of the current state as that after `index`.
     pub(crate) fn note_state(&self, index: LogIndex) {
         let view = self.with(StateMachine::snapshot);
         let mut bytes = Vec::new();

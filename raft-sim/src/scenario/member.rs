@@ -1,4 +1,5 @@
-//! The nodes of a scenario: their first disks, and what the script keeps about each.
+//! What a scenario keeps for each node besides the simulator's `SimNode`: its state machine and its
+//! unanswered requests. Also builds a node's first disk from a list of terms.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -64,7 +65,7 @@ impl SimNode {
         self.incarnation.get() == self.id.get()
     }
 
-    /// Whether the newest snapshot cannot be read for another node.
+    /// Whether the newest snapshot cannot be read for sending.
     pub(super) fn is_spoilt(&self) -> bool {
         self.disk.apart.spoilt.is_some() && self.disk.apart.spoilt == self.disk.newest_stored()
     }

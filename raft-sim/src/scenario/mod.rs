@@ -1,5 +1,5 @@
-//! Scenario tests: the simulator's cluster, controlled by commands, in the situations that the thesis and the rules
-//! describe.
+//! Scenario tests: exact sequences of events, written as text, such as the figures of the thesis. A
+//! random run reaches such a situation only by luck, and does not document it.
 //!
 //! The cluster is that of a simulated run, and executes the effects of its nodes. A script takes the place of its
 //! timeline: it decides when a message arrives, a write becomes durable, or time passes.

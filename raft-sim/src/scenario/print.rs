@@ -1,4 +1,5 @@
-//! The output format of the scenarios.
+//! Formats messages, effects, logs and statuses as the one-line texts that scenario files record. A
+//! change here changes the expected output of those files.
 
 use std::fmt::Display;
 
@@ -441,7 +442,7 @@ pub(crate) fn invalid_message(invalid_message: &InvalidMessage) -> String {
     }
 }
 
-/// The reason of a refusal.
+/// The reason for a rejection.
 fn refusal(reason: &Refusal) -> String {
     match reason {
         Refusal::NotLeader(Some(leader)) => format!("not the leader, {leader} is"),

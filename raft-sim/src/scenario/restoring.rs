@@ -1,4 +1,5 @@
-//! Backups of one group that are restored through the log of another.
+//! The scenario commands `backup` and `restore`. A restore passes through the log as a sequence of
+//! entries. Here each is proposed by its own command, so a test can put a fault between any two.
 
 use bytes::Bytes;
 use raft_core::consensus::Conditions;
@@ -10,7 +11,7 @@ use raft_core::snapshot::SnapshotMeta;
 use super::command::{Command, to_usize};
 use super::script::Script;
 
-/// A backup, and the progress of its restoration.
+/// A backup, and the progress of its restore.
 #[derive(Debug, Default)]
 pub(crate) struct Backups {
     kept: Option<(SnapshotMeta, Bytes)>,
@@ -18,7 +19,7 @@ pub(crate) struct Backups {
     sent: usize,
 }
 
-/// The number of bytes of a piece, unless a scenario sets another.
+/// The number of bytes of a piece, unless a scenario sets a different one.
 const PIECE: u64 = 4;
 /// The first jump lands on a round number.
 const ABOVE: LogIndex = LogIndex::new(4_999_999_999);

@@ -1,4 +1,6 @@
-//! One scenario: a simulated cluster, the events that wait for a command, and the output.
+//! The state of one scenario test. It replaces the simulator's timeline: messages, fsyncs and jobs
+//! wait in queues until a command lets them happen. Everything that the nodes do is collected as
+//! lines of output.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -62,7 +64,7 @@ pub(crate) struct Script {
     pub(crate) instant_disk: bool,
     /// Whether the state machines wait for the command `apply`.
     pub(crate) slow_machine: bool,
-    /// Whether entries that are read from a disk for another node wait for the command `fetch`.
+    /// Whether log reads for a follower wait for the command `fetch`.
     pub(crate) slow_reader: bool,
     /// Whether entries that are read for the state machine wait for it, too.
     pub(crate) slowest_reader: bool,
@@ -94,7 +96,7 @@ pub(crate) struct Script {
     pub(super) follow_ups: VecDeque<(NodeId, Action)>,
     /// The outcomes of snapshots. Their senders get them when nothing else is due.
     pub(super) outcomes: VecDeque<(NodeId, Action)>,
-    /// The proposals that the present step must answer.
+    /// The proposals that the current step must answer.
     pub(super) proposed: VecDeque<Bytes>,
     /// Nodes that have stopped to protect their data.
     pub(crate) halted: Vec<NodeId>,
@@ -102,7 +104,7 @@ pub(crate) struct Script {
     pub(crate) invalid_message: Vec<String>,
     /// The receivers of invented reports of a removal, until `serves` has allowed for the delay of their campaign.
     pub(crate) told_of_removal: BTreeSet<NodeId>,
-    /// Refused proposals, which are in no log and never will be.
+    /// Rejected proposals, which are in no log and never will be.
     pub(crate) refused: Vec<Bytes>,
     /// The history of each recovery epoch. Nodes of an earlier one may continue by themselves.
     pub(crate) histories: BTreeMap<RecoveryEpoch, History>,
@@ -500,7 +502,7 @@ impl Script {
             || !self.groups.is_empty() && group_of(parcel.from()) != group_of(parcel.to())
     }
 
-    /// The reason why the receiver refuses the sender, by their identities.
+    /// Why the receiver would refuse the sender's connection, judging by their identities.
     fn refusal(&self, parcel: &Parcel) -> Option<String> {
         let (from, to) = (
             self.cluster.group.nodes.get(&parcel.from())?,

@@ -1,4 +1,5 @@
-//! The command `stream`, which lets the cluster's stream of a snapshot go on part by part.
+//! The scenario command `stream`, which sends a snapshot part by part. A test can so break the
+//! connection in the middle, and check that the next transfer resumes.
 
 use std::collections::BTreeMap;
 use std::io::Cursor;

@@ -1,4 +1,5 @@
-//! Groups that have lost their quorum permanently, and the recovery on the stores of the remaining nodes.
+//! The scenario commands `plan`, `force` and `follow`, which recover a group that has permanently
+//! lost its quorum. They run the real offline recovery on the stores of the surviving nodes.
 
 use raft_core::Identity;
 use raft_core::id::{NodeId, RecoveryEpoch};

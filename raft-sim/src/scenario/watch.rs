@@ -1,4 +1,6 @@
-//! The checks that only scenarios have: of their state machine, and of the answers of a node to its requests.
+//! The checks that only scenario tests have. They compare the states of the scenario's state
+//! machines, and match each answer of a node to its request: every proposal is answered, an
+//! accepted one is at the reported index, and a read is fresh enough.
 
 use bytes::Bytes;
 use raft_core::consensus::{Effect, Event};
@@ -127,7 +129,7 @@ impl Script {
         }
     }
 
-    /// Takes the next `count` proposals of the present step.
+    /// Takes the next `count` proposals of the current step.
     fn answered(&mut self, effect: &Effect, count: usize) -> Vec<Bytes> {
         assert!(count <= self.proposed.len(), "{effect:?} answers too much");
         self.proposed.drain(..count).collect()

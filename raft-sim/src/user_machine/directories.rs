@@ -1,4 +1,5 @@
-//! The directories of a user's state machines on disk, and what a crash leaves of them.
+//! Simulates crashes for a user's state machine on disk, whose real files the simulator cannot
+//! intercept.
 //!
 //! The machines use real files. A copy of a directory between two calls of its machine is what a kill leaves. A
 //! power failure leaves an earlier copy of the machine's database, if the later transactions were not fsynced.
@@ -29,7 +30,7 @@ pub(crate) struct Directories {
     root: Rc<Root>,
     chance: Chance,
     homes: BTreeMap<NodeId, Home>,
-    /// The latest time that a file was given.
+    /// The last artificial modification time that was given to a file.
     dated: Duration,
 }
 
@@ -37,7 +38,7 @@ pub(crate) struct Directories {
 #[derive(Default)]
 struct Home {
     probe: Probe,
-    /// The copy that the end of the process has left.
+    /// The copy of the directory that was taken when the process ended.
     left: Option<Left>,
     /// The path of the database within the directory, and the copy of it that a power failure leaves.
     synced: Option<(PathBuf, PathBuf)>,
@@ -53,7 +54,7 @@ struct Left {
 
 /// The operating system writes about one transaction in this many to the disk without being asked.
 const SYNC_EVERY: u64 = 16;
-/// Files with a later time than this after 1970 have it from the real clock.
+/// A modification time later than this, counted from 1970, comes from the real clock.
 const REAL_TIME: Duration = Duration::from_secs(1_000_000_000);
 const WRITABLE: &str = "the temporary directory can be read and written";
 
@@ -150,8 +151,9 @@ impl Directories {
         home.probe.clone()
     }
 
-    /// The node's machine has ended its jobs. `fsyncs` is the number of its fsyncs, if that is known. Otherwise
-    /// a placeholder is believed.
+    /// After a machine's jobs, decides whether its database is now durable, and if so keeps a copy
+    /// for a power failure. `fsyncs` is the machine's count of fsyncs. If that is unknown, a
+    /// placeholder snapshot counts as an fsync.
     pub(super) fn worked(&mut self, node: NodeId, fsyncs: Option<u64>) {
         let Some(home) = self.homes.get_mut(&node) else {
             return;

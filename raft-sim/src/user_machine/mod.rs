@@ -1,4 +1,8 @@
-//! A user's own state machine in the simulator.
+//! Runs a user's state machine in the simulator, and checks that it is deterministic and that its
+//! snapshots are complete.
+//!
+//! The user's `Workload` supplies the operations. `Trial` holds one machine for each replica, and
+//! compares each with a `Reference` that applies the committed log without faults.
 //!
 //! ```text
 //!  Workload --- operations ---> Cluster: cores, network, disks, faults

@@ -1,4 +1,6 @@
-//! Watches the calls of a state machine on disk, and kills its process within a restore.
+//! Simulates a kill in the middle of a user's `restore`. A real call cannot be interrupted, so the
+//! probe copies the machine's directory at the chosen moment, lets the call finish, and then fails
+//! it. The node restarts on the copy.
 
 use std::fs;
 use std::io::{self, Read};
@@ -9,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use raft_core::checkpoint::StateDirectory;
 use raft_core::state_machine::StateMachineError;
 
-/// Is shared by the state machine of one process and the simulator.
+/// The link between the state machine of one process and the simulator.
 #[derive(Clone, Default)]
 pub(super) struct Probe(Arc<Mutex<Watch>>);
 
@@ -18,7 +20,7 @@ pub(super) struct Watch {
     /// The directory that the machine was opened in.
     pub(super) directory: PathBuf,
     pub(super) state: Option<StateDirectory>,
-    /// Whether the machine has returned a placeholder since this was reset.
+    /// Whether the machine has returned a placeholder snapshot since this flag was reset.
     pub(super) has_promised: bool,
     /// The moment at which the next restore is killed, and an unused path for the copy of the directory.
     pub(super) kill: Option<(Moment, PathBuf)>,

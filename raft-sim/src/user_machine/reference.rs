@@ -1,8 +1,9 @@
-//! A state machine without faults, with which the replicas are compared.
+//! The oracle for a user's state machine: an instance that applies every committed command once,
+//! without faults. The replicas' responses and states are compared with its own.
 //!
-//! It applies every committed command once and in log order. Two other machines do the same. The first
-//! shows whether the state machine is deterministic at all. The second is regularly replaced by a new
-//! machine that was restored from a snapshot. Both must always agree with the original.
+//! Two more instances apply the same commands, and must always agree with it. The `double` shows
+//! whether the machine is deterministic at all. The `twin` is regularly replaced by one restored
+//! from a snapshot, which shows whether snapshots are complete.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,7 +24,7 @@ pub(super) struct Reference<M> {
     original: M,
     double: M,
     twin: M,
-    /// The snapshot from which the second copy was restored.
+    /// The snapshot from which the twin was restored.
     twin_since: Option<LogId>,
     /// The position of the machines in the log.
     position: Machine,
@@ -37,7 +38,7 @@ pub(super) struct Reference<M> {
     pub(super) round_trips: u64,
 }
 
-/// The second copy is restored about once in this many commands.
+/// The twin is restored about once in this many commands.
 const ROUND_TRIP_EVERY: u64 = 8;
 
 impl<M: StateMachine> Reference<M> {
@@ -155,7 +156,7 @@ impl<M: StateMachine> Reference<M> {
         Ok(())
     }
 
-    /// Replaces the second copy by a machine that is restored from a snapshot of the original.
+    /// Replaces the twin by a machine that is restored from a snapshot of the original.
     fn replace_twin(&mut self, make: &impl Fn() -> M) -> CheckResult {
         let mut position = self.position.clone();
         position.saved = Some(snapshot_of(&mut self.original)?);
@@ -268,7 +269,7 @@ impl<M: StateMachine> Reference<M> {
     }
 }
 
-/// The replica that is checked.
+/// Names the checked replica in a violation: its node, and the snapshot that it was restored from.
 pub(super) struct Who {
     pub(super) node: NodeId,
     pub(super) since: Option<LogId>,

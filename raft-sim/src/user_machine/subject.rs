@@ -1,4 +1,5 @@
-//! The functions that the simulated cluster needs of its state machines, independent of their type.
+//! The interface through which the cluster reaches a user's state machines and workload. It hides
+//! their types, so that the rest of the simulator is not generic. `Trial` implements it.
 
 use std::fmt;
 

@@ -1,4 +1,6 @@
-//! The replicas of a user's state machine, one for each running node.
+//! Holds a user's state machines during a run, one for each running node. It creates or reopens
+//! them at each start, gets the clients' operations from the workload, and has the [`Reference`]
+//! check every response and state.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,5 +1,5 @@
-//! The user's description of a state machine for the simulator: the operations of its clients, and the
-//! checks.
+//! The public interface for simulating a user's state machine: [`Workload`], and the types that it
+//! exchanges with the simulator.
 
 use bytes::Bytes;
 use raft_core::id::LogId;
@@ -15,8 +15,8 @@ use crate::rng::Chance;
 /// in the repository for an example. `cargo run --release -p raft-sim -- example` shows the failures of a larger one, whose source
 /// is `raft-sim/src/bin/simulate/example`.
 ///
-/// A workload is cloned for every run. Like the state machine, it must not use a clock or random numbers of
-/// its own, so that a seed always gives the same run.
+/// A workload is cloned for every run. Like the state machine, it must not use a clock or its own
+/// random numbers, so that a seed always gives the same run.
 pub trait Workload<M: StateMachine>: Clone + 'static {
     /// The next operation of a client. A client has one operation in progress at a time. There are at most
     /// six clients, numbered from zero.
@@ -49,7 +49,8 @@ pub trait Workload<M: StateMachine>: Clone + 'static {
         Ok(())
     }
 
-    /// The client's operation has ended in this way.
+    /// Called when a client's operation has ended, with the result that the client sees. Implement
+    /// this if the next operation depends on it, as a retry does.
     fn ended(&mut self, client: u64, ending: &Ending<'_>) {
         let _ = (client, ending);
     }
@@ -84,8 +85,8 @@ pub trait Workload<M: StateMachine>: Clone + 'static {
         false
     }
 
-    /// A backup has replaced the state by that of `machine`. This is called once for each restore, in log order with
-    /// [`check`](Self::check).
+    /// Called when a restored backup has replaced the state. `machine` has the new state. This is
+    /// called once for each restore, in log order with [`check`](Self::check).
     fn restored(&mut self, machine: &M) {
         let _ = machine;
     }
@@ -114,7 +115,7 @@ pub(crate) enum Asked {
     Unencodable(String),
 }
 
-/// An observation for the workload to check.
+/// An event that [`Workload::check`] gets to check.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Observed<'a> {

@@ -1,4 +1,6 @@
-//! The data of one replica, in a form in which a simulated disk and a real store can be compared.
+//! One replica's data in a neutral form, which can be read from a simulated disk or from a real
+//! store. Comparing two of them checks the WAL, and their difference gives the calls that bring the
+//! WAL up to date.
 
 use std::collections::BTreeMap;
 use std::fmt;

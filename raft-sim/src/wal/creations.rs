@@ -1,4 +1,4 @@
-//! The replicas that corruption may take from a host's WAL without a trace.
+//! Tracks the one loss that a corrupt WAL may leave unreported: a replica that was just created.
 //!
 //! A rebuild cannot name a group that appears only in the commit that is lost. That is safe while the replica has promised
 //! nothing.

@@ -1,4 +1,5 @@
-//! The simulated disk below the segments of a real WAL: it has a size, tears writes, and flips bits.
+//! The device below a real WAL in the simulator. It writes to real files, but can be full, tear a
+//! write at a power failure, and flip a bit.
 
 use std::fs::{self, File};
 use std::io::{self, Seek, SeekFrom, Write};
@@ -16,7 +17,7 @@ pub(super) struct SimDevice {
     state: Mutex<State>,
 }
 
-/// The conditions for the next writes.
+/// The faults that await the next writes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Hazards {
     /// The space for all segments, in bytes. `None` if it has no limit.
@@ -48,7 +49,7 @@ impl SimDevice {
         Self { directory, state }
     }
 
-    /// Also brings the power back.
+    /// Sets the next faults, and brings the power back.
     pub(super) fn set(&self, hazards: Hazards) {
         let mut state = self.state.lock();
         state.hazards = hazards;

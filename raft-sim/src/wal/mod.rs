@@ -1,7 +1,9 @@
-//! The real write-ahead log (WAL) of one server, on a simulated device.
+//! Tests the real write-ahead log (WAL) with the writes of a simulated run, on a device with
+//! faults.
 //!
-//! The checkers and the faults work on the simulated disks, so those remain. Every commit goes to the WAL too. If it fails
-//! there, the WAL is opened again, and its contents decide whether the simulated disks keep the commit.
+//! The checkers and the faults need the simulated disks, so the WAL does not replace them: every
+//! commit goes to both. If it fails in the WAL, the WAL is reopened and must have each group's part
+//! completely or not at all. The simulated disks then follow it.
 
 mod contents;
 mod creations;

@@ -1,4 +1,5 @@
-//! An open WAL, of a lone node or of a host.
+//! Gives the WALs of a lone node and of a host one interface: read the contents of all groups, and
+//! write changed contents in one commit.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

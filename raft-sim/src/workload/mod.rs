@@ -1,4 +1,6 @@
-//! The clients. Each has one operation in progress, which is a write or a read.
+//! The simulated clients. Each has at most one write or read in progress, and chooses random
+//! options for it, such as a read mode or a deadline. What the clients were told is recorded,
+//! because later reads must reflect it.
 
 pub(crate) mod sessions;
 
@@ -19,7 +21,7 @@ use crate::rng::{Chance, Stream};
 pub(crate) struct Clients {
     pub(crate) chance: Chance,
     modes: Chance,
-    /// The random numbers for runs in which clients have further requirements.
+    /// The random numbers for write options, in the runs that have them.
     wishes: Option<Chance>,
     values: u64,
     /// The number of writes that leaders were asked for, without those that require a later term.
@@ -69,7 +71,7 @@ pub(crate) enum Mode {
     Local,
 }
 
-/// Whether the clients of this run have further requirements for their writes.
+/// Whether the clients of this run give their writes options.
 fn has_wishes(seed: u64) -> bool {
     matches!(seed % 17, 2 | 15)
 }
@@ -78,14 +80,14 @@ fn has_wishes(seed: u64) -> bool {
 const NEVER: u64 = 1_000_000;
 const LAG: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(300));
 
-/// The requirements of a client for its write.
+/// The options of a client's write.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Wishes {
     /// The longest time that it waits.
     pub(crate) deadline: Option<Duration>,
     /// The number of other writes that are proposed together with it.
     pub(crate) beside: u64,
-    /// The term in which it must be proposed: the present term of its node, or this many terms later.
+    /// The term in which it must be proposed: its node's current term plus this number.
     pub(crate) term: Option<u64>,
 }
 
@@ -96,16 +98,16 @@ pub(crate) enum Kind {
     Read,
 }
 
-/// The end of an operation.
+/// How an operation has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     /// A write was applied.
     Write,
     /// A read was answered.
     Read,
-    /// A write was refused.
+    /// A write was rejected.
     Refused,
-    /// Another entry has replaced the write.
+    /// A different entry has replaced the write.
     Overwritten,
     /// The leader was deposed. The write may have been applied.
     Unknown,
@@ -118,7 +120,7 @@ pub(crate) enum End {
 }
 
 impl End {
-    /// The name in the figures.
+    /// The outcome's key in the report's counts.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Write => "writes",
@@ -159,7 +161,7 @@ impl Clients {
         }
     }
 
-    /// Some client knows everything through `index` from now on.
+    /// Records that some client knows everything through `index` from now on.
     pub(crate) fn tell(&mut self, now: Timestamp, index: LogIndex) {
         self.told.push((now, index));
     }
@@ -171,7 +173,8 @@ impl Clients {
         last.map_or(LogIndex::ZERO, |(_, index)| *index)
     }
 
-    /// A disaster has taken the entries after `index`, so no client may expect them.
+    /// Forgets the entries after `index`, which a disaster has lost, so that no client expects
+    /// them.
     pub(crate) fn forget_after(&mut self, index: LogIndex) {
         let told = self.told.iter_mut().map(|(_, told)| told);
         for known in told.chain(self.seen.values_mut()) {
@@ -179,7 +182,7 @@ impl Clients {
         }
     }
 
-    /// This client was told everything through `index`.
+    /// Records that this client was told everything through `index`.
     pub(crate) fn sees(&mut self, client: u64, index: LogIndex) {
         let seen = self.seen.entry(client).or_default();
         *seen = index.max(*seen);
@@ -206,7 +209,7 @@ impl Clients {
         })
     }
 
-    /// Chooses the requirements of a write. Some deadlines pass before anything can be done.
+    /// Chooses the options of a write. Some deadlines pass before anything can be done.
     pub(crate) fn wishes(&mut self) -> Wishes {
         let Some(chance) = &mut self.wishes else {
             return Wishes::default();

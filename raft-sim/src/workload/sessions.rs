@@ -1,5 +1,6 @@
-//! Runs in which the clients use sessions. They repeat commands whose outcome they do not know, ask again
-//! for answers that they have already, send nothing until their session expires, and close sessions.
+//! A workload that tests exactly-once sessions. Its clients retry commands whose outcome they do
+//! not know, ask again for answers that they already have, stay silent until their session expires,
+//! and close sessions. The state machine counts its commands, so one that is applied twice shows.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -43,7 +44,8 @@ struct Client {
     is_answered: bool,
     /// The command that it waits for.
     asked: Option<Request>,
-    /// A command with a session of its own, which may be repeated.
+    /// The last one-off command, which carries a token instead of a session ID, and may be
+    /// repeated.
     once: Option<Request>,
     /// The number of turns for which it sends nothing.
     silence: u64,
@@ -136,8 +138,8 @@ impl Workload<Sessions<Tally>> for SessionClients {
 }
 
 impl Client {
-    /// A new command with a session of its own, or the last one again, as if its answer had been lost.
-    /// Sometimes it is repeated after a long time.
+    /// A new one-off command, or the last one again, as if its answer had been lost. Sometimes it
+    /// is repeated after a long time.
     fn once(&mut self, now: ClusterTime, chance: &mut Chance) -> Request {
         let again = self.once.take().filter(|_| chance.below(3) > 0);
         let request = again.unwrap_or_else(|| Request::Once {

@@ -1,4 +1,4 @@
-//! The addresses of the servers.
+//! Decides whether a message finds its receiver, whose address may have changed.
 //!
 //! In a run in which servers move, a message arrives only if the sender knows the receiver's address: from a membership, or
 //! because the receiver has connected to it.
@@ -13,7 +13,7 @@ use super::server::{Input, first_address};
 use crate::check::CheckResult;
 
 impl Cluster {
-    /// The present address of a server.
+    /// The current address of a server.
     pub(crate) fn address(&self, id: NodeId) -> String {
         let server = self.servers.get(&id);
         server.map_or_else(|| first_address(id), |server| server.address.clone())
@@ -48,13 +48,13 @@ impl Cluster {
         !self.servers_move || self.is_at(to.id, &to.address) || self.has_called(to.id, from)
     }
 
-    /// Whether the process on `to` has had a connection from the present address of `from`.
+    /// Whether the process on `to` has had a connection from the current address of `from`.
     fn has_called(&self, from: NodeId, to: NodeId) -> bool {
         let stated = self.process(to).and_then(|it| it.callers.get(&from));
         stated.is_some_and(|address| self.is_at(from, address))
     }
 
-    /// A lone node connects without a message, and so tells who and where it is.
+    /// Simulates a connection without a message, by which a lone node announces its ID and address.
     pub(super) fn connect(&mut self, from: NodeId, to: NodeId) -> CheckResult {
         let is_cut = self.network.is_cut(from, to) || self.network.is_cut(to, from);
         if is_cut || !self.is_awake(to) || !self.finds(from, to) {
@@ -67,13 +67,13 @@ impl Cluster {
         }
     }
 
-    /// A server that connects states its address.
+    /// Tells `to` the address of `node`, which has connected to it.
     pub(super) fn is_called(&mut self, node: NodeId, to: NodeId) -> CheckResult {
         if !self.servers_move || self.has_called(node, to) {
             return Ok(());
         }
         let is_for_one_group = self.is_lone(node);
-        // A host refuses a lone node until the replica runs, and the node dials again.
+        // A host refuses a lone node's connection until the replica runs, and the node dials again.
         if is_for_one_group && self.focused(FIRST_GROUP, |it| it.is_down(to)) {
             return Ok(());
         }

@@ -1,5 +1,9 @@
-//! Runs the node's own applier (`node::applier`) on each state machine, one job after the other, and checks the
-//! results.
+//! Simulates the thread that applies entries to a replica's state machine.
+//!
+//! A real node queues *jobs* for that thread: apply these entries, restore a snapshot, take one.
+//! Here each job is scheduled after a random delay, and then runs through the product's own
+//! applier. So a state machine can lag behind its log, or crash with jobs pending. After each job,
+//! the checkers compare the machine's state with the other replicas'.
 
 use raft_core::entry::Entry;
 use raft_core::id::{LogId, NodeId};
@@ -16,7 +20,8 @@ use crate::report::coverage::Situation;
 type Worked = Option<Result<Progress, StopReason>>;
 
 impl Cluster {
-    /// Adds a job for the state machine, which does one after the other.
+    /// Queues a job for a replica's state machine, and schedules it after the earlier ones. If the
+    /// machine is idle and the run allows it, the event loop applies entries itself instead.
     pub(super) fn give_to_machine(&mut self, id: NodeId, job: Job) {
         let mut after = self.latency();
         if matches!(job, Job::Restore(_)) {
@@ -50,7 +55,7 @@ impl Cluster {
         self.schedule_at(at, work);
     }
 
-    /// Within a turn: the event loop does its next job, if it has one.
+    /// Within a turn, runs the next job that the event loop does itself, if there is one.
     pub(super) fn work_in_place(&mut self, id: NodeId) -> Result<Worked, Broken> {
         let Some(node) = self
             .group
@@ -65,13 +70,14 @@ impl Cluster {
         self.do_jobs(id, jobs)
     }
 
-    /// The state machine begins its next jobs. In some runs it takes all waiting jobs together, like a
-    /// thread that was busy.
+    /// Runs the state machine's next job, and reports the result to the replica. In some runs it
+    /// takes all waiting jobs together, as a busy thread would.
     pub(crate) fn work(&mut self, id: NodeId) -> CheckResult {
         let Some(node) = self.group.nodes.get_mut(&id) else {
             return Ok(());
         };
-        // Any other machine than the simulator's own is checked after each job, and so is one that may halt.
+        // Batch only for the simulator's own machine. A user's machine is checked after each job,
+        // and so is one that may halt.
         let takes_all = node.own_machine.is_some()
             && !node.waits_for_upgrades
             && !self.machine_paces.contains_key(&id)
@@ -135,7 +141,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs the applier.
+    /// Runs the applier, and checks that it has told the state machine the membership in force.
     fn perform(&mut self, id: NodeId, jobs: Vec<Job>) -> Result<Worked, Broken> {
         let Some(node) = self.group.nodes.get_mut(&id) else {
             return Ok(None);
@@ -165,7 +171,8 @@ impl Cluster {
         }
     }
 
-    /// Checks the position of the state machine.
+    /// Checks that the state machine has applied only committed entries and has the right state.
+    /// Also notes the snapshots that these jobs have ended.
     fn progressed(&mut self, id: NodeId, progress: &Progress) -> CheckResult {
         let Some(node) = self.group.nodes.get(&id) else {
             return Ok(());
@@ -208,7 +215,8 @@ impl Cluster {
     }
 }
 
-/// The jobs to check after they are done.
+/// What a batch of jobs is about to apply or restore. It is copied beforehand for the checks,
+/// because the applier consumes the jobs.
 struct Todo {
     entries: Vec<Entry>,
     /// The snapshot from which the machine was restored.

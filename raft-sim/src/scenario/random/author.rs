@@ -1,4 +1,6 @@
-//! Writes random scenarios: a group, and then commands in any order and at any moment.
+//! Generates random scenarios. It creates a small group, and then draws weighted commands until the
+//! scenario is long enough. Situations that single random commands would seldom reach, such as a
+//! deposed leader or a restore, are queued as short sequences.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -23,14 +25,14 @@ pub(super) struct Author {
     has_begun: bool,
     /// The number of invented commands for the state machines. All are different.
     words: u64,
-    /// Commands that belong together. Others may come between them.
+    /// The rest of a queued sequence of commands. Others may come between them.
     plot: VecDeque<String>,
 }
 
 type Draw = fn(&mut Author, &Script) -> String;
 
-/// The possible commands with their relative frequencies. If a command makes no sense at the moment,
-/// another one is chosen.
+/// The possible commands with their relative frequencies. If one makes no sense at the moment, a
+/// different one is drawn.
 const COMMANDS: &[(u64, Draw)] = &[
     (70, Author::time),
     (18, Author::proposal),
@@ -204,9 +206,9 @@ impl Author {
         draw(self, script)
     }
 
-    /// A leader is left behind with entries that no other node has, and another node loses its disk. Many
-    /// faults are found there, and single random commands seldom lead to it. Some of these commands may be
-    /// missing, and others come between them.
+    /// A sequence that cuts a leader off with entries that no other node has, while a different
+    /// node loses its disk. Many bugs hide there, and single random commands seldom lead to it.
+    /// Some of these commands may be skipped, and others come between them.
     fn deposition(&mut self, script: &Script) -> VecDeque<String> {
         let leader = self.leader(script);
         let lost = self.node(script, |member| member.id.get() != leader);
@@ -281,7 +283,7 @@ impl Author {
 
         for (percent, option) in options {
             let key = option.split('=').next().unwrap_or_default();
-            // A group of one without recorded incarnations needs an explicit request to be founded.
+            // A group of one without recorded incarnations bootstraps only on an explicit request.
             let is_possible = nodes > 1 || key != " incarnations";
             if self.below(100) < percent && is_possible && !group.contains(key) {
                 group.push_str(option);
@@ -341,7 +343,8 @@ impl Author {
         }
     }
 
-    /// Does something to messages that are like one that is on its way.
+    /// Holds, drops, duplicates or delivers the messages of the same kind as a random one in
+    /// flight.
     fn parcels(&mut self, script: &Script) -> String {
         if !script.held.is_empty() && self.below(3) == 0 {
             return "release".to_owned();
@@ -382,7 +385,7 @@ impl Author {
             0..=2 => format!("damage {node}"),
             3 => format!("damage {node} unreadable"),
             4 if is_founder => format!("wipe {node}"),
-            // Node 9 never starts, so these voters found no group.
+            // Node 9 never starts, so these voters cannot bootstrap a group.
             5 => format!("wipe {node} voters={node},9"),
             _ => format!("wipe {node} joins"),
         }

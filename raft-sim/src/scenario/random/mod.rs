@@ -1,8 +1,8 @@
 //! Random scenarios: random commands at any moment. The usual checks run after every step.
 //!
-//! They find faults in situations that no author of a test has imagined. A scenario that fails is shortened
-//! and printed, with the command that repeats it. Put it below `raft-core/tests/testdata`, with the right output. To
-//! run more of them:
+//! They find bugs in situations that no author of a test has imagined. A scenario that fails is
+//! shortened and printed, with the command that repeats it. Put it below
+//! `raft-core/tests/testdata`, with the right output. To run more of them:
 //!
 //! `SCENARIO_SEEDS=0..100000 cargo test -p raft-sim --lib random_scenarios`
 
@@ -24,7 +24,7 @@ use author::Author;
 use shorten::shorten;
 use stage::{Performance, perform};
 
-/// The mutations that random scenarios must find are found by this many.
+/// The number of fixed seeds. They suffice to find all mutations that random scenarios must find.
 const FIXED: u64 = 1_000;
 
 /// `scripts/long.sh` sets new seeds every day.

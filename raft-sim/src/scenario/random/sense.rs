@@ -1,4 +1,6 @@
-//! Decides which commands make sense at a moment of a scenario. For example, a running node cannot be started.
+//! Decides whether a random command is allowed at this point of a scenario. It must be possible, so
+//! a running node cannot be started. And it must stay within what Raft tolerates, or the checkers
+//! would report false violations.
 //!
 //! The author uses this before it adds a command. Shortening a scenario uses it again, because a command may
 //! make no sense without the commands before it.
@@ -33,7 +35,8 @@ pub(super) fn makes_sense(harness: &Harness, line: &str) -> bool {
         // With a history, this would excuse the very losses that the checks must find.
         "forget" => script.has_faulty_peers() && all(script, &command, |_| true),
         "inject" => may_inject(script, &command),
-        // A transport may give up at any time, but reports no success without one.
+        // A transport may report a failure at any time, but success only if the snapshot has
+        // arrived.
         "outcome" if command.value("last").is_some() && !script.has_faulty_peers() => false,
         "stream" => may_stream(harness, command.links()[0]),
         // A recovery may lose commands that were answered, which the checks of clients do not expect.
@@ -99,9 +102,9 @@ fn all(script: &Script, command: &Command<'_>, is_so: impl Fn(&SimNode) -> bool)
     members.into_iter().all(|member| member.is_some_and(&is_so))
 }
 
-/// A disk may be lost at any moment, with one exception. If no incarnations are recorded and all founders
-/// restart empty with the initial membership, they found the group again, which is correct. So one founder
-/// must remain that knows the group.
+/// A disk may be lost at any moment, with one exception. If no incarnations are recorded and all
+/// initial voters restart empty, they rightly bootstrap a new group. So one initial voter must
+/// remain that knows the group.
 fn may_lose_its_disk(script: &Script, node: NodeId) -> bool {
     let Some(founders) = script.membership.as_ref() else {
         return false;
@@ -117,9 +120,9 @@ fn may_lose_its_disk(script: &Script, node: NodeId) -> bool {
     script.members.contains_key(&node) && (is_met || script.nodes().any(remembers))
 }
 
-/// Raft tolerates an old copy of a disk only if the node forgets no vote, and every other node with a log has
-/// the entries that it forgets. The copy may belong to a former incarnation, which then forgets the entries of
-/// the present one, too.
+/// Raft tolerates an old copy of a disk only if the node forgets no vote, and every other node with
+/// a log has the entries that it forgets. The copy may belong to a former incarnation, which then
+/// forgets the entries of the current one, too.
 fn may_put_back(script: &Script, node: NodeId) -> bool {
     let (Some(copy), Some(member)) = (
         script.copies.get(&node),

@@ -1,4 +1,6 @@
-//! Shortens a scenario that fails as much as possible, so that a person can read it.
+//! Shrinks a failing random scenario until a person can read it. It removes commands and nodes and
+//! simplifies arguments, and keeps each change after which the scenario still fails in the same
+//! place.
 
 use super::super::command::Command;
 use super::super::failure::Failure;

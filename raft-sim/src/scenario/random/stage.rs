@@ -1,10 +1,11 @@
-//! Runs a random scenario, and catches its failure.
+//! Executes a random scenario command by command, with a few checks that only hold for random ones.
+//! It catches a failure, and keeps the commands and the last output for the report.
 
 use super::super::commands::Harness;
 use super::super::failure::{Failure, caught};
 use super::sense::makes_sense;
 
-/// A scenario up to its end or its failure.
+/// The record of a scenario up to its end or its failure.
 #[derive(Debug)]
 pub(super) struct Performance {
     /// The commands that were carried out.
