@@ -1,4 +1,6 @@
-//! Keeps the sentences of the contracts, the properties, the macros and the broken backends in step.
+//! Checks that the suites cover the contracts. Every sentence of the backend traits' documentation
+//! must be quoted in `src/contract` with a property or an exemption, and every property needs a
+//! macro that runs it and a broken backend that fails it.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The stores of this crate fulfil their contracts.
+//! Runs the store suites on the stores of `raft-core`: those in memory, and snapshots on files.
 
 use std::path::Path;
 use std::sync::Arc;

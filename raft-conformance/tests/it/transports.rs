@@ -1,4 +1,4 @@
-//! The transport of this crate fulfils its contract.
+//! Runs the transport suite on the memory transport of `raft-core`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
-//! Drives the replicas of a scenario. They have no `Groups` around them, so that the scenario chooses every step.
+//! Runs the replicas of a scenario test. A simulated run wraps its replicas in the product's event
+//! loop, `Groups`, which decides the order of their work. A scenario must choose every step, so it
+//! drives each *bare* replica directly.
 
 use std::iter;
 use std::time::Duration;

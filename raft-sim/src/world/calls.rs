@@ -1,4 +1,6 @@
-//! The callers of the nodes, and the answers that they get. The replica chooses each answer and its time.
+//! Sends requests to a replica as a caller would, and collects the answers after each turn. Every
+//! request is recorded, so that the checkers notice one that is never answered, and every answer is
+//! checked.
 
 use raft_core::change::MembershipChange;
 use raft_core::consensus::{Conditions, TransferTarget};
@@ -16,7 +18,7 @@ use crate::report::coverage::Situation;
 use crate::workload::End;
 
 impl Cluster {
-    /// Proposes these commands together. Each has a responder of its own.
+    /// Proposes these commands together. Each has its own responder.
     pub(crate) fn propose(
         &mut self,
         id: NodeId,

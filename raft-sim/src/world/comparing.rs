@@ -1,4 +1,5 @@
-//! The work of a replica's threads for a comparison and a healing: digests and copies.
+//! Simulates the background work that a replica needs to compare and heal its state: computing a
+//! digest, and saving a copy. Each takes a random time, and a copy may fail.
 
 use std::sync::atomic::AtomicBool;
 
@@ -28,7 +29,8 @@ impl Cluster {
         self.work_later(id, after, |_| Some(Completion::Digested(digested)));
     }
 
-    /// A copy is lost if its replica stops before it is durable.
+    /// Saves a copy of a diverged state after a delay. The copy is lost if its replica stops before
+    /// then.
     pub(super) fn keep_copy(&mut self, id: NodeId, order: Box<CopyOrder>) {
         let fails = self.group.copies_fail || self.is_full(id) || self.strikes(COPY_FAILURE);
         self.note(id, if fails { "copies failed" } else { "copies" });
@@ -42,7 +44,7 @@ impl Cluster {
         });
     }
 
-    /// A replica has an event for its listeners.
+    /// Checks a replica's announcement that a member was healed. Ignores its other events.
     pub(super) fn on_event(&mut self, id: NodeId, event: &NodeEvent) -> CheckResult {
         let NodeEvent::Healed(healed) = event else {
             return Ok(());

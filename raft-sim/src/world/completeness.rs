@@ -1,4 +1,6 @@
-//! Compares the replicas of a group with their leader.
+//! Decides whether a group has fully recovered: it has a leader, a settled membership, and members
+//! that have applied the whole log. The liveness checks wait for that. If it has not, these
+//! functions return the reason, for the violation's text.
 
 use raft_core::consensus::Raft;
 use raft_core::id::NodeId;
@@ -6,7 +8,7 @@ use raft_core::id::NodeId;
 use super::Cluster;
 
 impl Cluster {
-    /// The reason why these members do not all have everything that their leader has, if there is one.
+    /// Why the selected members have not all applied their leader's whole log. `None` if they have.
     pub(crate) fn lack_of(&self, is_meant: impl Fn(NodeId) -> bool) -> Option<String> {
         let Some((term, leader)) = self.newest_leadership().filter(|(_, id)| is_meant(*id)) else {
             return Some("it has no leader".to_owned());
@@ -28,7 +30,8 @@ impl Cluster {
         })
     }
 
-    /// The reason why the group is not led and complete, with a vote for every voter, if there is one.
+    /// Why the group has not fully recovered. `None` if it has a leader, a settled membership with
+    /// current addresses and incarnations, and members that have applied everything.
     pub(crate) fn flaw(&self) -> Option<String> {
         self.lack_of(|_| true).or_else(|| {
             let membership = self.group.membership();

@@ -1,4 +1,5 @@
-//! The open connections on which snapshots travel.
+//! The state of the snapshot transfers in progress. Each *stream* passes through stages: an offer,
+//! the receiver's answer, the parts, and the end. `streams.rs` advances them.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,7 @@ pub(crate) struct Streams {
 #[derive(Clone, Debug)]
 pub(crate) enum Stage {
     Offered,
-    /// The receiver tells which part it has.
+    /// The receiver answers with how much of the snapshot it has already.
     Answered(ContentDigest),
     Part(SnapshotPart),
     AllSent,

@@ -1,5 +1,9 @@
-//! The driver of a server's `Groups`. It has the whole cluster during a turn, so that every step is checked at once.
-//! Work at which a fault may strike is deferred until the turn has ended.
+//! Implements the product's `Driver` trait, through which a server's event loop reaches the
+//! network, the log and its worker threads.
+//!
+//! The driver holds the whole cluster during a turn, so every step is checked at once. Work at
+//! which a fault may strike is deferred until the turn has ended, because a crash must not happen
+//! inside it.
 
 use std::collections::BTreeMap;
 
@@ -216,7 +220,8 @@ impl Driver for Io {
     }
 }
 
-/// A delivery opens the newest snapshot, which may be of a later term than the leadership that has ordered it.
+/// Checks that only the current leader begins to send a snapshot. A delivery opens the newest
+/// snapshot, which may be of a later term than the leadership that ordered it.
 fn is_sent_by_leader(replica: &Replica, delivery: &Delivery) -> CheckResult {
     let leadership = replica.raft().leadership();
     if leadership.role == RoleName::Leader && leadership.term == delivery.term {

@@ -1,4 +1,5 @@
-//! Executes events: finds the node that each concerns, and whether it still matters.
+//! Dispatches the events of the timeline. An event for a paused server is held until it resumes,
+//! and one for a process or replica that has since stopped is dropped.
 
 use std::time::Duration;
 
@@ -152,7 +153,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// A paused process receives no events until it continues. Its disk continues to work.
+    /// The paused server that must hold this event, if any. A paused process receives no events,
+    /// but its disk continues to work.
     fn paused_by(&self, happening: &Happening) -> Option<NodeId> {
         let id = match happening {
             Happening::Deliver(message) | Happening::Envelope(_, message) => message.to,

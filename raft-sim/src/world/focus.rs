@@ -1,4 +1,7 @@
-//! Adds servers and groups, and chooses the group that the other methods of the cluster work on.
+//! Adds servers and groups to the cluster, and switches the *focus* between groups.
+//!
+//! Most of the simulator deals with one group. Rather than pass a group ID everywhere, the cluster
+//! keeps one group in `Cluster::group`, and all other methods mean that one.
 
 use std::mem;
 use std::time::Duration;
@@ -68,7 +71,7 @@ impl Cluster {
             .try_for_each(|group| self.within(group, &mut act))
     }
 
-    /// The groups of which something is true while they are in focus.
+    /// The groups for which the predicate holds. Each is in focus while it is tested.
     pub(crate) fn groups_where(&mut self, mut is_meant: impl FnMut(&Self) -> bool) -> Vec<GroupId> {
         let all = self.group_ids();
         all.filter(|group| self.focused(*group, |it| is_meant(it)))
@@ -97,7 +100,7 @@ impl Cluster {
         self.subjects = Some(subjects);
     }
 
-    /// Enters a group that is still to be created on the host `founder`.
+    /// Registers a group that is still to be created on the host `founder`.
     pub(crate) fn add_group(&mut self, founder: NodeId, initial: Membership) -> GroupId {
         let id = GroupId::new(self.unfocused.len() as u64);
         let mut group = Group::new(id, self.plan.seed, initial);

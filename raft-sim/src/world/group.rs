@@ -1,4 +1,5 @@
-//! One group: its replicas, its clients, and the facts that its checkers keep.
+//! The simulator's record of one Raft group: its replicas on all servers, its clients, and the
+//! state of its checkers. [`Rigor`] says which checkers apply to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,7 +28,7 @@ pub(crate) struct Group {
     pub(crate) clients: Clients,
     pub(crate) checks: Checks,
     pub(crate) rigor: Rigor,
-    /// The promises that nodes on old disks no longer know.
+    /// What the nodes whose old disks were put back have promised, and no longer know.
     pub(super) forgotten: BTreeMap<NodeId, Forgotten>,
     /// The checkers' information about the latest start of each replica.
     pub(crate) watched: BTreeMap<NodeId, Watched>,
@@ -119,7 +120,7 @@ impl Group {
         self.destroy_state.is_some()
     }
 
-    /// The request to destroy the group has failed, if it was made at this host.
+    /// Notes that a request to destroy the group may have failed, if it was made at this host.
     pub(super) fn doubt_destruction(&mut self, id: NodeId) {
         if self.destroy_state == Some(DestroyState::Asked(id)) {
             self.destroy_state = Some(DestroyState::Unsure);
@@ -154,7 +155,7 @@ impl Group {
         self.nodes.get(&id).is_some_and(SimNode::is_stored)
     }
 
-    /// Whether the membership records the present incarnation of this node.
+    /// Whether the membership records the current incarnation of this node.
     pub(crate) fn is_recorded(&self, id: NodeId, membership: &Membership) -> bool {
         let node = self.nodes.get(&id);
         node.is_some_and(|node| membership.incarnation(id) == Some(node.incarnation))

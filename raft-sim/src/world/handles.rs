@@ -1,4 +1,6 @@
-//! Serves the product's handles, in the runs that have programs.
+//! Connects the product's `Node` handles to their replicas, in the runs that have programs. No
+//! async runtime does that here, so a handle's requests are passed on in an explicit turn, and
+//! thread work is scheduled on the timeline.
 
 use std::iter;
 use std::time::Duration;
@@ -52,7 +54,7 @@ impl Cluster {
         self.work_later(id, after, read);
     }
 
-    /// A thread does work for a replica, unless that stops before.
+    /// Schedules work that a thread does for a replica. It is dropped if the replica stops first.
     pub(super) fn work_later(
         &mut self,
         id: NodeId,

@@ -1,4 +1,6 @@
-//! Consults the faults.
+//! The points at which the cluster calls its [`Fault`]s: on each tick, at notable moments, before
+//! work that may fail or be slow, and when a node fails. The rest of the world knows no particular
+//! fault. This file also ends and resumes the faults.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The memberships that may still come into force. They decide whether a group can spare a disk.
+//! Tracks which memberships may still come into force. An uncommitted one may yet be committed, so
+//! a fault may only destroy a disk if the group keeps a quorum in all of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,8 +35,8 @@ impl Appended {
             .any(|at| at.index > last.index && at.term >= last.term)
     }
 
-    /// The newest committed membership, and every one that may be committed after it. Empty while the group
-    /// is being founded.
+    /// The newest committed membership, and every one that may be committed after it. Empty during
+    /// the bootstrap.
     pub(crate) fn that_may_count(&self, checks: &Checks) -> Vec<Arc<Membership>> {
         self.that_may_count_from(checks.committed(), checks)
     }

@@ -1,4 +1,5 @@
-//! Passes each step of a core, its writes, its messages and its reports to the checkers.
+//! Connects the cluster to the checkers. Every step of a core, and each write, message and report
+//! that it causes, passes through here. The group's `Rigor` decides which checkers run.
 
 use raft_core::consensus::{Effect, Effects, Event, InvalidMessage, Raft, Write};
 use raft_core::id::{LogIndex, NodeId};
@@ -117,7 +118,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// A replica has had its last input of a turn.
+    /// Checks a replica at the end of its turn.
     pub(super) fn judge_turn(
         &mut self,
         id: NodeId,
@@ -203,7 +204,8 @@ impl Cluster {
         }
     }
 
-    /// Correct nodes never send an invalid message, but nodes of other groups may.
+    /// Checks a message that a node has dropped as invalid. Correct nodes never send one, so a
+    /// fault must explain it.
     pub(crate) fn on_invalid_message(
         &mut self,
         id: NodeId,
@@ -219,7 +221,8 @@ impl Cluster {
         self.fail(id, Failure::Dropped(invalid_message), violation)
     }
 
-    /// A node reports that its disk, or a follower's disk, lacks acknowledged entries.
+    /// Checks a report that a disk lacks acknowledged entries. Only an old copy of a disk explains
+    /// that.
     pub(crate) fn on_loss(&mut self, id: NodeId, acknowledged: LogIndex) -> CheckResult {
         let node = self.group.nodes.get(&id);
         if node.is_some_and(|node| !node.overwritten.is_empty()) {
@@ -230,7 +233,7 @@ impl Cluster {
         broken("no loss among correct disks", detail)
     }
 
-    /// A node has reported that its repair is complete.
+    /// Checks a node's report that its repair is complete.
     fn on_repaired(&mut self, id: NodeId, raft: &Raft) -> CheckResult {
         let membership = raft.membership();
         let is_voter = membership.is_voter(id);

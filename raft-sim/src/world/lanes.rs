@@ -9,8 +9,8 @@ use raft_core::time::Timestamp;
 
 use crate::plan::bandwidth::Bandwidth;
 
-/// One snapshot may be on its way when the faults end, and another may have to follow if the sender is
-/// replaced.
+/// How many snapshots a follower may need to catch up. One may be in flight when the faults end,
+/// and a further one may follow if the sender is replaced.
 const SNAPSHOTS: u32 = 3;
 
 /// The sender, the receiver, and whether it is the lane for control messages.

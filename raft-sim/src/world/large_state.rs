@@ -1,5 +1,9 @@
-//! The stored snapshots of a replica. If its state machine keeps a directory, they include placeholders, checkpoints and
-//! backups. The code of the node's snapshot thread stores and opens them (`node::workers::snapshot_worker`).
+//! Stores, receives and opens a replica's snapshots with the code of the product's snapshot thread.
+//!
+//! A state machine with a large state on disk does not write all of it into each snapshot. It may
+//! return a *placeholder*, which only allows purging the log, or a *checkpoint*, which refers to
+//! files. This file runs those paths, and checks that what is sent or backed up has the right
+//! bytes.
 
 use std::io::{self, Cursor, Read};
 use std::sync::atomic::AtomicBool;
@@ -152,7 +156,8 @@ impl Cluster {
         Ok(snapshot.map_or(Newest::Unreadable, |it| Newest::Whole(Box::new(it), data)))
     }
 
-    /// The receiver passes the files that it has. The sender may have sent more of them when it learns that.
+    /// Lets the receiver skip the files that it has already. The sender may have sent more of them
+    /// by the time it learns that.
     pub(super) fn skip_held(&mut self, stream: &mut Stream, part: &SnapshotPart) -> io::Result<()> {
         let (Some(incoming), Some(parts)) = (&mut stream.incoming, &mut stream.parts) else {
             return Ok(());

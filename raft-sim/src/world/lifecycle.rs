@@ -1,4 +1,6 @@
-//! The starts, stops and deletions of single replicas.
+//! Starts, stops and deletes single replicas within a running process, and runs a host's jobs for
+//! that. A replica that stops, or fails to start, is a violation unless a fault or the operator
+//! explains it. `processes.rs` does the same for whole processes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -56,7 +58,7 @@ impl Cluster {
         }
     }
 
-    /// Within a turn: a replica begins to run.
+    /// Within a turn, connects a replica that has started to its simulated node.
     pub(super) fn attach(
         &mut self,
         id: NodeId,
@@ -95,7 +97,7 @@ impl Cluster {
         self.judge_start(id, replica.raft())
     }
 
-    /// A replica has had its first turn.
+    /// Finishes the start of a replica after its first turn.
     pub(super) fn begin_replica(&mut self, id: NodeId) -> CheckResult {
         self.observe_base(id);
         self.announce(Occasion::Started(id))?;
@@ -107,7 +109,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// A replica has stopped, and must have answered all its callers.
+    /// Cleans up after a replica that has stopped, and checks that it has answered all its callers.
     pub(super) fn release(&mut self, id: NodeId) -> CheckResult {
         self.hear_answers(id)?;
         self.group.futures.are_all_answered(id)?;
@@ -134,7 +136,8 @@ impl Cluster {
         self.abandon(id);
     }
 
-    /// A thread cannot do its work for a replica. Corruption goes to the product, and all else to the faults.
+    /// Handles the failure of a thread's work for a replica. Corruption is reported to the replica.
+    /// Any other failure must be explained by a fault.
     pub(crate) fn work_failed(&mut self, id: NodeId, reason: StopReason) -> CheckResult {
         let is_lone = self.is_lone(id);
         if let Some(node) = self.group.nodes.get_mut(&id)
@@ -210,7 +213,7 @@ impl Cluster {
         }
     }
 
-    /// A host tells its listeners something. If that concerns a group, the group is in focus.
+    /// Checks an event that a host has published. If it concerns a group, that group is in focus.
     pub(super) fn on_host_event(&mut self, id: NodeId, event: &HostEvent) -> CheckResult {
         if self.is_lone(id) {
             return Ok(());

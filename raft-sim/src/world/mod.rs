@@ -1,10 +1,13 @@
-//! The simulated world: servers, groups, network and clients on one timeline, and the loop that runs it.
+//! The simulated cluster: servers, groups, network and clients on one timeline, and the loop that
+//! runs it. [`Cluster`] holds all state, and each file of this folder adds the methods for one
+//! concern.
 //!
-//! Each server runs the product's `Groups`, as a lone node or as a host. Everything about a replica is written once, for
-//! the group *in focus*. An event happens with the group in focus for which it was scheduled.
+//! Each server runs the product's event loop, `Groups`, as a lone node or as a host. One iteration
+//! of that loop is a *turn*. Methods that concern a replica mean that of the group *in focus*
+//! (`focus.rs`). An event happens with the group in focus for which it was scheduled.
 //!
-//! The network loses, repeats and delays messages at the rates of the plan. Everything else that goes wrong is a
-//! [`Fault`]. In a scenario, a [`Scheduler`] takes the place of the timeline.
+//! The network loses, duplicates and delays messages at the rates of the plan. Everything else that
+//! goes wrong is a [`Fault`]. In a scenario test, a [`Scheduler`] takes the place of the timeline.
 
 mod addresses;
 mod applying;
@@ -89,7 +92,7 @@ pub(crate) struct Cluster {
     pub(crate) hosting: Box<Hosting>,
     pub(crate) now: Timestamp,
     timeline: Box<Timeline<(GroupId, Happening)>>,
-    /// If there is one, the timeline stays empty, and there are no servers.
+    /// Set in a scenario test. The timeline then stays empty, and there are no servers.
     pub(crate) scheduler: Option<Rc<dyn Scheduler>>,
     pub(crate) servers: BTreeMap<NodeId, Server<Io>>,
     /// Whether servers may change their addresses.
@@ -120,7 +123,7 @@ pub(crate) struct Cluster {
     pub(crate) streams: Box<Streams>,
     /// The number of requests and jobs so far.
     pub(crate) calls: u64,
-    /// Records all events if somebody will read them.
+    /// The trace. `None` unless the run is replayed.
     pub(crate) story: Option<Box<Story>>,
     /// The number of events so far.
     happenings: u64,
@@ -161,7 +164,7 @@ enum Task {
         data: Bytes,
         is_found: bool,
     },
-    /// A core tells of an occurrence.
+    /// A core's effect that only reports something.
     Report(Box<Effect>),
     Perform(Output),
     Log(LogJob),
@@ -182,7 +185,7 @@ enum Task {
 ///
 /// The methods take `&self`, because a fault that makes a node act is consulted again during that action.
 pub(crate) trait Fault {
-    /// The run begins. A fault with a timer of its own starts the timer here.
+    /// The run begins. A fault with its own timer starts it here.
     fn begin(self: Rc<Self>, _: &mut Cluster) {}
 
     /// Called each [`TICK`] until the faults end, with the target group in focus.
@@ -357,7 +360,7 @@ pub(crate) enum Own {
     Read(Box<Completion>),
     /// The receiver of a snapshot has this many bytes of it.
     SnapshotProgressed(NodeId, Term, u64),
-    /// The result of sending a snapshot to another node.
+    /// The result of sending a snapshot to this node.
     SnapshotOutcome(NodeId, Term, Result<LogId, LogId>),
     /// The snapshot that was to be sent is a placeholder.
     StateWanted(Delivery),
@@ -365,7 +368,7 @@ pub(crate) enum Own {
     SnapshotUnreadable(NodeId, Term),
 }
 
-/// The way of a snapshot, from one process of a node to another node.
+/// The route of a snapshot: the sending node, its process, and the receiving node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Way {
     pub(crate) from: NodeId,
@@ -468,7 +471,7 @@ impl Cluster {
         }
     }
 
-    /// A time of up to so many election timeouts. Short ones are more likely.
+    /// A random time of up to this many election timeouts. Short ones are more likely.
     pub(crate) fn a_while(&mut self, timeouts: u32) -> Duration {
         let longest = timeouts * self.plan.config.election_timeout / (1 << self.chance.below(4));
         self.chance.duration(Duration::ZERO, longest)
@@ -488,7 +491,8 @@ impl Cluster {
         self.faults = self.faults.iter().cloned().chain([fault]).collect();
     }
 
-    /// The nodes form a new group, whose terms and entries have nothing in common with those of the last one.
+    /// Resets the checkers, because the nodes form a new group whose terms and entries have nothing
+    /// in common with the last one's.
     pub(crate) fn forget_group(&mut self) {
         self.report.elections += self.group.checks.elections();
         self.group.checks = Checks::default();

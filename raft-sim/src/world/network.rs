@@ -1,5 +1,5 @@
-//! The network between nodes. It loses, repeats and delays messages, and cuts links in one direction or
-//! both.
+//! Decides the fate of each message between two nodes: whether it is lost, duplicated or delayed,
+//! and which links are cut in one direction or both. `transport.rs` carries that out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

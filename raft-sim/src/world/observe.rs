@@ -1,4 +1,5 @@
-//! Counts the rare situations of a run.
+//! Detects the rare situations of the coverage report, such as a leader that crashes in a joint
+//! membership. It only counts, and neither checks nor changes the run.
 
 use raft_core::consensus::{Effect, Event, Raft, Reader, Refusal, RoleName, Write};
 use raft_core::id::{NodeId, Term};
@@ -33,7 +34,7 @@ impl Cluster {
         }
     }
 
-    /// A node in the state `before` is about to receive an event.
+    /// Counts the situations in an event that a node in the state `before` is about to receive.
     pub(crate) fn observe_event(
         &mut self,
         replica: &Replica,
@@ -94,7 +95,7 @@ impl Cluster {
         }
     }
 
-    /// A step has changed the state from `before` to `after`.
+    /// Counts the situations in a step from the state `before` to `after`.
     pub(crate) fn observe_step(
         &mut self,
         id: NodeId,
@@ -266,7 +267,7 @@ impl Cluster {
         self.meet_if(suffix.is_unsynced, Situation::UnsyncedSuffixTruncated);
     }
 
-    /// A node in the state `last` has crashed, and its disk has lost something.
+    /// Counts the situations in the crash of a node whose state was `last`.
     pub(crate) fn observe_crash(&mut self, last: &Brief, lost: Lost) {
         let has_uncommitted = last.last.index > last.committed;
         let down = self
@@ -297,7 +298,7 @@ impl Cluster {
         self.meet_if(down == nodes, Situation::EveryoneDown);
     }
 
-    /// A caller was told that its proposal was not applied.
+    /// Counts the situation behind a failed proposal.
     pub(crate) fn observe_refusal(&mut self, error: &ProposeError) {
         match error {
             ProposeError::TermChanged { .. } => self.meet(Situation::WriteInAnotherTerm),
@@ -309,7 +310,7 @@ impl Cluster {
         }
     }
 
-    /// A node answers a read. `began` was the newest term when the read began.
+    /// Counts the situations in an answered read. `began` was the newest term when the read began.
     pub(crate) fn observe_read(&mut self, id: NodeId, began: Term) {
         let raft = self.raft(id);
         let Some(brief) = raft.map(Raft::status_brief) else {

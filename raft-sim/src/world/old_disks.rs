@@ -1,4 +1,5 @@
-//! Decides when an old disk that was put back has forked a group. Until then every check of the group's history applies.
+//! Decides when an old disk that was put back has forked its group's history. Until then all checks
+//! of that history still apply.
 //!
 //! Such a replica has forgotten votes and entries. That does no harm until it acts against one of those promises.
 

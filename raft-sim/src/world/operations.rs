@@ -1,4 +1,6 @@
-//! The operations of the clients: writes of values that were never used before, and reads of every kind.
+//! Carries out the clients' operations. In its turn a client picks a group and a node, and sends a
+//! read or a write of a value that was never used before. The answer goes to the linearizability
+//! checker, and to the user's workload if there is one.
 
 use std::time::Duration;
 
@@ -258,7 +260,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// The replica has said that its state machine has applied the log through `told`.
+    /// Checks an answered read. The replica has said that its state machine has applied the log
+    /// through `told`.
     pub(crate) fn read_answered(
         &mut self,
         node: NodeId,

@@ -1,4 +1,6 @@
-//! Performs the outputs of a replica, and hears the reports of its core.
+//! Carries out a replica's outputs, such as a log read, a snapshot or a digest, by scheduling what
+//! the product's threads would do. Also checks and counts the effects by which its core only
+//! reports something.
 
 use std::time::Duration;
 
@@ -59,7 +61,8 @@ impl Cluster {
             // Fails if the caller has gone.
             Output::Status(status, reply) => drop(reply.send(status)),
             Output::SendSnapshot(delivery) => self.send_snapshot((id, process), delivery)?,
-            // Like a store that cannot remove a single snapshot, this disk spares none.
+            // Like a store that cannot remove a single snapshot, this disk ignores the list of
+            // those to spare.
             Output::RetainSnapshots { count, through, .. } => node.retain_snapshots(count, through),
             // The simulated transport reads the addresses from the replica, and a disk is full only by a fault.
             Output::Members(_) | Output::ClaimSpace(_) => {}
@@ -115,7 +118,8 @@ impl Cluster {
     }
 }
 
-/// Whether the effect tells of an occurrence. The others are work, or the answers to proposals and reads.
+/// Whether the effect only reports something. The others are work, or the answers to proposals and
+/// reads.
 pub(super) fn is_report(effect: &Effect) -> bool {
     !matches!(
         effect,

@@ -1,4 +1,6 @@
-//! Starts and stops the processes of a server.
+//! Starts, stops and crashes the process on a server. A start runs the product's recovery on the
+//! simulated disks. A crash cuts the power in the middle of the pending commit, and drops
+//! everything in memory.
 
 use std::time::Duration;
 
@@ -140,7 +142,7 @@ impl Cluster {
         self.schedule(down, Happening::Restart(id));
     }
 
-    /// A process stops at once, and answers all callers first.
+    /// Stops a process at once, after it has answered all callers.
     pub(crate) fn stop(&mut self, id: NodeId, how: &'static str) -> CheckResult {
         if let Some(process) = self.process_mut(id) {
             process.leaving = Some(Leaving::Stopped);
@@ -153,7 +155,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// A process transfers its leaderships, stops, and is started again.
+    /// Shuts a process down gracefully. It transfers its leaderships, stops, and is started again.
     pub(crate) fn shut_down(&mut self, id: NodeId) -> CheckResult {
         if let Some(process) = self.process_mut(id) {
             process.leaving = Some(Leaving::ByItself);
@@ -165,7 +167,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// The event loop has ended.
+    /// Handles the end of an event loop. It is a violation unless it was requested or corruption
+    /// explains it.
     pub(super) fn on_process_stopped(&mut self, id: NodeId, reason: &StopReason) -> CheckResult {
         let leaving = self.process(id).and_then(|it| it.leaving);
         match (reason, leaving) {
@@ -189,7 +192,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// A process ends. Its unsynced data may be lost.
+    /// Ends a process. Its unsynced data may be lost.
     pub(crate) fn go_down(&mut self, id: NodeId, how: &'static str) {
         let was_paused = self.is_paused(id);
         for group in self.group_ids() {

@@ -1,4 +1,5 @@
-//! Questions about the current state of the servers, and of the group in focus.
+//! Read-only queries about the servers and the group in focus, such as who runs and who leads.
+//! Faults and checks use them. They see the true state, which no single node knows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,7 +55,8 @@ impl Cluster {
         !self.hosting.has_hosts() || self.servers.get(&id).is_some_and(|it| it.is_lone)
     }
 
-    /// Whether the group has a member, or a former one, that needs its heartbeats.
+    /// Whether a lone node still serves this group, as a member or a former one. It needs the
+    /// group's own heartbeats, so the group never falls idle.
     pub(crate) fn has_lone_nodes(&self) -> bool {
         self.group.id == FIRST_GROUP && self.servers.values().any(|it| it.is_lone && !it.is_lost)
     }
@@ -64,7 +66,7 @@ impl Cluster {
         Some(self.host(id)?.summary(self.group.id)?.state)
     }
 
-    /// `None` unless the replica runs, and during the turn of its server.
+    /// The running replica. `None` if there is none, and also during its server's turn.
     pub(crate) fn replica(&self, id: NodeId) -> Option<&Replica> {
         replica_on(&self.servers, self.group.nodes.get(&id)?)
     }

@@ -1,4 +1,5 @@
-//! Makes the commits of a server in its real WAL too, in the runs that have one.
+//! Mirrors a server's commits into a real WAL, in the runs that have one. If the WAL fails, the
+//! simulated disks are set back to what it has kept. The module `wal` checks the WAL itself.
 
 use std::sync::Arc;
 

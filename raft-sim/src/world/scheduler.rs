@@ -1,4 +1,5 @@
-//! The interface by which a scenario replaces the timeline.
+//! The interface through which a scenario test takes control of time. With a [`Scheduler`], the
+//! cluster hands over each event instead of putting it on the timeline.
 
 use raft_core::internal::sim::Progress;
 

@@ -1,4 +1,5 @@
-//! One server, and the process on it. The process is the product's [`Groups`], as a lone node or as a host.
+//! The state of one simulated server, in two parts: [`Server`] survives a crash, and [`Process`]
+//! does not. The process runs the product's [`Groups`], as a lone node or as a host.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,7 +42,8 @@ pub(crate) struct Process<D: Driver> {
     /// The input for the next turn.
     pub(crate) inputs: Vec<Input>,
     pub(crate) next_turn: Option<Timestamp>,
-    /// The turns in a row that had no input, and left a deadline in the past.
+    /// The number of turns in a row that had no input and left a deadline in the past. Too many
+    /// mean a busy loop.
     pub(super) spins: u32,
     pub(super) log: LogThread,
     /// The steps in starts and deletions that are under way, by their numbers.
@@ -69,7 +71,8 @@ pub(super) struct LogThread {
     pub(super) groups: Vec<GroupId>,
     /// The time at which the commit in progress began.
     pub(super) syncing_since: Option<Timestamp>,
-    /// The log has not seen that failure, so it gets no further commit.
+    /// Whether the real WAL has failed. The log has not seen that failure, so it must get no
+    /// further commit.
     pub(super) has_wal_failed: bool,
 }
 

@@ -1,4 +1,5 @@
-//! The snapshots that a node takes, and the callers that request them.
+//! Requests and writes a replica's own snapshots. It checks that a snapshot in progress ends, and
+//! that a requested one contains everything that was applied at the request.
 
 use raft_core::id::{LogIndex, NodeId};
 use raft_core::internal::sim::{Completion, Frozen, Replica, SnapshotResult};
@@ -28,8 +29,8 @@ impl Cluster {
         self.turn(id, |replica| replica.snapshot(reply))
     }
 
-    /// Checks that a snapshot in progress ends, except while a restoration delays it. Without snapshots the
-    /// log would grow without limit.
+    /// Checks that a snapshot in progress ends, except while a restore delays it. Without snapshots
+    /// the log would grow without limit.
     pub(crate) fn follow_snapshot(&mut self, id: NodeId, replica: &Replica) {
         let Some(node) = self.group.nodes.get(&id) else {
             return;
@@ -41,7 +42,7 @@ impl Cluster {
         }
     }
 
-    /// The state machine has prepared a snapshot, which is now to be written.
+    /// Schedules the writing of a snapshot that the state machine has frozen.
     pub(super) fn write_snapshot(
         &mut self,
         id: NodeId,

@@ -1,5 +1,5 @@
-//! Snapshots between nodes. They are sent in parts, on a lane of their own, over connections that break and
-//! are opened again.
+//! Simulates the transfer of snapshots between nodes. They are sent in parts, on their own lane,
+//! over connections that break and are opened again.
 //!
 //! Both ends use the code of the real transports: [`SnapshotParts`] selects the parts that a receiver
 //! lacks, and [`IncomingSnapshot`] verifies them and reports when a stream is no longer needed. Only the

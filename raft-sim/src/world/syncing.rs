@@ -1,5 +1,8 @@
-//! The log thread of a server. The product's log does its jobs at the end of each fsync, on stores whose calls are durable
-//! at once. A crash or a failed fsync is such a commit too, in which only the first calls for each group take effect.
+//! Simulates the thread that writes a server's log.
+//!
+//! Jobs wait in a queue while a simulated fsync takes its time. At its end the product's log code
+//! runs them, on stores whose calls are durable at once. A crash or a failed fsync runs them too,
+//! but only a random number of the first calls for each group take effect.
 
 use std::time::Duration;
 
@@ -13,7 +16,7 @@ use crate::node::SimNode;
 use crate::node::host_store::Store;
 
 impl Cluster {
-    /// The process with the number `start` has a job for its log.
+    /// Queues a job for the log of the process with the number `start`.
     pub(super) fn queue_log_job(&mut self, id: NodeId, start: u64, job: LogJob) -> CheckResult {
         let write = match &job {
             LogJob::Write(_, write) => Some((**write).clone()),
@@ -78,7 +81,7 @@ impl Cluster {
         self.begin_commit(id)
     }
 
-    /// The power fails. A part of the jobs of each group reaches the disk.
+    /// Cuts the power. A random part of each group's pending jobs reaches the disk.
     pub(super) fn cut_power(&mut self, id: NodeId, thread: &mut LogThread) {
         if thread.take_jobs() {
             self.light_fuses(id, &thread.groups);

@@ -1,4 +1,5 @@
-//! The events that are still to happen, by their time and then in the order in which they were scheduled.
+//! The simulator's event queue. Events are ordered by their time, and then by the order in which
+//! they were scheduled, so that a run is deterministic.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -1,5 +1,8 @@
-//! The messages between servers. Only two hosts exchange envelopes and heartbeats. With a lone node at either end, a
-//! connection serves only the group of that node.
+//! Sends and delivers the messages between servers, as `network.rs` decides, and records them in
+//! the trace.
+//!
+//! Two hosts exchange heartbeats, and wrap each group's messages in envelopes with the recovery
+//! epoch. With a lone node at either end, a connection serves only that node's group.
 
 use std::time::Duration;
 
@@ -107,7 +110,7 @@ impl Cluster {
         self.schedule(delay, Happening::Envelope(epoch, message));
     }
 
-    /// A message arrives. That of a host has an `epoch`.
+    /// Delivers a message. One from a host has an `epoch`.
     pub(super) fn deliver(
         &mut self,
         message: Message,

@@ -1,4 +1,8 @@
-//! The turns of a server, in the order of the real event loop, and the ways in which it gets input.
+//! Runs a server's event loop, one *turn* at a time.
+//!
+//! Input waits in a queue until the next turn. A turn feeds it to the product's `Groups` in the
+//! same order as the real loop does, and then carries out the deferred work: messages, writes and
+//! jobs.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
@@ -14,7 +18,7 @@ use super::server::Input;
 use super::{Cluster, Deferred, Io, OfServer, Task};
 use crate::check::{CheckResult, broken};
 
-/// No work for all replicas of a simulated host takes so many turns.
+/// More turns in a row without input than any correct host needs. Beyond it, the loop spins.
 const SPINS_MAX: u32 = 500;
 /// The time of a turn that follows another one at once.
 const TURN: Duration = Duration::from_micros(20);
@@ -44,7 +48,7 @@ impl Cluster {
         self.turn(id, |replica| replica.push_event(event))
     }
 
-    /// The transport has a notice for one replica.
+    /// Gives one replica a notice from the transport.
     pub(crate) fn receive(&mut self, id: NodeId, notice: Inbound) -> CheckResult {
         let addressed = match self.key_of(id) {
             None => return self.turn(id, |replica| replica.receive(notice)),
@@ -58,7 +62,7 @@ impl Cluster {
         self.give(id, Input::Inbound(addressed))
     }
 
-    /// A thread has done work for one replica.
+    /// Gives one replica the result of a thread's work.
     pub(crate) fn complete(&mut self, id: NodeId, completion: Completion) -> CheckResult {
         match self.key_of(id) {
             Some(key) => self.give(id, Input::Report(Report::Completed(key, completion))),
@@ -103,7 +107,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Makes sure that the server has a turn by this time, or at the end of its pause or its present turn.
+    /// Makes sure that the server has a turn by this time, or at the end of its pause or its
+    /// current turn.
     pub(crate) fn turn_at(&mut self, id: NodeId, at: Timestamp) {
         if let Some(process) = self.process_mut(id)
             && let at = at.max(process.busy_until)
@@ -307,7 +312,7 @@ fn run_turn(
     Ok(())
 }
 
-/// Only a notice of a different host may create a replica (rule 197).
+/// Passes on inbound input, and checks that only a different host's message creates a replica.
 fn receive(groups: &mut Groups<Io>, inbound: Inbound) -> CheckResult {
     let may_create = matches!(inbound, Inbound::HostMessage { .. });
     let before = groups.counts().total();

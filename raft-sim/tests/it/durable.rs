@@ -1,4 +1,5 @@
-//! A user's state machine on disk.
+//! Tests `run_durable` with a small state machine on disk. A correct one must pass although crashes
+//! lose transactions, and one with a bug must fail.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
 use std::cell::RefCell;

@@ -1,4 +1,5 @@
-//! A user's state machine with placeholders and checkpoints.
+//! Tests the simulation of a large state on disk, with a state machine that uses placeholders and
+//! checkpoints. A correct one must pass, and each typical bug must be found.
 //!
 //! `SIM_SEEDS=FROM..TO cargo test -p raft-sim --test it large_state::a_correct` runs other seeds.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]

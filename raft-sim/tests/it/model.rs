@@ -1,4 +1,5 @@
-//! The bounded model check: every order of events of three nodes within small bounds.
+//! Runs the model checker on small groups. Each test allows a few kinds of action, and searches
+//! every order of them.
 
 use raft_sim::model::{self, Bounds, End, Report, Start};
 use raft_test_support::sampled;

@@ -1,4 +1,5 @@
-//! The seeds that have programs or real WALs reach the situations for which they exist, on lone nodes and on hosts.
+//! Checks that the seeds with programs or real WALs reach the situations for which they exist, on
+//! lone nodes and on hosts.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The seeds whose state machines diverge, on lone nodes and on hosts.
+//! Runs the seeds whose state machines diverge, on lone nodes and on hosts, and checks that healing
+//! occurs in them.
 //!
 //! `SIM_SEEDS=FROM..TO cargo test -p raft-sim --test it self_healing::` runs those of a different range.
 

@@ -1,4 +1,5 @@
-//! The memory stores with one fault.
+//! Memory stores with one deliberate bug each, which the conformance suites must find. This file
+//! lists the bugs. `log.rs`, `stable.rs` and `snapshots.rs` implement them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -94,7 +95,7 @@ pub(crate) enum Fault {
     CountsMebibytes,
 }
 
-/// The memory of a fault. A clone is another handle to it.
+/// The state that a bug keeps between calls and reopenings. A clone is another handle to it.
 #[derive(Clone)]
 pub(crate) struct Remembered(Arc<Mutex<Memory>>);
 

@@ -1,4 +1,5 @@
-//! A host store with one fault.
+//! A wrapper of a host store that adds one deliberate bug. Each property of host stores must find
+//! its bug.
 
 use std::collections::BTreeSet;
 

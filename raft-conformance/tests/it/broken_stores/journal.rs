@@ -1,14 +1,15 @@
-//! A log and stable store that is as small as possible and correct after crashes, damage and failures. The
-//! tests add one fault at a time.
+//! A minimal log and stable store on files that is correct after crashes, corruption and failed
+//! calls. The tests add one bug at a time, which the suites must find.
 //!
 //! ```text
 //!  journal   | frame | frame | ...        frame: | length (4) | crc32c (4) | calls ... |
 //!  floor     | slot  |..512| slot |       slot:  | frames (8) | crc32c (4) |
 //! ```
 //!
-//! A frame contains the calls between two syncs, or one record. Its checksum covers its number. Each frame
-//! is synced and then counted in the file `floor`, which has two slots that are used in turn. Bytes after
-//! the last complete frame come from a crash if `floor` does not count them. Otherwise they are damage.
+//! A frame contains the calls between two syncs, or one record. Its checksum covers its number.
+//! Each frame is synced and then counted in the file `floor`, which has two slots that are used in
+//! turn. Bytes after the last complete frame come from a crash if `floor` does not count them.
+//! Otherwise they are corrupt.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};

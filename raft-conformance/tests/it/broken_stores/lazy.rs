@@ -1,4 +1,5 @@
-//! A log with a file for each entry. It verifies an entry only when it is read.
+//! A log with a file for each entry, which verifies an entry only when it is read. It tests the
+//! suites on stores that do not notice corruption when they open.
 
 use std::ops::Range;
 

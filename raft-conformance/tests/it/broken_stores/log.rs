@@ -1,4 +1,4 @@
-//! A log store and its readers with one fault.
+//! A wrapper of a log store and its readers that adds one of the bugs in `broken.rs`.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -174,7 +174,7 @@ impl LogStore for BrokenLog {
     }
 }
 
-/// The fault that accepts the entry after `last`, if a correct store must refuse it.
+/// The fault that accepts the entry after `last`, if a correct store must reject it.
 fn why_refused(last: ChainLink, entry: &Entry) -> Option<Fault> {
     if entry.index() != last.id.index.next() {
         Some(Fault::AcceptsAGap)

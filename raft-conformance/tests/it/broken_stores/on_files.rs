@@ -1,4 +1,4 @@
-//! The snapshot store on files with one fault.
+//! Opens the snapshot store on real files with one deliberate bug, for the suites that need files.
 
 use std::path::Path;
 use std::sync::Arc;

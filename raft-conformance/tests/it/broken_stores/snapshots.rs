@@ -1,4 +1,4 @@
-//! A snapshot store with one fault.
+//! A wrapper of a snapshot store that adds one of the bugs in `broken.rs`.
 
 use std::cmp::Reverse;
 use std::io::{self, Read, Write};

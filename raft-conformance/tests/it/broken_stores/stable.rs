@@ -1,4 +1,4 @@
-//! A stable store with one fault.
+//! A wrapper of a stable store that adds one of the bugs in `broken.rs`.
 
 use raft_core::store::{StableKey, StableStore, StoreError};
 

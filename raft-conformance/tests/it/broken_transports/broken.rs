@@ -1,4 +1,5 @@
-//! The memory network with one fault.
+//! A wrapper of the memory transport that adds one of the bugs in `fault.rs`, which the transport
+//! suite must find.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

@@ -1,4 +1,5 @@
-//! Copies snapshots in ways that can have faults.
+//! Transfers snapshots by hand for the broken transports, so that a bug can strike at any point:
+//! truncate the data, repeat a part, or misreport the outcome.
 
 use std::io::{self, Cursor, Read, Write};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The faults of a transport.
+//! The deliberate bugs of the broken transports. Each violates one property of the transport suite.
 
 /// One deliberate fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,9 +79,9 @@ pub(crate) enum Fault {
     StopDoesNothing,
     /// A late `stop` stops the next transport of the same node.
     StopsItsSuccessor,
-    /// A task holds the inbox for ever.
+    /// A task holds the inbox permanently.
     KeepsTheInbox,
-    /// The readers of unsent snapshots are kept for ever.
+    /// The readers of unsent snapshots are never dropped.
     KeepsReaders,
     /// A sender that has stopped continues to send a snapshot.
     GoesOnAfterItsStop,

@@ -1,4 +1,5 @@
-//! The broken transports of a property. They need access to each other for some faults.
+//! A registry of all broken transports in one test. Some bugs need to reach other nodes directly,
+//! for example to deliver a message to the wrong one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

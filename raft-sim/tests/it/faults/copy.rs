@@ -1,4 +1,5 @@
-//! A copy of the sources with all planted faults, which is compiled once.
+//! Builds a copy of the workspace that contains all mutations. A build for each would take too
+//! long, so the copy is compiled once, and an environment variable selects the active mutation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -28,7 +29,8 @@ impl Copy {
         Self { tests }
     }
 
-    /// The numbers of faults that do not compile. Their errors may hide those of further ones.
+    /// The numbers of the mutations that do not compile. Their errors may hide those of further
+    /// ones.
     pub(crate) fn rejected(faults: &[Fault]) -> BTreeSet<usize> {
         let sources = Self::write_sources(faults);
         let mut cargo = cargo("check", &sources);
@@ -103,7 +105,7 @@ fn crates() -> Vec<OsString> {
     names.map(OsString::from).collect()
 }
 
-/// The module that tells the copy which fault is active. `PLANTED_FAULT` names it.
+/// The module that tells the copy which mutation is active. `PLANTED_FAULT` names it.
 fn switch(faults: &[Fault]) -> String {
     let names: Vec<&str> = faults.iter().map(|fault| fault.name.as_str()).collect();
     format!(
@@ -178,7 +180,7 @@ fn messages(output: &[u8]) -> impl Iterator<Item = Value> {
     lines.filter_map(|line| serde_json::from_slice(line).ok())
 }
 
-/// Compiles the tests that look for faults.
+/// Compiles the tests that look for mutations.
 fn compile(sources: &Path) -> BTreeMap<(String, String), PathBuf> {
     let mut cargo = cargo("test", sources);
     cargo.args(["--no-run", "--message-format", "json-render-diagnostics"]);

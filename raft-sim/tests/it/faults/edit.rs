@@ -1,6 +1,6 @@
-//! Adds all faults to a source file. Which one is active is decided when the program starts.
+//! Adds all mutations to a source file. Which one is active is decided when the program starts.
 //!
-//! A function with faults gets an additional body for each of them:
+//! A function with mutations gets an additional body for each of them:
 //!
 //! ```text
 //! fn has_majority(..) -> bool {
@@ -12,8 +12,8 @@
 //! }
 //! ```
 //!
-//! So several faults may change the same line, and each is written as plain code. Lines that an edit adds
-//! outside functions are always present.
+//! So several mutations may change the same line, and each is written as plain code. Lines that an
+//! edit adds outside functions are always present.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -35,7 +35,7 @@ struct Function {
     body: (usize, usize),
 }
 
-/// `source` with all faults of `file`. Returns an error for each edit that does not fit.
+/// `source` with all mutations of `file`. Returns an error for each edit that does not fit.
 pub(crate) fn with_faults(
     file: &str,
     source: &str,
@@ -123,7 +123,8 @@ impl Change {
     }
 }
 
-/// The number of the fault whose body begins last before this line of a changed source. Lines count from one.
+/// The number of the mutation whose body begins last before this line of a changed source. Lines
+/// count from one.
 pub(crate) fn fault_before(source: &str, line: usize) -> Option<usize> {
     let number = |line: &str| {
         let (_, call) = line.split_once("::planted::is(")?;

@@ -72,11 +72,11 @@ pub(crate) enum Mark {
     Context,
     /// The mutation removes the line.
     Removed,
-    /// The fault adds the line.
+    /// The mutation adds the line.
     Added,
 }
 
-/// All faults of this folder.
+/// All mutations that `tests/faults` lists.
 pub(crate) fn all() -> Vec<Fault> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/faults");
     let files = fs::read_dir(folder).expect("the folder of the faults is there");
@@ -93,13 +93,13 @@ pub(crate) fn all() -> Vec<Fault> {
         .collect()
 }
 
-/// The files that faults change.
+/// The files that mutations change.
 pub(crate) fn files(faults: &[Fault]) -> BTreeSet<&str> {
     let edits = faults.iter().flat_map(|fault| &fault.edits);
     edits.map(|edit| edit.file.as_str()).collect()
 }
 
-/// Parses a list of faults. Each ends with a blank line.
+/// Parses a list of mutations. Each ends with a blank line.
 pub(crate) fn parse(text: &str) -> Vec<Fault> {
     let entries = text.split("\n\n").map(str::trim_end);
     entries

@@ -1,4 +1,5 @@
-//! Runs the tests of the copy with each fault. The tests that the fault names must fail with it, and pass without it.
+//! Runs the tests of the copy with each mutation. The tests that a mutation names must fail with
+//! it, and pass without it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,13 +19,16 @@ use super::copy::Copy;
 use super::fault::{Fault, Finder};
 use super::outcome::Ended;
 
-/// A test that runs for this long hangs, and has not found its fault. The longest take a few minutes.
+/// A test that runs for this long hangs, and has not found its mutation. The longest take a few
+/// minutes.
 const TEST_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
-/// The result of a finder without any fault. Many faults share a finder, which then runs once.
+/// The result of a finder without any mutation. Many mutations share a finder, which then runs
+/// once.
 type Baseline = OnceLock<Result<(), String>>;
 
-/// Tries every fault. Returns the faults that were not found, each with the test that should have failed.
+/// Tries every mutation. Returns those that were not found, each with the test that should have
+/// failed.
 pub(crate) fn hunt(copy: &Copy, faults: &[&Fault]) -> Vec<String> {
     let tasks = faults.iter().flat_map(|fault| {
         let finders = fault.finders.iter();
@@ -65,7 +69,7 @@ pub(crate) fn hunt(copy: &Copy, faults: &[&Fault]) -> Vec<String> {
     survivors.into_inner()
 }
 
-/// Tries one fault. Returns what the test noticed, or why the fault does not count as found.
+/// Tries one mutation. Returns what the test noticed, or why the mutation does not count as found.
 fn try_one(
     copy: &Copy,
     name: &str,
@@ -113,7 +117,7 @@ fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Result<Ended, Strin
         Finder::Model(name) => {
             let mut command = copy.test("raft-sim", "it");
             command.args(["--exact", &format!("model::{name}")]);
-            // Some faults show only at the full depth.
+            // Some mutations show only at the full depth.
             command.env("RAFT_LONG", "1");
             command
         }

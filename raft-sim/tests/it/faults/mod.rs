@@ -1,8 +1,8 @@
 //! Mutation tests: each mutation breaks one rule of the protocol on purpose, and a test must find it.
 //!
-//! A test that never fails proves nothing. The text files in this folder list mutations, with the tests that
-//! must fail and the changed lines of the sources. [`fault`] explains the format. The changes are made in a
-//! copy, so the sources contain nothing about the mutations.
+//! A test that never fails proves nothing. The text files in `tests/faults` list mutations, with
+//! the tests that must fail and the changed lines of the sources. [`fault`] explains the format.
+//! The changes are made in a copy, so the sources contain nothing about the mutations.
 //!
 //! `cargo test -p raft-sim --test it faults:: -- --ignored --nocapture` builds the copy, and prints which test has found
 //! each mutation. Put `FAULTS=VotesTwice,LowMedian` before the command to try only these.

@@ -19,7 +19,7 @@ const FILES: [&str; 4] = [
     "internal/cluster/src/health/verdict.rs",
 ];
 
-/// These are checks themselves. Only a second fault can show that one is missing.
+/// These files are checks themselves. Only a second mutation could show that one is missing.
 const CHECKS: [&str; 2] = ["invariants.rs", "checker_view.rs"];
 
 /// An element of `cargo mutants --list --json`.

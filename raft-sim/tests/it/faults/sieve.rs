@@ -1,4 +1,6 @@
-//! Runs ever slower tests with each [sampled mutant](super::sample), until one fails.
+//! Finds gaps in the tests. It runs ever slower tests with each [sampled mutant](super::sample)
+//! until one fails. A mutant that survives all of them is either listed as harmless, or lacks a
+//! test.
 
 use std::collections::BTreeMap;
 use std::env;
