@@ -4,9 +4,9 @@ use raft_core::membership::Peer;
 use raft_core::transport::{AddressProbe, Inbound};
 
 use super::backend::{TransportBackend, Verdict};
-use super::endpoint::{End, Setup};
 use super::make::{append, heartbeat};
 use super::running::{run, run_if_applicable};
+use super::test_node::{End, Setup};
 
 /// A node that joins has no membership yet, so it answers at the address that its caller has announced.
 pub fn a_node_without_addresses_answers_its_caller(backend: &mut dyn TransportBackend) -> Verdict {

@@ -12,9 +12,9 @@ use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{interval, timeout};
 
 use super::backend::{TransportBackend, Verdict};
-use super::endpoint::{End, Setup};
 use super::make::{append, heartbeat, identity, payload};
 use super::running::{Net, run, run_if_applicable};
+use super::test_node::{End, Setup};
 
 /// Health checks connect and stay silent, close at once, or speak a different protocol. This needs a transport that
 /// listens at a TCP port or a Unix socket.

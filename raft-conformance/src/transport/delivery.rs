@@ -2,9 +2,9 @@
 //! requires.
 
 use super::backend::{Delivery, TransportBackend, Verdict};
-use super::endpoint::End;
 use super::make::{append, heartbeat, propose};
 use super::running::run;
+use super::test_node::End;
 
 /// This holds on every lane, and also if the receiver restarts.
 pub fn a_message_arrives_once_at_most(backend: &mut dyn TransportBackend) -> Verdict {

@@ -7,8 +7,8 @@ use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use raft_core::id::NodeId;
 use raft_core::membership::Peer;
 
-use super::endpoint::End;
 use super::make::{append, heartbeat};
+use super::test_node::End;
 
 /// Many peers at one socket. They hang until this value is dropped.
 pub(super) struct Hanging {

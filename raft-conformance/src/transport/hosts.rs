@@ -14,7 +14,7 @@ use super::backend::{TransportBackend, Verdict};
 use super::make::{append, bodies, heartbeat, identity, payload};
 use super::running::run_with_hosts;
 use super::sending::State;
-use super::station::{INBOX_BYTES, Station, of_group};
+use super::test_process::{INBOX_BYTES, Station, of_group};
 
 const GREETING: Bytes = Bytes::from_static(b"greeting");
 

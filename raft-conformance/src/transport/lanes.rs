@@ -8,11 +8,11 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::backend::{TransportBackend, Verdict};
-use super::endpoint::{Setup, Voice};
 use super::make::{self, append, append_of, heartbeat};
 use super::receiving::Shelf;
 use super::running::run;
 use super::sending::State;
+use super::test_node::{Setup, Voice};
 
 /// The snapshot has [`TransportBackend::snapshot_bytes`]. Its receiver repeatedly stops writing until a
 /// heartbeat has passed in each direction. Other heartbeats pass while it writes.

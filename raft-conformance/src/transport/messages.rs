@@ -5,9 +5,9 @@ use raft_core::membership::Peer;
 use raft_core::message::{COMMAND_BYTES, MESSAGE_BYTES};
 
 use super::backend::{TransportBackend, Verdict};
-use super::endpoint::{End, Setup};
 use super::make::{self, APPEND_BYTES, append, heartbeat, propose};
 use super::running::run;
+use super::test_node::{End, Setup};
 
 /// This includes empty messages and the largest numbers.
 pub fn every_kind_of_message_arrives_as_it_was_sent(backend: &mut dyn TransportBackend) -> Verdict {

@@ -57,14 +57,12 @@
 #[doc(hidden)]
 pub mod addresses;
 mod backend;
-mod blocking_reader;
 #[doc(hidden)]
 pub mod connections;
 #[doc(hidden)]
 pub mod delivery;
 #[doc(hidden)]
 pub mod disturbed;
-mod endpoint;
 mod hanging;
 #[doc(hidden)]
 pub mod hosts;
@@ -84,11 +82,13 @@ mod running;
 mod sending;
 #[doc(hidden)]
 pub mod snapshots;
-mod station;
 #[doc(hidden)]
 pub mod stopping;
 #[doc(hidden)]
 pub mod strangers;
+mod test_node;
+mod test_process;
+mod throttle;
 
 pub use backend::{Delivery, Endpoint, Heal, TransportBackend, Verdict};
 pub(crate) use make::identity;

@@ -12,8 +12,8 @@ use raft_core::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 use tokio::sync::watch;
 
-use super::blocking_reader::{Pipe, Valve};
 use super::sending::State;
+use super::throttle::{Pipe, Valve};
 
 /// A snapshot store that receives snapshots. A clone is another handle to the same store.
 #[derive(Clone)]

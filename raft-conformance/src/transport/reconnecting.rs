@@ -8,10 +8,10 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::backend::{TransportBackend, Verdict};
-use super::endpoint::{End, Setup};
 use super::hanging::Hanging;
 use super::make::{append, heartbeat};
 use super::running::run;
+use super::test_node::{End, Setup};
 
 /// The receiver has the same address and a new inbox.
 pub fn a_receiver_that_restarts_is_reached_again(backend: &mut dyn TransportBackend) -> Verdict {

@@ -5,9 +5,9 @@ use raft_core::id::NodeId;
 use tokio::runtime::{Builder, Runtime};
 
 use super::backend::{Heal, TransportBackend, Verdict};
-use super::blocking_reader::Valve;
-use super::endpoint::{End, Ledger, Patience, Setup};
 use super::receiving::Shelf;
+use super::test_node::{End, Ledger, Patience, Setup};
+use super::throttle::Valve;
 
 /// Starts the nodes of one test on the backend, and holds the ledger that they share.
 pub(crate) struct Net<'a> {

@@ -13,8 +13,8 @@ use raft_core::time::ClusterTime;
 use raft_core::transport::OutboundSnapshot;
 use tokio::sync::oneshot;
 
-use super::blocking_reader::Pipe;
 use super::make;
+use super::throttle::Pipe;
 
 /// The leader's term in which the snapshots are sent.
 pub(super) const SENT_IN: Term = Term::new(3);

@@ -5,13 +5,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::backend::{TransportBackend, Verdict};
-use super::blocking_reader::Valve;
-use super::endpoint::{End, Setup};
 use super::hanging::Hanging;
 use super::make::{append, heartbeat};
 use super::receiving::Shelf;
 use super::running::{run, run_if_applicable};
 use super::sending::{SENT_IN, Source, State};
+use super::test_node::{End, Setup};
+use super::throttle::Valve;
 
 /// The snapshot arrives byte for byte, with its sender and the term in which it was sent.
 pub fn a_snapshot_arrives_whole_and_both_nodes_are_told(

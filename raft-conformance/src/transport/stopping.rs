@@ -9,12 +9,12 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::backend::{TransportBackend, Verdict};
-use super::endpoint::{End, Setup};
 use super::hanging::Hanging;
 use super::make::{append, heartbeat, identity};
 use super::receiving::Shelf;
 use super::running::{Net, run};
 use super::sending::{Source, State};
+use super::test_node::{End, Setup};
 
 /// Either end is stopped while its queues are full of entries, a snapshot is being sent, and other peers hang.
 pub fn stopping_while_sending_returns_at_once(backend: &mut dyn TransportBackend) -> Verdict {
@@ -200,7 +200,7 @@ pub fn a_receiver_that_stops_half_way_is_told_to_the_sender(
 const AGAIN: Duration = Duration::from_millis(500);
 
 /// Two nodes that send each other as much as they can, and a snapshot that is blocked.
-async fn busy(net: &mut Net<'_>) -> (End, End, super::blocking_reader::Valve) {
+async fn busy(net: &mut Net<'_>) -> (End, End, super::throttle::Valve) {
     let (shelf, mut valve) = Shelf::keeping(100_000);
     let mut one = net.start(Setup::of(1).with_inbox(1_000));
     let mut two = net.start(Setup::of(2).with_inbox(1_000).with_shelf(shelf));

@@ -5,10 +5,10 @@ use raft_core::Identity;
 use raft_core::id::{ClusterId, GroupId, NodeId, RecoveryEpoch};
 
 use super::backend::{TransportBackend, Verdict};
-use super::endpoint::Setup;
 use super::make::{append, heartbeat};
 use super::running::run;
 use super::sending::State;
+use super::test_node::Setup;
 
 /// Two clusters have each other's addresses.
 pub fn another_cluster_is_not_heard(backend: &mut dyn TransportBackend) -> Verdict {

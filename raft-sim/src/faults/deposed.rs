@@ -16,7 +16,7 @@ use raft_core::id::{NodeId, Term};
 use raft_core::time::Timestamp;
 
 use super::actions::{burst_at, hurry_succession, reach_only};
-use super::healing::Healing;
+use super::partitions::Healing;
 use crate::check::CheckResult;
 use crate::operator::Operator;
 use crate::report::coverage::Situation;

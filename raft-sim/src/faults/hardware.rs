@@ -9,7 +9,7 @@ use raft_core::id::NodeId;
 
 use super::actions::on_hardware;
 use crate::check::{Broken, CheckResult};
-use crate::node::damage::Rot;
+use crate::node::corrupt_parts::Rot;
 use crate::operator::Operator;
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;

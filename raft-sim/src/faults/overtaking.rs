@@ -9,7 +9,7 @@ use raft_core::consensus::Effect;
 use raft_core::id::NodeId;
 
 use super::actions::{burst_at, on_hardware, reach_only};
-use super::healing::Healing;
+use super::partitions::Healing;
 use super::stalled_sync::StalledSync;
 use crate::check::{Broken, CheckResult};
 use crate::rng::{SharedChance, Stream};

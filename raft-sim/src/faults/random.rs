@@ -10,7 +10,7 @@ use raft_core::id::NodeId;
 use raft_core::membership::Priority;
 
 use super::actions::{burst_at, crash_and_restart};
-use super::healing::Healing;
+use super::partitions::Healing;
 use crate::check::CheckResult;
 use crate::node::Condition;
 use crate::world::{Cluster, FIRST_GROUP, Fault, Occasion};

@@ -11,8 +11,8 @@ use raft_core::id::NodeId;
 use raft_core::time::Timestamp;
 
 use super::actions::{burst_at, hurry_succession, on_hardware, reach_only};
-use super::healing::Healing;
 use super::moments::Moments;
+use super::partitions::Healing;
 use crate::check::CheckResult;
 use crate::rng::SharedChance;
 use crate::world::{Cluster, Fault, Happening};

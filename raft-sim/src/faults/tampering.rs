@@ -11,7 +11,7 @@ use std::time::Duration;
 use raft_core::id::NodeId;
 
 use crate::check::{Broken, CheckResult};
-use crate::node::damage::Damaged;
+use crate::node::corrupt_parts::Damaged;
 use crate::operator::{Operator, lose};
 use crate::plan::Plan;
 use crate::report::coverage::Situation;

@@ -10,8 +10,8 @@ use raft_core::id::{GroupId, Incarnation, NodeId};
 use raft_core::message::{Body, Message, Round};
 
 use super::actions::{crash_and_restart, hurry_succession};
-use super::healing::Healing;
 use super::overtaking::Overtaking;
+use super::partitions::Healing;
 use crate::check::{Broken, CheckResult};
 use crate::plan::adversary::Adversary;
 use crate::report::coverage::Situation;

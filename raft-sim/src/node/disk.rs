@@ -16,7 +16,7 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::LogBounds;
 use raft_core::{FormerIncarnations, HardState, Identity};
 
-use super::damage::{Damage, Damaged, Rot};
+use super::corrupt_parts::{Damage, Damaged, Rot};
 use super::machine::Machine;
 use crate::rng::Chance;
 

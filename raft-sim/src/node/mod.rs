@@ -7,7 +7,7 @@
 pub(crate) mod calls;
 pub(crate) mod clock;
 pub(crate) mod copies;
-pub(crate) mod damage;
+pub(crate) mod corrupt_parts;
 pub(crate) mod disk;
 pub(crate) mod host_store;
 pub(crate) mod machine;

@@ -80,7 +80,7 @@ impl LentDisk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::damage::Rot;
+    use crate::node::corrupt_parts::Rot;
     use crate::node::disk::Image;
     use crate::node::own_machine::OwnMachine;
     use raft_core::HardState;

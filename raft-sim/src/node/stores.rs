@@ -21,7 +21,7 @@ use raft_core::store::{
 };
 use raft_core::{HardState, Identity};
 
-use super::damage::Damaged;
+use super::corrupt_parts::Damaged;
 use super::disk::Disk;
 use super::machine::Machine;
 use super::partial_snapshot::Parts;

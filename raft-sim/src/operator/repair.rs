@@ -8,7 +8,7 @@ use raft_core::id::NodeId;
 use super::tidying::give_up;
 use super::{Operator, lose};
 use crate::check::CheckResult;
-use crate::node::damage::Damaged;
+use crate::node::corrupt_parts::Damaged;
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
 use crate::world::{Cluster, FIRST_GROUP, Happening};

@@ -13,7 +13,7 @@ mod liveness;
 mod mistakes;
 mod outage;
 mod overload;
-mod patience;
+mod progress_timeout;
 mod quiescence;
 mod second_round;
 mod self_healing;

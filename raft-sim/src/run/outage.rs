@@ -4,7 +4,7 @@
 
 use raft_core::id::{GroupId, NodeId};
 
-use super::patience::{Patience, recovery_timeouts};
+use super::progress_timeout::{Patience, recovery_timeouts};
 use super::serving::write_at_leader;
 use super::settling::{living_groups, settle};
 use crate::check::{CheckResult, broken};

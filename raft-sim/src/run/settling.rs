@@ -9,7 +9,7 @@ use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::sim::comparison_due;
 use raft_core::node::ReadMode;
 
-use super::patience::{Patience, recovery_timeouts};
+use super::progress_timeout::{Patience, recovery_timeouts};
 use crate::check::{CheckResult, broken};
 use crate::operator::tidying::tidy_up;
 use crate::world::{Cluster, FIRST_GROUP};

@@ -13,14 +13,14 @@
 //! ```
 
 mod directories;
+mod interface;
 mod probe;
 mod reference;
-mod subject;
 mod trial;
 mod workload;
 
 pub(super) use directories::{Directories, Root};
-pub(super) use subject::Subject;
+pub(super) use interface::Subject;
 pub(super) use trial::Trial;
 pub(super) use workload::Asked;
 pub use workload::{Ending, Observed, Operation, Workload};

@@ -19,9 +19,9 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 
 use super::directories::Directories;
+use super::interface::Subject;
 use super::probe::Probe;
 use super::reference::{Reference, Who, judged, restored};
-use super::subject::Subject;
 use super::workload::{Asked, Ending, Workload};
 use crate::check::{Broken, CheckResult, broken};
 use crate::node::machine::Machine;

@@ -10,7 +10,7 @@ use raft_core::transport::Inbound;
 
 use super::{Cluster, Happening, Input, Occasion, OfServer, Own, Way};
 use crate::check::CheckResult;
-use crate::node::damage::Rot;
+use crate::node::corrupt_parts::Rot;
 use crate::node::machine::Machine;
 use crate::report::coverage::Situation;
 

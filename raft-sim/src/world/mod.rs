@@ -75,7 +75,7 @@ pub(crate) use self::server::{Hardware, Input};
 use self::server::{Server, first_address};
 use self::timeline::Timeline;
 use crate::check::{Broken, CheckResult, Checks, GroupTime, SentOnce, broken};
-use crate::node::damage::{Damaged, Rot};
+use crate::node::corrupt_parts::{Damaged, Rot};
 use crate::node::disk::Image;
 use crate::node::machine::Machine;
 use crate::plan::Plan;

@@ -17,7 +17,7 @@ use super::server::{Leaving, Process};
 use super::{Cluster, Failure, Happening, Io, OfServer, Rigor};
 use crate::check::{Broken, CheckResult, broken};
 use crate::node::SimNode;
-use crate::node::damage::Damaged;
+use crate::node::corrupt_parts::Damaged;
 use crate::node::host_store::Store;
 use crate::node::start::CLUSTER;
 use crate::report::coverage::Situation;

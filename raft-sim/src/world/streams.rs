@@ -22,7 +22,7 @@ use super::large_state::Newest;
 use super::server::Input;
 use super::{Arrival, Cluster, Happening, Occasion, Own, Stage, StreamEnd, Way};
 use crate::check::{Broken, CheckResult, broken};
-use crate::node::damage::Rot;
+use crate::node::corrupt_parts::Rot;
 use crate::node::machine::Machine;
 use crate::report::coverage::Situation;
 use crate::rng::Chance;

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use super::edit::{fault_before, with_faults};
-use super::fault::Fault;
+use super::mutation::Fault;
 
 /// The file of the [`switch`], which only the copy has. Deleting it would make cargo compile the whole copy again.
 const SWITCH_FILE: &str = "raft-core/src/planted.rs";

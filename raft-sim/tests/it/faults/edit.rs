@@ -18,7 +18,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::fault::{Edit, Fault, Mark};
+use super::mutation::{Edit, Fault, Mark};
 
 /// The effect of an edit on a source: removed lines, and lines that are added before others.
 #[derive(Clone, Debug, Default)]
@@ -220,7 +220,7 @@ fn function_around(lines: &[&str], at: usize) -> Option<Function> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fault::parse;
+    use super::super::mutation::parse;
     use super::*;
 
     const SOURCE: &str =

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 
 use super::copy::Copy;
-use super::fault::{Fault, Finder};
+use super::mutation::{Fault, Finder};
 use super::outcome::Ended;
 
 /// A test that runs for this long hangs, and has not found its mutation. The longest take a few

@@ -12,9 +12,9 @@ mod copy;
 #[cfg(test)]
 mod edit;
 #[cfg(test)]
-mod fault;
-#[cfg(test)]
 mod hunt;
+#[cfg(test)]
+mod mutation;
 #[cfg(test)]
 mod outcome;
 #[cfg(test)]
@@ -30,17 +30,17 @@ mod tests {
 
     use super::copy::{Copy, workspace};
     use super::edit::with_faults;
-    use super::fault::{self, Fault, Finder};
     use super::hunt::hunt;
+    use super::mutation::{self, Fault, Finder};
 
     #[test]
     fn every_edit_finds_its_lines() {
-        let faults = fault::all();
+        let faults = mutation::all();
         assert!(faults.len() >= 165, "{} faults are left", faults.len());
         let names: BTreeSet<&str> = faults.iter().map(|fault| fault.name.as_str()).collect();
         assert_eq!(names.len(), faults.len(), "two faults have one name");
         let mut problems = Vec::new();
-        for file in fault::files(&faults) {
+        for file in mutation::files(&faults) {
             let source = fs::read_to_string(workspace().join(file));
             let source = source.unwrap_or_else(|error| panic!("{file}: {error}"));
             if let Err(found) = with_faults(file, &source, &faults) {
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     #[ignore = "starts cargo; scripts/long.sh runs it"]
     fn every_fault_is_found() {
-        let faults = fault::all();
+        let faults = mutation::all();
         let wanted = env::var("FAULTS").unwrap_or_default();
         let wanted: Vec<&str> = wanted.split(',').filter(|name| !name.is_empty()).collect();
         let is_wanted = |fault: &&Fault| wanted.is_empty() || wanted.contains(&&*fault.name);

@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use super::copy::{Copy, workspace};
 use super::edit::with_faults;
-use super::fault::{Edit, Fault, Mark};
+use super::mutation::{Edit, Fault, Mark};
 
 const FILES: [&str; 4] = [
     "raft-core/src/consensus/**",

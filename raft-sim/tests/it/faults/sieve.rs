@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use tempfile::NamedTempFile;
 
 use super::copy::{Copy, workspace};
-use super::fault::Fault;
+use super::mutation::Fault;
 use super::outcome::Ended;
 use super::sample::{draw, lasting_name};
 

@@ -14,11 +14,11 @@ use raft_core::transport::{Envelope, HostIdentity, Inbound, Inbox, InboxReceiver
 use tokio::time::timeout;
 
 use super::backend::Endpoint;
-use super::endpoint::Patience;
 use super::make;
 use super::receiving::Shelf;
 use super::running::Net;
 use super::sending::{Source, State};
+use super::test_node::Patience;
 
 /// A started host or lone node.
 pub(super) struct Station {
