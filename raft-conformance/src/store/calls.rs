@@ -15,7 +15,7 @@ pub(super) fn filled(backend: &mut dyn Backend, count: usize) -> (Stores, Vec<En
     (stores, entries)
 }
 
-pub(super) fn assert_refused(backend: &mut dyn Backend, stored: &[Entry], refused: &[Entry]) {
+pub(super) fn assert_rejected(backend: &mut dyn Backend, stored: &[Entry], rejected: &[Entry]) {
     for is_shared in [false, true] {
         let mut stores = backend.open();
         if bounds(&stores).is_empty() {
@@ -23,13 +23,15 @@ pub(super) fn assert_refused(backend: &mut dyn Backend, stored: &[Entry], refuse
         }
 
         let result = if is_shared {
-            stores.log.append_shared(&refused.iter().cloned().collect())
+            stores
+                .log
+                .append_shared(&rejected.iter().cloned().collect())
         } else {
-            stores.log.append(refused)
+            stores.log.append(rejected)
         };
         assert!(
             matches!(result, Err(StoreError::Misuse { .. })),
-            "{refused:?} after {stored:?}: {result:?}"
+            "{rejected:?} after {stored:?}: {result:?}"
         );
         assert_eq!(bounds(&stores).last, last_link(stored));
         assert_log(&reopen(backend, stores), ChainLink::ORIGIN, stored);

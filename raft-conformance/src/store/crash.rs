@@ -4,7 +4,7 @@
 
 use raft_core::store::{StoreError, Stores};
 
-use super::history::{History, State, Step, run, vote};
+use super::history::{History, Step, StoreContents, run, vote};
 use super::medium::{Crash, Medium};
 
 /// A backend that can store its files on a [`Medium`].
@@ -183,7 +183,7 @@ fn crash_everywhere(backend: &mut dyn CrashBackend, steps: &[Step]) {
 
 /// Checks that more entries can be appended to what was found after a crash, and that everything is there
 /// afterwards.
-fn goes_on(backend: &mut dyn CrashBackend, disk: &Medium, crash: &Crash, found: State) {
+fn goes_on(backend: &mut dyn CrashBackend, disk: &Medium, crash: &Crash, found: StoreContents) {
     let term = found.log.last().id.term.get() + 1;
     let mut history = History::of(found);
     let mut stores = open(backend, disk, crash);
@@ -201,7 +201,7 @@ fn open(backend: &mut dyn CrashBackend, disk: &Medium, crash: &Crash) -> Stores 
 }
 
 #[track_caller]
-fn found_on(backend: &mut dyn CrashBackend, disk: &Medium, crash: &Crash) -> State {
-    let found = State::read(&open(backend, disk, crash));
+fn found_on(backend: &mut dyn CrashBackend, disk: &Medium, crash: &Crash) -> StoreContents {
+    let found = StoreContents::read(&open(backend, disk, crash));
     found.unwrap_or_else(|error| unreachable!("{crash}: {error}"))
 }

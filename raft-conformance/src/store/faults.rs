@@ -5,7 +5,7 @@ use raft_core::store::{StableKey, StoreError, Stores};
 
 use super::Backend;
 use super::calls::reopen;
-use super::history::{Call, History, State, Step, run, vote};
+use super::history::{Call, History, Step, StoreContents, run, vote};
 
 /// A backend whose device can be made to fail.
 pub trait FaultyBackend: Backend {
@@ -112,11 +112,11 @@ fn assert_io(failed: &Result<(), StoreError>) {
 #[track_caller]
 fn assert_goes_on(backend: &mut dyn FaultyBackend, stores: Stores, history: &History) {
     let mut stores = reopen(backend, stores);
-    let found = State::read(&stores).expect("everything is readable");
+    let found = StoreContents::read(&stores).expect("everything is readable");
     history.check(&found, &"after the failure");
     let mut history = History::of(found);
     let steps = [Step::Append { term: 3, count: 2 }, vote(3, 9)];
     run(&mut stores, &mut history, &steps);
-    let found = State::read(&reopen(backend, stores)).expect("everything is readable");
+    let found = StoreContents::read(&reopen(backend, stores)).expect("everything is readable");
     assert_eq!(found, history.now());
 }

@@ -15,7 +15,7 @@ use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64;
 
 use super::Backend;
-use super::history::{Call, History, State, Step, run, vote};
+use super::history::{Call, History, Step, StoreContents, run, vote};
 use super::medium::Files;
 use crate::contract::{engine, opening};
 use crate::transport::Verdict;
@@ -242,7 +242,7 @@ pub fn the_files_of_an_open_store_hold_what_was_acknowledged(backend: &mut dyn F
             if matches!(call, Call::Sync | Call::Set(..)) {
                 let files = backend.files();
                 let copy = backend.open_copy(&files).expect("a copy is opened");
-                let found = State::read(&copy).expect("everything is readable");
+                let found = StoreContents::read(&copy).expect("everything is readable");
                 history.check(&found, &format!("killed after {call:?}"));
             }
         }
@@ -256,8 +256,8 @@ pub fn the_files_of_an_open_store_hold_what_was_acknowledged(backend: &mut dyn F
 pub fn a_flipped_byte_is_noticed_before_it_is_used(backend: &mut dyn FileBackend) {
     let (files, expected) = filled(backend);
     let mut noticed = 0;
-    for damaged in flips(&files, 150) {
-        noticed += usize::from(examine(backend, &damaged, &expected).is_some());
+    for corrupted in flips(&files, 150) {
+        noticed += usize::from(examine(backend, &corrupted, &expected).is_some());
     }
     assert!(noticed > 0, "no flipped byte was noticed");
 }
@@ -267,8 +267,8 @@ pub fn a_flipped_byte_is_noticed_before_it_is_used(backend: &mut dyn FileBackend
 pub fn a_file_cut_short_is_noticed_before_it_is_used(backend: &mut dyn FileBackend) {
     let (files, expected) = filled(backend);
     let mut noticed = 0;
-    for damaged in cuts(&files, 40) {
-        noticed += usize::from(examine(backend, &damaged, &expected).is_some());
+    for corrupted in cuts(&files, 40) {
+        noticed += usize::from(examine(backend, &corrupted, &expected).is_some());
     }
     assert!(noticed > 0, "no truncation was noticed");
 }
@@ -279,8 +279,8 @@ pub fn a_file_cut_short_is_noticed_before_it_is_used(backend: &mut dyn FileBacke
 pub fn damage_is_named_by_place_and_record(backend: &mut dyn FileBackend) {
     let (files, expected) = filled(backend);
     let mut named = 0;
-    for damaged in flips(&files, 60).chain(cuts(&files, 10)) {
-        let Some(noticed) = examine(backend, &damaged, &expected) else {
+    for corrupted in flips(&files, 60).chain(cuts(&files, 10)) {
+        let Some(noticed) = examine(backend, &corrupted, &expected) else {
             continue;
         };
         let StoreError::Damaged {
@@ -293,14 +293,14 @@ pub fn damage_is_named_by_place_and_record(backend: &mut dyn FileBackend) {
         };
 
         let text = &noticed.error;
-        assert!(!place.is_empty(), "{damaged}: no place in `{text}`");
-        assert!(!what.is_empty(), "{damaged}: no record in `{text}`");
-        assert!(!detail.is_empty(), "{damaged}: no reason in `{text}`");
+        assert!(!place.is_empty(), "{corrupted}: no place in `{text}`");
+        assert!(!what.is_empty(), "{corrupted}: no record in `{text}`");
+        assert!(!detail.is_empty(), "{corrupted}: no reason in `{text}`");
         if let Some(index) = noticed.entry {
             let index = index.to_string();
             assert!(
                 what.contains(&index),
-                "{damaged}: entry {index} in `{text}`"
+                "{corrupted}: entry {index} in `{text}`"
             );
         }
         named += 1;
@@ -330,7 +330,10 @@ pub fn an_open_store_is_locked(backend: &mut dyn FileBackend) -> Verdict {
     }
 
     drop(stores);
-    assert_eq!(State::read(&backend.open()).expect("read"), history.now());
+    assert_eq!(
+        StoreContents::read(&backend.open()).expect("read"),
+        history.now()
+    );
     Verdict::Held
 }
 
@@ -353,7 +356,7 @@ pub(super) const STEPS: [Step; 8] = [
 ];
 
 /// The files of a closed store, and their contents.
-pub(super) fn filled(backend: &mut dyn FileBackend) -> (Files, State) {
+pub(super) fn filled(backend: &mut dyn FileBackend) -> (Files, StoreContents) {
     let mut stores = backend.open();
     let mut history = History::default();
     run(&mut stores, &mut history, &STEPS);
@@ -362,7 +365,7 @@ pub(super) fn filled(backend: &mut dyn FileBackend) -> (Files, State) {
 }
 
 /// Corruption that the store has reported.
-pub(super) struct Noticed {
+pub(super) struct ReportedCorruption {
     error: StoreError,
     /// The entry that could not be read.
     entry: Option<u64>,
@@ -372,38 +375,45 @@ pub(super) struct Noticed {
 #[track_caller]
 pub(super) fn examine(
     backend: &mut dyn FileBackend,
-    damaged: &Damaged,
-    expected: &State,
-) -> Option<Noticed> {
-    let stores = match backend.open_copy(&damaged.files) {
+    corrupted: &CorruptFiles,
+    expected: &StoreContents,
+) -> Option<ReportedCorruption> {
+    let stores = match backend.open_copy(&corrupted.files) {
         Ok(stores) => stores,
-        Err(error) => return Some(noticed(damaged, error, None)),
+        Err(error) => return Some(noticed(corrupted, error, None)),
     };
-    match State::read(&stores) {
+    match StoreContents::read(&stores) {
         Ok(found) => {
-            assert_eq!(found, *expected, "{damaged}");
+            assert_eq!(found, *expected, "{corrupted}");
             None
         }
-        Err(error) => Some(noticed(damaged, error, first_unreadable(&stores, expected))),
+        Err(error) => Some(noticed(
+            corrupted,
+            error,
+            first_unreadable(&stores, expected),
+        )),
     }
 }
 
 #[track_caller]
-fn noticed(damaged: &Damaged, error: StoreError, entry: Option<u64>) -> Noticed {
+fn noticed(corrupted: &CorruptFiles, error: StoreError, entry: Option<u64>) -> ReportedCorruption {
     let is_honest = matches!(
         error,
         StoreError::Damaged { .. } | StoreError::Format { .. }
     );
-    assert!(is_honest, "{damaged}: `{error}` does not report corruption");
+    assert!(
+        is_honest,
+        "{corrupted}: `{error}` does not report corruption"
+    );
     assert!(
         !error.to_string().contains("panicked"),
-        "{damaged}: {error}"
+        "{corrupted}: {error}"
     );
-    Noticed { error, entry }
+    ReportedCorruption { error, entry }
 }
 
 /// The first entry that cannot be read by itself. All entries that can be read must be right.
-fn first_unreadable(stores: &Stores, expected: &State) -> Option<u64> {
+fn first_unreadable(stores: &Stores, expected: &StoreContents) -> Option<u64> {
     let mut reader = stores.log.reader().ok()?;
     let mut first = None;
     for entry in &expected.log.entries {
@@ -417,19 +427,19 @@ fn first_unreadable(stores: &Stores, expected: &State) -> Option<u64> {
 }
 
 /// A copy of a store's files with one corruption, and its description.
-pub(super) struct Damaged {
+pub(super) struct CorruptFiles {
     pub(super) files: Files,
     pub(super) what: String,
 }
 
-impl fmt::Display for Damaged {
+impl fmt::Display for CorruptFiles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.what)
     }
 }
 
 /// Copies of the files, each with one flipped byte. Chooses at most `most` places in each file.
-pub(super) fn flips(files: &Files, most: usize) -> impl Iterator<Item = Damaged> {
+pub(super) fn flips(files: &Files, most: usize) -> impl Iterator<Item = CorruptFiles> {
     at_some_places(files, most, |bytes, at, chance| {
         let flip = match chance % 3 {
             0 => 0xff,
@@ -443,7 +453,7 @@ pub(super) fn flips(files: &Files, most: usize) -> impl Iterator<Item = Damaged>
 }
 
 /// Copies of the files, each with one file cut short. Chooses at most `most` lengths for each file.
-pub(super) fn cuts(files: &Files, most: usize) -> impl Iterator<Item = Damaged> {
+pub(super) fn cuts(files: &Files, most: usize) -> impl Iterator<Item = CorruptFiles> {
     at_some_places(files, most, |bytes, at, _| {
         bytes.truncate(at);
         format!("cut off at byte {at}")
@@ -451,7 +461,7 @@ pub(super) fn cuts(files: &Files, most: usize) -> impl Iterator<Item = Damaged> 
 }
 
 /// Copies of the files, each with one flipped bit in a place that holds one of the `records`.
-pub(super) fn flips_within(files: &Files, records: &[&[u8]]) -> impl Iterator<Item = Damaged> {
+pub(super) fn flips_within(files: &Files, records: &[&[u8]]) -> impl Iterator<Item = CorruptFiles> {
     let mut places = Vec::new();
     for (name, bytes) in files {
         for record in records {
@@ -472,12 +482,12 @@ pub(super) fn flips_within(files: &Files, records: &[&[u8]]) -> impl Iterator<It
         let byte = files.get_mut(name).and_then(|bytes| bytes.get_mut(at));
         *byte.expect("it was found there") ^= 1;
         let what = format!("{name}, byte {at} ^ 0x01");
-        Damaged { files, what }
+        CorruptFiles { files, what }
     })
 }
 
 /// Copies of the files, each with one file that is missing, empty or all zeros.
-pub(super) fn losses(files: &Files) -> impl Iterator<Item = Damaged> {
+pub(super) fn losses(files: &Files) -> impl Iterator<Item = CorruptFiles> {
     files.iter().flat_map(move |(name, bytes)| {
         let remains = [
             ("missing", None),
@@ -491,7 +501,7 @@ pub(super) fn losses(files: &Files) -> impl Iterator<Item = Damaged> {
                 None => files.remove(name),
             };
             let what = format!("{name} is {state}");
-            Damaged { files, what }
+            CorruptFiles { files, what }
         })
     })
 }
@@ -500,7 +510,7 @@ fn at_some_places(
     files: &Files,
     most: usize,
     change: impl Fn(&mut Vec<u8>, usize, u64) -> String,
-) -> impl Iterator<Item = Damaged> {
+) -> impl Iterator<Item = CorruptFiles> {
     let chance = &mut Pcg64::seed_from_u64(11);
     let mut places = Vec::new();
     for (name, bytes) in files {
@@ -524,7 +534,7 @@ fn at_some_places(
         let bytes = files.entry(name.clone()).or_default();
         let what = change(bytes, at, chance);
         let what = format!("{name}, {what}");
-        Damaged { files, what }
+        CorruptFiles { files, what }
     })
 }
 

@@ -26,7 +26,7 @@ pub(super) enum Call {
 
 /// The contents of a store, except for snapshots.
 #[derive(Clone, Default, PartialEq)]
-pub(super) struct State {
+pub(super) struct StoreContents {
     pub(super) log: Log,
     pub(super) records: BTreeMap<StableKey, Vec<u8>>,
 }
@@ -40,7 +40,7 @@ pub(super) struct Log {
 /// The durable state, and the calls since then.
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
-    durable: State,
+    durable: StoreContents,
     unsynced: Vec<Call>,
     setting: Option<(StableKey, Vec<u8>)>,
     /// The record that the next sync makes durable at the latest.
@@ -105,7 +105,7 @@ impl Call {
     }
 }
 
-impl State {
+impl StoreContents {
     /// Reads everything.
     pub(super) fn read(stores: &Stores) -> Result<Self, StoreError> {
         let bounds = stores.log.bounds()?;
@@ -132,7 +132,7 @@ impl State {
 }
 
 /// Prints only the size and the checksum of each record.
-impl fmt::Debug for State {
+impl fmt::Debug for StoreContents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the log {:?}", self.log)?;
         for (key, value) in &self.records {
@@ -180,7 +180,7 @@ impl fmt::Debug for Log {
 
 impl History {
     /// A history in which everything is durable.
-    pub(super) fn of(durable: State) -> Self {
+    pub(super) fn of(durable: StoreContents) -> Self {
         Self {
             durable,
             ..Self::default()
@@ -222,7 +222,7 @@ impl History {
     }
 
     /// The state with the effect of every call.
-    pub(super) fn now(&self) -> State {
+    pub(super) fn now(&self) -> StoreContents {
         let mut state = self.durable.clone();
         for call in &self.unsynced {
             state.log.apply(call);
@@ -234,7 +234,7 @@ impl History {
     /// Whether a store may have these contents after a crash: the durable contents plus some prefix
     /// of the calls since. If the log has changed, the record that was set with the log must be
     /// there too.
-    pub(super) fn explains(&self, found: &State) -> bool {
+    pub(super) fn explains(&self, found: &StoreContents) -> bool {
         let mut with_new = self.durable.records.clone();
         with_new.extend(self.new_records());
         let needs_new = self.set_with_log.is_some() && found.log != self.durable.log;
@@ -274,7 +274,7 @@ impl History {
 
     /// Panics if a store must not have this state after a crash.
     #[track_caller]
-    pub(super) fn check(&self, found: &State, moment: &dyn fmt::Display) {
+    pub(super) fn check(&self, found: &StoreContents, moment: &dyn fmt::Display) {
         assert!(
             self.explains(found),
             "{moment}: found {found:?},\nexpected {:?},\nwith at most {} calls more: {:?}",
@@ -287,7 +287,7 @@ impl History {
 
 impl Step {
     /// The calls of this step, for a store that has this `state`.
-    pub(super) fn calls(&self, state: &State) -> Vec<Call> {
+    pub(super) fn calls(&self, state: &StoreContents) -> Vec<Call> {
         let (log, last) = (&state.log, state.log.last());
         let mut calls = match *self {
             Self::Vote { number, bytes } => {
@@ -342,7 +342,7 @@ impl Step {
     }
 
     /// A random step for a store that has this `state`. `number` makes its contents unique.
-    pub(super) fn random(chance: &mut Pcg64, state: &State, number: u64) -> Self {
+    pub(super) fn random(chance: &mut Pcg64, state: &StoreContents, number: u64) -> Self {
         let entries = state.log.entries.len();
         let last_term = state.log.last().id.term.get();
         let term = last_term + u64::from(below(chance, 4) == 0);

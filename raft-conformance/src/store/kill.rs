@@ -23,7 +23,7 @@ use raft_core::store::Stores;
 use rand_core::SeedableRng;
 use rand_pcg::Pcg64;
 
-use super::history::{History, State, Step, below, run};
+use super::history::{History, Step, StoreContents, below, run};
 
 /// Generates a test that kills a child process while it writes to a log and to stable records. The
 /// reopened store must have all acknowledged data, and beyond that at most the beginning of the
@@ -82,20 +82,20 @@ pub fn what_was_acknowledged_outlives_a_kill<D: AsRef<Path>>(
     open: &dyn Fn(&Path) -> Stores,
     cycles: u64,
 ) {
-    if let Some(order) = Order::given() {
-        return work(&order, open);
+    if let Some(task) = ChildTask::given() {
+        return work(&task, open);
     }
 
     let directory = directory();
-    let mut state = State::default();
+    let mut state = StoreContents::default();
     let mut acknowledged = 0;
     for cycle in 0..cycles {
-        let order = Order::new(cycle, directory.as_ref());
-        let moment = Moment::random(cycle);
-        let steps_done = order.give(test, moment);
+        let task = ChildTask::new(cycle, directory.as_ref());
+        let moment = KillPoint::random(cycle);
+        let steps_done = task.give(test, moment);
 
         let mut history = History::of(state);
-        let chance = &mut Pcg64::seed_from_u64(order.seed);
+        let chance = &mut Pcg64::seed_from_u64(task.seed);
         for number in 1..=steps_done + 1 {
             let now = history.now();
             for call in Step::random(chance, &now, number).calls(&now) {
@@ -107,7 +107,7 @@ pub fn what_was_acknowledged_outlives_a_kill<D: AsRef<Path>>(
         }
 
         let stores = open(directory.as_ref());
-        state = State::read(&stores).expect("everything is readable after the kill");
+        state = StoreContents::read(&stores).expect("everything is readable after the kill");
         history.check(&state, &format!("cycle {cycle}, killed {moment}"));
         acknowledged += steps_done;
     }
@@ -119,10 +119,10 @@ pub fn what_was_acknowledged_outlives_a_kill<D: AsRef<Path>>(
 }
 
 /// The work of the child. The parent derives the same steps from the seed.
-fn work(order: &Order, open: &dyn Fn(&Path) -> Stores) {
-    let mut stores = open(&order.directory);
-    let mut history = History::of(State::read(&stores).expect("everything is readable"));
-    let chance = &mut Pcg64::seed_from_u64(order.seed);
+fn work(task: &ChildTask, open: &dyn Fn(&Path) -> Stores) {
+    let mut stores = open(&task.directory);
+    let mut history = History::of(StoreContents::read(&stores).expect("everything is readable"));
+    let chance = &mut Pcg64::seed_from_u64(task.seed);
     for number in 1..=STEPS_MAX {
         let step = Step::random(chance, &history.now(), number);
         report(Report::Begun, number);
@@ -138,14 +138,14 @@ const VARIABLE: &str = "RAFT_CONFORMANCE_CHILD";
 const MARK: &str = "raft-conformance";
 
 /// What a child process is to do: the seed of its steps, and the directory of its store.
-pub(crate) struct Order {
+pub(crate) struct ChildTask {
     pub(crate) seed: u64,
     pub(crate) directory: PathBuf,
 }
 
 /// The moment at which a child is killed: at this report or shortly after it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment {
+pub(crate) struct KillPoint {
     report: Report,
     number: u64,
     /// The number of iterations of a busy loop before the kill.
@@ -158,7 +158,7 @@ pub(crate) enum Report {
     Done,
 }
 
-impl Moment {
+impl KillPoint {
     pub(crate) fn random(seed: u64) -> Self {
         let chance = &mut Pcg64::seed_from_u64(seed);
         let report = match below(chance, 2) {
@@ -178,7 +178,7 @@ impl Moment {
     }
 }
 
-impl fmt::Display for Moment {
+impl fmt::Display for KillPoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             report,
@@ -202,7 +202,7 @@ impl Report {
     }
 }
 
-impl Order {
+impl ChildTask {
     pub(crate) fn new(seed: u64, directory: &Path) -> Self {
         Self {
             seed,
@@ -236,7 +236,7 @@ impl Order {
     }
 
     /// Starts a child, kills it at `moment`, and returns the number of steps that it reported as done.
-    pub(crate) fn give(&self, test: &str, moment: Moment) -> u64 {
+    pub(crate) fn give(&self, test: &str, moment: KillPoint) -> u64 {
         let mut child = self
             .command(test)
             .stdout(Stdio::piped())
@@ -251,7 +251,7 @@ impl Order {
 
 /// Reads reports until the pipe closes, and kills the child at `moment`. Returns the last finished
 /// step, or `None` if that moment never came.
-fn listen(child: &mut Child, moment: Moment) -> Option<u64> {
+fn listen(child: &mut Child, moment: KillPoint) -> Option<u64> {
     let output = child.stdout.take().expect("the output is a pipe");
     let (mut is_killed, mut done) = (false, 0);
     for line in BufReader::new(output).lines() {

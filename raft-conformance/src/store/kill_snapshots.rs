@@ -9,7 +9,7 @@ use rand_core::SeedableRng;
 use rand_pcg::Pcg64;
 
 use super::history::below;
-use super::kill::{Moment, Order, Report, STEPS_MAX, report};
+use super::kill::{ChildTask, KillPoint, Report, STEPS_MAX, report};
 use super::snapshot::{announced, check_kept, create, list, pattern, read, rest, retain};
 
 /// Snapshots are written and received in one process after the other. The next process continues a snapshot
@@ -22,19 +22,19 @@ pub fn finished_snapshots_outlive_a_kill<D: AsRef<Path>>(
     open: &dyn Fn(&Path) -> Stores,
     cycles: u64,
 ) {
-    if let Some(order) = Order::given() {
-        return work(&order, open);
+    if let Some(task) = ChildTask::given() {
+        return work(&task, open);
     }
 
     let directory = directory();
     let mut found = BTreeSet::new();
     let mut finished = 0;
     for cycle in 0..cycles {
-        let order = Order::new(cycle, directory.as_ref());
-        let moment = Moment::random(cycle);
-        let steps_done = order.give(test, moment);
+        let task = ChildTask::new(cycle, directory.as_ref());
+        let moment = KillPoint::random(cycle);
+        let steps_done = task.give(test, moment);
 
-        let mut plan = Plan::after(order.seed, &found);
+        let mut plan = Plan::after(task.seed, &found);
         let mut before = found;
         for _ in 0..steps_done {
             plan.next().apply(&mut before);
@@ -60,9 +60,9 @@ pub fn finished_snapshots_outlive_a_kill<D: AsRef<Path>>(
 }
 
 /// The work of the child.
-fn work(order: &Order, open: &dyn Fn(&Path) -> Stores) {
-    let stores = open(&order.directory);
-    let mut plan = Plan::after(order.seed, &check_listed(&stores));
+fn work(task: &ChildTask, open: &dyn Fn(&Path) -> Stores) {
+    let stores = open(&task.directory);
+    let mut plan = Plan::after(task.seed, &check_listed(&stores));
     for number in 1..=STEPS_MAX {
         report(Report::Begun, number);
         plan.next().act(&stores);
@@ -135,11 +135,11 @@ fn data(index: u64) -> Vec<u8> {
 
 /// Returns the indexes of the listed snapshots. Panics if one of them is incomplete or damaged.
 fn check_listed(stores: &Stores) -> BTreeSet<u64> {
-    let damaged = stores
+    let corrupted = stores
         .snapshots
         .damaged()
         .expect("the list of corrupt snapshots");
-    assert!(damaged.is_empty(), "{damaged:?}");
+    assert!(corrupted.is_empty(), "{corrupted:?}");
     let listed = list(stores).into_iter();
     let checked = listed.map(|meta| {
         let index = meta.id().index.get();

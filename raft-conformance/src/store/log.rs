@@ -8,10 +8,10 @@ use raft_core::store::{LogBounds, StableKey, StoreError};
 use raft_core::time::ClusterTime;
 
 use super::calls::{
-    append, assert_log, assert_refused, bounds, commit, filled, full_disk, last_link, link, purge,
+    append, assert_log, assert_rejected, bounds, commit, filled, full_disk, last_link, link, purge,
     reopen, sync, truncate,
 };
-use super::history::{Call, History, State, Step, run, vote};
+use super::history::{Call, History, Step, StoreContents, run, vote};
 use super::{Backend, command, entries_after, sized};
 
 /// Generates the tests of a [`LogStore`](raft_core::store::LogStore). `$backend` creates a new,
@@ -115,11 +115,11 @@ pub fn an_entry_of_sixteen_mebibytes_is_read_back(backend: &mut dyn Backend) {
 /// An entry that skips an index is misuse. Nothing of the call is appended.
 pub fn a_gap_is_refused(backend: &mut dyn Backend) {
     let entries = entries_after(ChainLink::ORIGIN, 1, 5);
-    for refused in [&entries[3..], &entries[1..2], &entries[..1]] {
-        assert_refused(backend, &entries[..2], refused);
+    for rejected in [&entries[3..], &entries[1..2], &entries[..1]] {
+        assert_rejected(backend, &entries[..2], rejected);
     }
     let with_gap = [entries[2].clone(), entries[4].clone()];
-    assert_refused(backend, &entries[..2], &with_gap);
+    assert_rejected(backend, &entries[..2], &with_gap);
 }
 
 /// An entry that names another predecessor is misuse.
@@ -127,13 +127,13 @@ pub fn a_broken_chain_is_refused(backend: &mut dyn Backend) {
     let entries = entries_after(ChainLink::ORIGIN, 1, 3);
     let mut stranger = entries[1].link();
     stranger.checksum ^= 1;
-    assert_refused(backend, &entries[..2], &[command(stranger, 1)]);
+    assert_rejected(backend, &entries[..2], &[command(stranger, 1)]);
 }
 
 /// An entry with a lower term than its predecessor is misuse.
 pub fn a_falling_term_is_refused(backend: &mut dyn Backend) {
     let entries = entries_after(ChainLink::ORIGIN, 2, 2);
-    assert_refused(backend, &entries, &[command(last_link(&entries), 1)]);
+    assert_rejected(backend, &entries, &[command(last_link(&entries), 1)]);
 }
 
 /// One sync makes several appends, a truncation and a purge durable.
@@ -219,11 +219,11 @@ pub fn truncating_beyond_the_end_removes_nothing(backend: &mut dyn Backend) {
 pub fn truncating_the_purged_part_is_refused(backend: &mut dyn Backend) {
     let (mut stores, entries) = filled(backend, 6);
     purge(&mut stores, entries[2].link());
-    let refused = stores.log.truncate_suffix(LogIndex::new(3));
+    let rejected = stores.log.truncate_suffix(LogIndex::new(3));
     assert!(
-        matches!(refused, Err(StoreError::Purged { requested, purged })
+        matches!(rejected, Err(StoreError::Purged { requested, purged })
             if (requested, purged) == (LogIndex::new(3), LogIndex::new(3))),
-        "{refused:?}"
+        "{rejected:?}"
     );
     let mut stores = reopen(backend, stores);
     purge(&mut stores, entries[2].link());
@@ -354,7 +354,7 @@ pub fn shared_entries_are_appended_like_others(backend: &mut dyn Backend) {
 
 /// The store is dropped after a vote, a truncation, an append and a purge, or after the first of them, without a sync.
 pub fn unsynced_calls_leave_a_prefix(backend: &mut dyn Backend) {
-    let mut state = State::default();
+    let mut state = StoreContents::default();
     for count in 1..=4_u8 {
         let term = 2 * u64::from(count);
         let mut stores = backend.open();
@@ -376,7 +376,7 @@ pub fn unsynced_calls_leave_a_prefix(backend: &mut dyn Backend) {
             history.make(call, &mut stores).expect("the call");
         }
 
-        state = State::read(&reopen(backend, stores)).expect("everything is readable");
+        state = StoreContents::read(&reopen(backend, stores)).expect("everything is readable");
         history.check(&state, &format!("dropped after {count} calls"));
     }
 }
@@ -401,7 +401,7 @@ pub fn reclaiming_changes_no_data(backend: &mut dyn Backend) {
         run(&mut stores, &mut history, &[Step::Purge { count }]);
 
         stores.log.reclaim(full_disk()).expect("reclaim");
-        assert_eq!(State::read(&stores).expect("read"), history.now());
+        assert_eq!(StoreContents::read(&stores).expect("read"), history.now());
 
         run(
             &mut stores,
@@ -414,7 +414,7 @@ pub fn reclaiming_changes_no_data(backend: &mut dyn Backend) {
 
     drop(reader);
     assert_eq!(
-        State::read(&reopen(backend, stores)).expect("read"),
+        StoreContents::read(&reopen(backend, stores)).expect("read"),
         history.now()
     );
 }

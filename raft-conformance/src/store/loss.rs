@@ -4,9 +4,9 @@
 use raft_core::store::StableKey;
 
 use super::files::{
-    Damaged, FileBackend, STEPS, cuts, examine, filled, flips, flips_within, losses,
+    CorruptFiles, FileBackend, STEPS, cuts, examine, filled, flips, flips_within, losses,
 };
-use super::history::{History, State, Step, run, vote};
+use super::history::{History, Step, StoreContents, run, vote};
 use super::host_store::CATALOG_RECORD;
 
 /// A killed database replays its own log, and may mistake a corrupt commit for the log's end. The
@@ -26,8 +26,8 @@ pub fn corruption_after_a_kill_is_not_taken_for_a_torn_write(backend: &mut dyn F
         let corruptions = flips_within(&files, &newest)
             .chain(flips(&files, 12))
             .chain(cuts(&files, 6));
-        for damaged in corruptions {
-            noticed += usize::from(examine(backend, &damaged, &expected).is_some());
+        for corrupted in corruptions {
+            noticed += usize::from(examine(backend, &corrupted, &expected).is_some());
         }
     }
 
@@ -52,16 +52,16 @@ pub fn a_corrupt_record_of_any_kind_is_noticed(backend: &mut dyn FileBackend) {
             .map(|entry| entry.payload().bytes()),
     );
 
-    for damaged in flips_within(&files, &records) {
-        examine(backend, &damaged, &expected);
+    for corrupted in flips_within(&files, &records) {
+        examine(backend, &corrupted, &expected);
     }
 }
 
 /// Each file is removed, emptied, and filled with zeros.
 pub fn a_lost_file_is_not_taken_for_a_new_store(backend: &mut dyn FileBackend) {
     let (files, expected) = filled(backend);
-    for damaged in losses(&files) {
-        assert_rejected_or_intact(backend, &damaged, &expected);
+    for corrupted in losses(&files) {
+        assert_rejected_or_intact(backend, &corrupted, &expected);
     }
 }
 
@@ -77,7 +77,7 @@ pub fn an_older_copy_of_a_file_is_noticed(backend: &mut dyn FileBackend) {
             let mut files = newer.clone();
             let what = format!("{name} is a copy from before {step:?}");
             files.insert(name, bytes);
-            assert_rejected_or_intact(backend, &Damaged { files, what }, &history.now());
+            assert_rejected_or_intact(backend, &CorruptFiles { files, what }, &history.now());
         }
         older = newer;
     }
@@ -85,16 +85,20 @@ pub fn an_older_copy_of_a_file_is_noticed(backend: &mut dyn FileBackend) {
 
 /// A supervisor restarts a node that has failed, so the opening is tried again on whatever the first one has left.
 #[track_caller]
-fn assert_rejected_or_intact(backend: &mut dyn FileBackend, damaged: &Damaged, expected: &State) {
-    let read = |stores| State::read(&stores);
-    if let Ok(found) = backend.open_copy(&damaged.files).and_then(read) {
-        assert_eq!(found, *expected, "{damaged}, and there is no error");
+fn assert_rejected_or_intact(
+    backend: &mut dyn FileBackend,
+    corrupted: &CorruptFiles,
+    expected: &StoreContents,
+) {
+    let read = |stores| StoreContents::read(&stores);
+    if let Ok(found) = backend.open_copy(&corrupted.files).and_then(read) {
+        assert_eq!(found, *expected, "{corrupted}, and there is no error");
     } else if let Some(left) = backend.files_of_copy()
         && let Ok(found) = backend.open_copy(&left).and_then(read)
     {
         assert_eq!(
             found, *expected,
-            "{damaged}, and only the first opening fails"
+            "{corrupted}, and only the first opening fails"
         );
     }
 }

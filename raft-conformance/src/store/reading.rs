@@ -64,11 +64,11 @@ pub fn a_read_of_purged_entries_says_so(backend: &mut dyn Backend) {
     purge(&mut stores, entries[2].link());
     sync(&mut stores);
     for from in [1, 3] {
-        let refused = read(&stores, from, 5, usize::MAX);
+        let rejected = read(&stores, from, 5, usize::MAX);
         assert!(
-            matches!(refused, Err(StoreError::Purged { requested, purged })
+            matches!(rejected, Err(StoreError::Purged { requested, purged })
                 if requested.get() == from && purged.get() == 3),
-            "{refused:?}"
+            "{rejected:?}"
         );
     }
 }
@@ -79,10 +79,10 @@ pub fn a_read_beyond_the_end_is_misuse(backend: &mut dyn Backend) {
     truncate(&mut stores, 4);
     sync(&mut stores);
     for (from, to) in [(4, 5), (2, 6)] {
-        let refused = read(&stores, from, to, usize::MAX);
+        let rejected = read(&stores, from, to, usize::MAX);
         assert!(
-            matches!(refused, Err(StoreError::Misuse { .. })),
-            "{refused:?}"
+            matches!(rejected, Err(StoreError::Misuse { .. })),
+            "{rejected:?}"
         );
     }
 }

@@ -258,10 +258,10 @@ pub fn a_snapshot_that_is_not_there_is_misuse(backend: &mut dyn Backend) {
     write(&stores, 3, b"x");
     let of_other_term = LogId::new(Term::new(1), LogIndex::new(3));
     for id in [header(2).last.id, header(4).last.id, of_other_term] {
-        let refused = stores.snapshots.open(id).err();
+        let rejected = stores.snapshots.open(id).err();
         assert!(
-            matches!(refused, Some(StoreError::Misuse { .. })),
-            "snapshot {id}: {refused:?}"
+            matches!(rejected, Some(StoreError::Misuse { .. })),
+            "snapshot {id}: {rejected:?}"
         );
     }
 }

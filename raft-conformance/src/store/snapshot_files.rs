@@ -4,7 +4,7 @@ use memchr::memmem;
 use raft_core::snapshot::{ContentDigest, SnapshotMeta};
 use raft_core::store::{StoreError, Stores};
 
-use super::files::{Damaged, FileBackend, cuts, flips, flips_within};
+use super::files::{CorruptFiles, FileBackend, cuts, flips, flips_within};
 use super::medium::Files;
 use super::snapshot::{
     announced, complete, create, list, part, pattern, read, rest, retain, write,
@@ -73,7 +73,7 @@ pub fn a_copy_taken_while_a_snapshot_is_received_goes_on_with_it(backend: &mut d
 /// Tries flipped bytes in the description and in the data. The corruption must be reported, or do no harm. The
 /// store must never return other bytes or fewer bytes, and never lose a snapshot silently.
 pub fn a_flipped_byte_of_a_snapshot_is_noticed_before_it_is_used(backend: &mut dyn FileBackend) {
-    let two = Two::written(backend);
+    let two = TwoSnapshots::written(backend);
     two.examine_all(
         backend,
         flips(&two.files, 300).chain(flips_within(&two.files, &DATA)),
@@ -82,7 +82,7 @@ pub fn a_flipped_byte_of_a_snapshot_is_noticed_before_it_is_used(backend: &mut d
 
 /// Tries files of any length.
 pub fn a_snapshot_cut_short_is_noticed_before_it_is_used(backend: &mut dyn FileBackend) {
-    let two = Two::written(backend);
+    let two = TwoSnapshots::written(backend);
     two.examine_all(backend, cuts(&two.files, 300));
 }
 
@@ -96,10 +96,13 @@ pub fn a_corrupt_kept_part_is_not_continued(backend: &mut dyn FileBackend) {
     drop(sink);
     drop(stores);
 
-    for damaged in flips_within(&backend.files(), &[rest(&data, 500_000)]) {
-        let stores = open(backend, &damaged.files);
+    for corrupted in flips_within(&backend.files(), &[rest(&data, 500_000)]) {
+        let stores = open(backend, &corrupted.files);
         complete(&stores, &meta, &data);
-        assert!(read(&stores, &meta) == data, "{damaged}: the bytes differ");
+        assert!(
+            read(&stores, &meta) == data,
+            "{corrupted}: the bytes differ"
+        );
     }
 }
 
@@ -110,9 +113,9 @@ pub fn a_resumed_read_notices_corruption(backend: &mut dyn FileBackend) {
     let mut kept = ContentDigest::NOTHING;
     kept.add(part(&data, 0..100_000));
 
-    for damaged in flips_within(&backend.files(), &[rest(&data, 200_000)]) {
+    for corrupted in flips_within(&backend.files(), &[rest(&data, 200_000)]) {
         let mut found = Vec::new();
-        let outcome = backend.open_copy(&damaged.files).and_then(|stores| {
+        let outcome = backend.open_copy(&corrupted.files).and_then(|stores| {
             let (_, mut reader) = stores.snapshots.open(meta.id())?;
             reader
                 .start_after(kept)
@@ -121,28 +124,32 @@ pub fn a_resumed_read_notices_corruption(backend: &mut dyn FileBackend) {
         });
         assert!(
             outcome.is_err() || data.ends_with(&found),
-            "{damaged}: altered bytes were read"
+            "{corrupted}: altered bytes were read"
         );
     }
 }
 
 /// Retention neither removes a corrupt snapshot, nor counts it among those to keep.
 pub fn a_corrupt_snapshot_stays_for_inspection(backend: &mut dyn FileBackend) {
-    let two = Two::written(backend);
-    for mut damaged in flips(&two.files, 12) {
-        damaged.files.extend(two.others.clone());
-        let Ok(stores) = backend.open_copy(&damaged.files) else {
+    let two = TwoSnapshots::written(backend);
+    for mut corrupted in flips(&two.files, 12) {
+        corrupted.files.extend(two.others.clone());
+        let Ok(stores) = backend.open_copy(&corrupted.files) else {
             continue;
         };
 
         let corrupt = || stores.snapshots.damaged().map_or(0, |errors| errors.len());
         if corrupt() == 1 {
             retain(&stores, 1, u64::MAX);
-            assert_eq!(corrupt(), 1, "{damaged}: the corrupt snapshot was removed");
+            assert_eq!(
+                corrupt(),
+                1,
+                "{corrupted}: the corrupt snapshot was removed"
+            );
             assert_eq!(
                 list(&stores).len(),
                 1,
-                "{damaged}: the intact snapshot was removed"
+                "{corrupted}: the intact snapshot was removed"
             );
         }
     }
@@ -190,7 +197,7 @@ pub fn unfinished_snapshots_leave_no_files(backend: &mut dyn FileBackend) {
 const DATA: [&[u8]; 2] = [b"the state of the machine", b"and of another day"];
 
 /// A closed store with two snapshots.
-struct Two {
+struct TwoSnapshots {
     /// The descriptions of the snapshots, the newer one first.
     metas: [SnapshotMeta; 2],
     /// The files of the two snapshots.
@@ -199,7 +206,7 @@ struct Two {
     others: Files,
 }
 
-impl Two {
+impl TwoSnapshots {
     fn written(backend: &mut dyn FileBackend) -> Self {
         drop(backend.open());
         let others = backend.files();
@@ -218,11 +225,15 @@ impl Two {
         }
     }
 
-    fn examine_all(&self, backend: &mut dyn FileBackend, damaged: impl Iterator<Item = Damaged>) {
+    fn examine_all(
+        &self,
+        backend: &mut dyn FileBackend,
+        corrupted: impl Iterator<Item = CorruptFiles>,
+    ) {
         let mut noticed = 0;
-        for mut damaged in damaged {
-            damaged.files.extend(self.others.clone());
-            noticed += usize::from(!is_harmless(backend, &damaged, &self.metas));
+        for mut corrupted in corrupted {
+            corrupted.files.extend(self.others.clone());
+            noticed += usize::from(!is_harmless(backend, &corrupted, &self.metas));
         }
         assert!(noticed > 0, "no corruption was noticed");
     }
@@ -230,16 +241,16 @@ impl Two {
 
 fn is_harmless(
     backend: &mut dyn FileBackend,
-    damaged: &Damaged,
+    corrupted: &CorruptFiles,
     metas: &[SnapshotMeta; 2],
 ) -> bool {
     let opened = backend
-        .open_copy(&damaged.files)
+        .open_copy(&corrupted.files)
         .and_then(|stores| Ok((stores.snapshots.list()?, stores)));
     let (listed, stores) = match opened {
         Ok(opened) => opened,
         Err(error) => {
-            assert_honest(damaged, &error);
+            assert_honest(corrupted, &error);
             return false;
         }
     };
@@ -247,7 +258,7 @@ fn is_harmless(
     for meta in &listed {
         assert!(
             metas.contains(meta),
-            "{damaged}: an altered description is listed: {meta:?}"
+            "{corrupted}: an altered description is listed: {meta:?}"
         );
     }
     let spoilt = stores
@@ -255,12 +266,12 @@ fn is_harmless(
         .damaged()
         .expect("the list of corrupt snapshots");
     for error in &spoilt {
-        assert_honest(damaged, error);
+        assert_honest(corrupted, error);
     }
     assert_eq!(
         listed.len() + spoilt.len(),
         2,
-        "{damaged}: a snapshot is silently missing"
+        "{corrupted}: a snapshot is silently missing"
     );
 
     let mut is_harmless = spoilt.is_empty();
@@ -269,19 +280,19 @@ fn is_harmless(
             continue;
         }
         let opened = stores.snapshots.open(meta.id());
-        let Ok((_, mut reader)) = opened.map_err(|error| assert_honest(damaged, &error)) else {
+        let Ok((_, mut reader)) = opened.map_err(|error| assert_honest(corrupted, &error)) else {
             is_harmless = false;
             continue;
         };
 
         let mut found = Vec::new();
         match reader.read_to_end(&mut found) {
-            Ok(_) => assert_eq!(found, data, "{damaged}"),
+            Ok(_) => assert_eq!(found, data, "{corrupted}"),
             Err(error) => {
                 assert_eq!(
                     error.kind(),
                     std::io::ErrorKind::InvalidData,
-                    "{damaged}: {error}"
+                    "{corrupted}: {error}"
                 );
                 is_harmless = false;
             }
@@ -291,7 +302,7 @@ fn is_harmless(
 }
 
 #[track_caller]
-fn assert_honest(damaged: &Damaged, error: &StoreError) {
+fn assert_honest(corrupted: &CorruptFiles, error: &StoreError) {
     let is_honest = match error {
         StoreError::Damaged { place, what, .. } => !place.is_empty() && !what.is_empty(),
         StoreError::Format { place, .. } => !place.is_empty(),
@@ -299,7 +310,7 @@ fn assert_honest(damaged: &Damaged, error: &StoreError) {
     };
     assert!(
         is_honest,
-        "{damaged}: `{error}` does not name the corrupt file"
+        "{corrupted}: `{error}` does not name the corrupt file"
     );
 }
 

@@ -6,18 +6,18 @@ use raft_core::transport::{AddressProbe, Inbound};
 use super::backend::{TransportBackend, Verdict};
 use super::make::{append, heartbeat};
 use super::running::{run, run_if_applicable};
-use super::test_node::{End, Setup};
+use super::test_node::{Setup, TestNode};
 
 /// A node that joins has no membership yet, so it answers at the address that its caller has announced.
 pub fn a_node_without_addresses_answers_its_caller(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let mut leader = net.end(1);
-        let mut joiner = net.end(2);
-        leader.voice.tell(&mut joiner, heartbeat()).await;
+        let mut leader = net.node(1);
+        let mut joiner = net.node(2);
+        leader.outbox.deliver(&mut joiner, heartbeat()).await;
 
         let caller = without_address(&leader);
         for body in [heartbeat(), append(10)] {
-            joiner.voice.tell_at(&caller, &mut leader, body).await;
+            joiner.outbox.deliver_at(&caller, &mut leader, body).await;
         }
 
         if leader.transport().stated_address().is_none() {
@@ -34,8 +34,8 @@ pub fn a_node_without_addresses_answers_its_caller(backend: &mut dyn TransportBa
 /// A follower that has moved has nothing to send, and must be found all the same.
 pub fn connecting_announces_the_node(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let mut one = net.end(1);
-        let mut two = net.end(2);
+        let mut one = net.node(1);
+        let mut two = net.node(2);
         let connect = connector(&one, &two);
 
         if let Some(stated) = one.transport().stated_address() {
@@ -45,8 +45,8 @@ pub fn connecting_announces_the_node(backend: &mut dyn TransportBackend) -> Verd
         }
 
         let caller = without_address(&one);
-        let mut retries = tokio::time::interval(net.patience().0 / 20);
-        let mut answer = std::pin::pin!(two.voice.tell_at(&caller, &mut one, heartbeat()));
+        let mut retries = tokio::time::interval(net.time_limit().0 / 20);
+        let mut answer = std::pin::pin!(two.outbox.deliver_at(&caller, &mut one, heartbeat()));
         loop {
             tokio::select! {
                 () = &mut answer => return Verdict::Held,
@@ -59,8 +59,8 @@ pub fn connecting_announces_the_node(backend: &mut dyn TransportBackend) -> Verd
 /// A second process with a member's identity states a new address, while the member still answers at its own.
 pub fn a_copy_of_a_member_is_not_taken_for_a_move(backend: &mut dyn TransportBackend) -> Verdict {
     run_if_applicable(backend, async |net| {
-        let member = net.end(1);
-        let mut two = net.end(2);
+        let member = net.node(1);
+        let mut two = net.node(2);
         if member.transport().stated_address().is_none() {
             return Verdict::Skipped("stated address");
         }
@@ -78,17 +78,21 @@ pub fn a_copy_of_a_member_is_not_taken_for_a_move(backend: &mut dyn TransportBac
 /// A membership change would move a running member to the address of its copy, or to that of a different node.
 pub fn a_probe_confirms_no_different_process(backend: &mut dyn TransportBackend) -> Verdict {
     run_if_applicable(backend, async |net| {
-        let member = net.end(1);
-        let two = net.end(2);
+        let member = net.node(1);
+        let two = net.node(2);
         if member.transport().stated_address().is_none() {
             return Verdict::Skipped("stated address");
         }
 
-        let others = [net.start(Setup::as_before(&member)), net.end(3)];
+        let others = [net.start(Setup::as_before(&member)), net.node(3)];
         for other in &others {
-            let incarnation = member.voice.local.incarnation;
-            let (probe, confirmed) =
-                AddressProbe::new(two.voice.local, member.peer(), incarnation, other.address());
+            let incarnation = member.outbox.local.incarnation;
+            let (probe, confirmed) = AddressProbe::new(
+                two.outbox.local,
+                member.peer(),
+                incarnation,
+                other.address(),
+            );
             two.transport().probe_address(probe);
             assert!(
                 confirmed.await.is_err(),
@@ -105,9 +109,9 @@ pub fn a_fallback_address_is_dialed(backend: &mut dyn TransportBackend) -> Verdi
         if !net.backend.dials_fallback_addresses() {
             return Verdict::Skipped("use of fallback addresses");
         }
-        let one = net.end(1);
-        let mut two = net.end(2);
-        let three = net.end(3);
+        let one = net.node(1);
+        let mut two = net.node(2);
+        let three = net.node(3);
         let outdated = Peer {
             address: three.address(),
             ..two.peer()
@@ -115,7 +119,9 @@ pub fn a_fallback_address_is_dialed(backend: &mut dyn TransportBackend) -> Verdi
 
         one.transport().set_members(&[one.peer(), outdated.clone()]);
         one.transport().set_fallback_addresses(&[two.peer()]);
-        one.voice.tell_at(&outdated, &mut two, heartbeat()).await;
+        one.outbox
+            .deliver_at(&outdated, &mut two, heartbeat())
+            .await;
         Verdict::Held
     })
 }
@@ -123,7 +129,7 @@ pub fn a_fallback_address_is_dialed(backend: &mut dyn TransportBackend) -> Verdi
 /// Otherwise no node with this transport could be added to a group.
 pub fn the_own_address_has_the_declared_form(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let one = net.end(1);
+        let one = net.node(1);
         let transport = one.transport();
         let form = transport.address_form();
         for address in [transport.local_address(), transport.stated_address()]
@@ -140,7 +146,7 @@ pub fn the_own_address_has_the_declared_form(backend: &mut dyn TransportBackend)
     })
 }
 
-fn without_address(end: &End) -> Peer {
+fn without_address(end: &TestNode) -> Peer {
     Peer {
         address: String::new(),
         ..end.peer()
@@ -148,8 +154,8 @@ fn without_address(end: &End) -> Peer {
 }
 
 /// A function that connects the two nodes, and borrows neither.
-fn connector(from: &End, to: &End) -> impl Fn() + use<> {
-    let endpoint = from.voice.endpoint.clone();
+fn connector(from: &TestNode, to: &TestNode) -> impl Fn() + use<> {
+    let endpoint = from.outbox.endpoint.clone();
     let peer = to.peer();
     move || endpoint.transport().connect(&peer)
 }

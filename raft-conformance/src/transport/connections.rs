@@ -13,8 +13,8 @@ use tokio::time::{interval, timeout};
 
 use super::backend::{TransportBackend, Verdict};
 use super::make::{append, heartbeat, identity, payload};
-use super::running::{Net, run, run_if_applicable};
-use super::test_node::{End, Setup};
+use super::running::{TestNetwork, run, run_if_applicable};
+use super::test_node::{Setup, TestNode};
 
 /// Health checks connect and stay silent, close at once, or speak a different protocol. This needs a transport that
 /// listens at a TCP port or a Unix socket.
@@ -41,9 +41,9 @@ pub fn a_silent_or_foreign_client_holds_up_no_node(backend: &mut dyn TransportBa
             clients.push(socket.client(bytes).await);
         }
 
-        let one = net.end(1);
-        one.voice.tell(&mut two, heartbeat()).await;
-        one.voice.tell(&mut two, append(10)).await;
+        let one = net.node(1);
+        one.outbox.deliver(&mut two, heartbeat()).await;
+        one.outbox.deliver(&mut two, append(10)).await;
         Verdict::Held
     })
 }
@@ -51,22 +51,22 @@ pub fn a_silent_or_foreign_client_holds_up_no_node(backend: &mut dyn TransportBa
 /// The other properties repeat a message until it arrives, which would push it out of a buffer that is never flushed.
 pub fn a_message_does_not_wait_for_the_next_one(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let one = net.end(1);
-        let mut two = net.end(2);
+        let one = net.node(1);
+        let mut two = net.node(2);
 
         // A transport may replace a connection when the machine stalls, so one of three attempts is enough.
         let mut have_arrived = false;
         for _ in 0..3 {
-            one.voice.tell(&mut two, heartbeat()).await;
-            one.voice.tell(&mut two, append(1)).await;
+            one.outbox.deliver(&mut two, heartbeat()).await;
+            one.outbox.deliver(&mut two, append(1)).await;
             let one_by_one = async {
                 for body in [heartbeat(), heartbeat(), append(1), append(100_000)] {
-                    let message = one.voice.message(&two.peer(), body);
-                    one.voice.send(&two.peer(), message.clone());
+                    let message = one.outbox.message(&two.peer(), body);
+                    one.outbox.send(&two.peer(), message.clone());
                     two.hear(&message).await;
                 }
             };
-            have_arrived = timeout(net.patience().0 / 3, one_by_one).await.is_ok();
+            have_arrived = timeout(net.time_limit().0 / 3, one_by_one).await.is_ok();
             if have_arrived {
                 break;
             }
@@ -80,25 +80,25 @@ pub fn a_message_does_not_wait_for_the_next_one(backend: &mut dyn TransportBacke
 /// The other end sees a connection close when its sender dials a new address, and when its sender stops.
 pub fn connections_are_counted_and_closed(backend: &mut dyn TransportBackend) -> Verdict {
     run_if_applicable(backend, async |net| {
-        let one = net.end(1);
-        let mut old = net.end(2);
+        let one = net.node(1);
+        let mut old = net.node(2);
         if old.transport().connections().is_none() {
             return Verdict::Skipped("count of connections");
         }
 
         let counted = async {
             while [&one, &old].into_iter().any(has_no_connection) {
-                one.voice.tell(&mut old, heartbeat()).await;
+                one.outbox.deliver(&mut old, heartbeat()).await;
                 yield_now().await;
             }
         };
-        net.patience()
+        net.time_limit()
             .wait(counted, "both ends count their connection")
             .await;
 
         let mut new = net.start(Setup::as_before(&old));
-        one.voice.tell(&mut new, heartbeat()).await;
-        net.patience()
+        one.outbox.deliver(&mut new, heartbeat()).await;
+        net.time_limit()
             .wait(
                 disconnected(&old),
                 "the connection to the old address is closed",
@@ -106,7 +106,7 @@ pub fn connections_are_counted_and_closed(backend: &mut dyn TransportBackend) ->
             .await;
 
         one.stop().await;
-        net.patience()
+        net.time_limit()
             .wait(
                 disconnected(&new),
                 "the connection of a stopped node is closed",
@@ -119,9 +119,9 @@ pub fn connections_are_counted_and_closed(backend: &mut dyn TransportBackend) ->
 /// The runtime is blocked during the calls, so no peer answers and no queue drains.
 pub fn no_call_waits_for_the_network(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let one = net.end(1);
-        let two = net.end(2);
-        let lone = Arc::clone(one.voice.endpoint.transport());
+        let one = net.node(1);
+        let two = net.node(2);
+        let lone = Arc::clone(one.outbox.endpoint.transport());
         let peer = two.peer();
 
         let local = identity(3);
@@ -155,7 +155,7 @@ pub fn no_call_waits_for_the_network(backend: &mut dyn TransportBackend) -> Verd
         );
 
         returned
-            .recv_timeout(net.patience().0)
+            .recv_timeout(net.time_limit().0)
             .expect("every call returns");
         Verdict::Held
     })
@@ -166,27 +166,27 @@ pub fn a_failed_second_start_leaves_the_first_running(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run_if_applicable(backend, async |net| {
-        let mut one = net.end(1);
-        let mut two = net.end(2);
+        let mut one = net.node(1);
+        let mut two = net.node(2);
 
-        let (inbox, _receiver) = Inbox::new(1 << 20, Arc::new(two.shelf.clone()));
-        if two.transport().start(two.voice.local, inbox).is_ok() {
+        let (inbox, _receiver) = Inbox::new(1 << 20, Arc::new(two.snapshot_store.clone()));
+        if two.transport().start(two.outbox.local, inbox).is_ok() {
             return Verdict::Skipped("error for a second start");
         }
 
-        one.voice.tell(&mut two, heartbeat()).await;
-        two.voice.tell(&mut one, heartbeat()).await;
+        one.outbox.deliver(&mut two, heartbeat()).await;
+        two.outbox.deliver(&mut one, heartbeat()).await;
         Verdict::Held
     })
 }
 
-fn has_no_connection(end: &End) -> bool {
+fn has_no_connection(end: &TestNode) -> bool {
     end.transport().connections() == Some(0)
 }
 
 /// Waits until the node has no connection. It polls, because no event reports a closed incoming
 /// connection.
-async fn disconnected(end: &End) {
+async fn disconnected(end: &TestNode) {
     let mut polls = interval(Duration::from_millis(5));
     while !has_no_connection(end) {
         polls.tick().await;
@@ -194,8 +194,8 @@ async fn disconnected(end: &End) {
 }
 
 /// Starts node 2, and finds the socket at which it listens.
-async fn listening_node(net: &mut Net<'_>) -> Option<(End, Socket)> {
-    let end = net.end(2);
+async fn listening_node(net: &mut TestNetwork<'_>) -> Option<(TestNode, Socket)> {
+    let end = net.node(2);
     let address = end.transport().local_address()?;
 
     #[cfg(unix)]
@@ -221,9 +221,9 @@ async fn listening_node(net: &mut Net<'_>) -> Option<(End, Socket)> {
             polls.tick().await;
         }
     };
-    timeout(net.patience().0, freed).await.ok()?;
+    timeout(net.time_limit().0, freed).await.ok()?;
 
-    let end = net.end(2);
+    let end = net.node(2);
     let port = end.transport().local_address()?.parse().ok()?;
     (!is_free(port)).then_some((end, Socket::Tcp(port)))
 }

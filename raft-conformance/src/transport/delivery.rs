@@ -4,7 +4,7 @@
 use super::backend::{Delivery, TransportBackend, Verdict};
 use super::make::{append, heartbeat, propose};
 use super::running::run;
-use super::test_node::End;
+use super::test_node::TestNode;
 
 /// This holds on every lane, and also if the receiver restarts.
 pub fn a_message_arrives_once_at_most(backend: &mut dyn TransportBackend) -> Verdict {
@@ -12,14 +12,14 @@ pub fn a_message_arrives_once_at_most(backend: &mut dyn TransportBackend) -> Ver
         if net.backend.delivery() != Delivery::OnceInOrder {
             return Verdict::Skipped(PROMISE);
         }
-        let (mut one, mut two) = (net.end(1), net.end(2));
-        let before = one.voice.newest();
+        let (mut one, mut two) = (net.node(1), net.node(2));
+        let before = one.outbox.newest();
         for _ in 0..5 {
             exchange(&mut one, &mut two).await;
             two = net.restart(two).await;
         }
         exchange(&mut one, &mut two).await;
-        one.voice.assert_once_since(before);
+        one.outbox.assert_once_since(before);
         Verdict::Held
     })
 }
@@ -32,13 +32,13 @@ pub fn messages_of_a_lane_arrive_in_the_order_in_which_they_were_sent(
         if net.backend.delivery() != Delivery::OnceInOrder {
             return Verdict::Skipped(PROMISE);
         }
-        let (mut one, mut two) = (net.end(1), net.end(2));
-        let before = one.voice.newest();
+        let (mut one, mut two) = (net.node(1), net.node(2));
+        let before = one.outbox.newest();
         for _ in 0..5 {
-            one.voice.say(&two.peer(), append(1 << 20));
+            one.outbox.send_new(&two.peer(), append(1 << 20));
             exchange(&mut one, &mut two).await;
         }
-        one.voice.assert_in_order_since(before);
+        one.outbox.assert_in_order_since(before);
         Verdict::Held
     })
 }
@@ -47,18 +47,18 @@ pub(super) const PROMISE: &str = "promise of repetition and order";
 
 /// Both nodes send many messages of many sizes on both lanes, each of them once, until at least one has
 /// arrived on each lane.
-pub(super) async fn exchange(one: &mut End, two: &mut End) {
+pub(super) async fn exchange(one: &mut TestNode, two: &mut TestNode) {
     for number in 1..=MESSAGES {
         for (from, to) in [(&*one, two.peer()), (&*two, one.peer())] {
-            from.voice.say(&to, heartbeat());
-            from.voice.say(&to, append(number % 7 * 3_000));
-            from.voice.say(&to, propose(number));
+            from.outbox.send_new(&to, heartbeat());
+            from.outbox.send_new(&to, append(number % 7 * 3_000));
+            from.outbox.send_new(&to, propose(number));
         }
         tokio::task::yield_now().await;
     }
     for body in [heartbeat(), append(10)] {
-        one.voice.insist(two, &body).await;
-        two.voice.insist(one, &body).await;
+        one.outbox.deliver_any(two, &body).await;
+        two.outbox.deliver_any(one, &body).await;
     }
     one.drain();
     two.drain();

@@ -5,16 +5,16 @@ use super::backend::{Delivery, TransportBackend, Verdict};
 use super::delivery::{PROMISE, exchange};
 use super::make::{append, heartbeat};
 use super::running::run;
-use super::sending::State;
+use super::sending::TestSnapshot;
 
 /// Every message that arrives was sent, and is complete and unchanged. The nodes continue to hear each
 /// other.
 pub fn a_disturbed_network_alters_nothing(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let (mut one, mut two) = (net.end(1), net.end(2));
+        let (mut one, mut two) = (net.node(1), net.node(2));
         for seed in SEEDS {
-            one.voice.tell(&mut two, append(10)).await;
-            two.voice.tell(&mut one, heartbeat()).await;
+            one.outbox.deliver(&mut two, append(10)).await;
+            two.outbox.deliver(&mut one, heartbeat()).await;
             let Some(heal) = net.backend.disturb(seed) else {
                 return Verdict::Skipped(DISTURBED);
             };
@@ -22,12 +22,12 @@ pub fn a_disturbed_network_alters_nothing(backend: &mut dyn TransportBackend) ->
                 exchange(&mut one, &mut two).await;
             }
             // Sends the same message again and again.
-            one.voice.tell(&mut two, append(30_000)).await;
-            two.voice.tell(&mut one, append(30_000)).await;
+            one.outbox.deliver(&mut two, append(30_000)).await;
+            two.outbox.deliver(&mut one, append(30_000)).await;
             heal();
         }
-        one.voice.tell(&mut two, append(100_000)).await;
-        two.voice.tell(&mut one, append(100_000)).await;
+        one.outbox.deliver(&mut two, append(100_000)).await;
+        two.outbox.deliver(&mut one, append(100_000)).await;
         Verdict::Held
     })
 }
@@ -40,8 +40,8 @@ pub fn a_disturbed_network_repeats_and_reorders_nothing(
         if net.backend.delivery() != Delivery::OnceInOrder {
             return Verdict::Skipped(PROMISE);
         }
-        let (mut one, mut two) = (net.end(1), net.end(2));
-        let before = one.voice.newest();
+        let (mut one, mut two) = (net.node(1), net.node(2));
+        let before = one.outbox.newest();
         for seed in SEEDS {
             exchange(&mut one, &mut two).await;
             let Some(heal) = net.backend.disturb(seed) else {
@@ -53,8 +53,8 @@ pub fn a_disturbed_network_repeats_and_reorders_nothing(
             heal();
         }
         exchange(&mut one, &mut two).await;
-        one.voice.assert_once_since(before);
-        one.voice.assert_in_order_since(before);
+        one.outbox.assert_once_since(before);
+        one.outbox.assert_in_order_since(before);
         Verdict::Held
     })
 }
@@ -62,9 +62,9 @@ pub fn a_disturbed_network_repeats_and_reorders_nothing(
 /// The transfer is repeated whenever it breaks off. In the end the snapshot has arrived, byte for byte.
 pub fn a_snapshot_passes_a_disturbed_network_whole(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let state = State::of(6 << 20);
-        let (_open, mut one, mut two) = net.pair_with_valve(u64::MAX);
-        one.voice.tell(&mut two, heartbeat()).await;
+        let state = TestSnapshot::of(6 << 20);
+        let (_open, mut one, mut two) = net.pair_with_throttle(u64::MAX);
+        one.outbox.deliver(&mut two, heartbeat()).await;
         let Some(heal) = net.backend.disturb(1) else {
             return Verdict::Skipped(DISTURBED);
         };
@@ -76,9 +76,9 @@ pub fn a_snapshot_passes_a_disturbed_network_whole(backend: &mut dyn TransportBa
             }
         }
         assert_eq!(told, Ok(()), "a snapshot does not pass, the last attempt");
-        two.shelf.assert_holds(state);
+        two.snapshot_store.assert_holds(state);
         heal();
-        one.voice.tell(&mut two, append(10)).await;
+        one.outbox.deliver(&mut two, append(10)).await;
         Verdict::Held
     })
 }

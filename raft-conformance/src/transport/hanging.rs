@@ -8,7 +8,7 @@ use raft_core::id::NodeId;
 use raft_core::membership::Peer;
 
 use super::make::{append, heartbeat};
-use super::test_node::End;
+use super::test_node::TestNode;
 
 /// Many peers at one socket. They hang until this value is dropped.
 pub(super) struct Hanging {
@@ -19,7 +19,7 @@ pub(super) struct Hanging {
 impl Hanging {
     /// Listens at an address of the same kind as the given node's. There are no peers unless that
     /// is a port or a Unix socket.
-    pub(super) fn beside(end: &End) -> Self {
+    pub(super) fn beside(end: &TestNode) -> Self {
         let Some((address, socket)) = listen(&end.address()) else {
             return Self {
                 peers: Vec::new(),
@@ -40,10 +40,10 @@ impl Hanging {
     }
 
     /// Sends a message on each lane to each peer, and lets the transport begin to connect.
-    pub(super) async fn are_called_by(&self, end: &End) {
+    pub(super) async fn are_called_by(&self, end: &TestNode) {
         for peer in &self.peers {
-            end.voice.say(peer, heartbeat());
-            end.voice.say(peer, append(10_000));
+            end.outbox.send_new(peer, heartbeat());
+            end.outbox.send_new(peer, append(10_000));
             tokio::task::yield_now().await;
         }
     }

@@ -13,8 +13,8 @@ use tokio::time::timeout;
 use super::backend::{TransportBackend, Verdict};
 use super::make::{append, bodies, heartbeat, identity, payload};
 use super::running::run_with_hosts;
-use super::sending::State;
-use super::test_process::{INBOX_BYTES, Station, of_group};
+use super::sending::TestSnapshot;
+use super::test_process::{INBOX_BYTES, TestProcess, of_group};
 
 const GREETING: Bytes = Bytes::from_static(b"greeting");
 
@@ -24,12 +24,12 @@ pub fn messages_of_any_group_and_epoch_arrive(backend: &mut dyn TransportBackend
         let (one, mut two) = (net.host(1), net.host(2));
         two.add(identity(2));
         for (number, body) in (0..).zip(bodies()) {
-            let from = in_epoch(one.mouth.in_group(6 + number % 3), number % 4);
-            two.hear((&one.mouth, from), body).await;
+            let from = in_epoch(one.outbox.in_group(6 + number % 3), number % 4);
+            two.hear((&one.outbox, from), body).await;
         }
 
-        let widest = in_epoch(one.mouth.in_group(u64::MAX), u64::MAX);
-        two.hear((&one.mouth, widest), heartbeat()).await;
+        let widest = in_epoch(one.outbox.in_group(u64::MAX), u64::MAX);
+        two.hear((&one.outbox, widest), heartbeat()).await;
         Verdict::Held
     })
 }
@@ -38,15 +38,16 @@ pub fn messages_of_any_group_and_epoch_arrive(backend: &mut dyn TransportBackend
 pub fn a_burst_of_small_messages_arrives_whole(backend: &mut dyn TransportBackend) -> Verdict {
     run_with_hosts(backend, async |net| {
         let (one, mut two) = (net.host(1), net.host(2));
-        let (peer, within) = (two.peer(), net.patience().0 / 3);
+        let (peer, within) = (two.peer(), net.time_limit().0 / 3);
         for (body, count) in [(heartbeat(), 10_000), (append(10), 4_000)] {
             let mut is_whole = false;
             // A transport may replace a connection when the machine stalls, so one of three bursts is enough.
             for groups in (1..=3).map(|burst| burst * count..(burst + 1) * count) {
-                two.hear((&one.mouth, one.mouth.local), body.clone()).await;
+                two.hear((&one.outbox, one.outbox.local), body.clone())
+                    .await;
                 for group in groups.clone() {
-                    one.mouth
-                        .say(one.mouth.in_group(group), &peer, body.clone());
+                    one.outbox
+                        .send_new(one.outbox.in_group(group), &peer, body.clone());
                 }
                 let mut missing: BTreeSet<u64> = groups.collect();
                 let is_last = |next: &Inbound| {
@@ -76,11 +77,11 @@ pub fn each_host_message_arrives(backend: &mut dyn TransportBackend) -> Verdict 
     run_with_hosts(backend, async |net| {
         let (one, mut two) = (net.host(1), net.host(2));
         for bytes in [0, HOST_MESSAGE_BYTES_MAX, 1] {
-            two.hear_host(&one.mouth, &payload(bytes)).await;
+            two.hear_host(&one.outbox, &payload(bytes)).await;
         }
         let mut missing: BTreeSet<Bytes> = (10..26).map(payload).collect();
         for data in &missing {
-            one.mouth.tell_host(&two.peer(), data.clone());
+            one.outbox.send_host_message(&two.peer(), data.clone());
         }
         let is_last = |next: &Inbound| {
             if let Inbound::HostMessage { data, .. } = next {
@@ -100,12 +101,12 @@ pub fn host_messages_pass_a_receiver_that_takes_no_entries(
 ) -> Verdict {
     run_with_hosts(backend, async |net| {
         let (one, mut two) = (net.host(1), net.host(2));
-        let (from, entries) = (one.mouth.local, append(INBOX_BYTES as usize / 4));
-        two.hear((&one.mouth, from), append(1)).await;
+        let (from, entries) = (one.outbox.local, append(INBOX_BYTES as usize / 4));
+        two.hear((&one.outbox, from), append(1)).await;
         two.takes_entries = false;
         for round in 0..16 {
-            one.mouth.say(from, &two.peer(), entries.clone());
-            two.hear_host(&one.mouth, &payload(round)).await;
+            one.outbox.send_new(from, &two.peer(), entries.clone());
+            two.hear_host(&one.outbox, &payload(round)).await;
         }
         Verdict::Held
     })
@@ -115,10 +116,10 @@ pub fn host_messages_pass_a_receiver_that_takes_no_entries(
 pub fn each_snapshot_reaches_its_own_group(backend: &mut dyn TransportBackend) -> Verdict {
     run_with_hosts(backend, async |net| {
         let (mut one, mut two) = (net.host(1), net.host(2));
-        two.hear_host(&one.mouth, &GREETING).await;
+        two.hear_host(&one.outbox, &GREETING).await;
         let groups = [(1, 0), (2, 1_000), (3, 1 << 20)].map(|(group, size)| {
-            let [from, to] = [&one, &two].map(|host| host.add(host.mouth.in_group(group)));
-            (from, to, State::of(size))
+            let [from, to] = [&one, &two].map(|host| host.add(host.outbox.in_group(group)));
+            (from, to, TestSnapshot::of(size))
         });
         let snapshots = groups.each_ref().map(|(from, _, state)| (from, *state));
         let outcomes = one.transfer(&two.peer(), &snapshots).await;
@@ -133,7 +134,7 @@ pub fn each_snapshot_reaches_its_own_group(backend: &mut dyn TransportBackend) -
         two.expect("each group is told of its snapshot", || {}, is_last)
             .await;
         for (_, to, state) in groups {
-            to.shelf.assert_holds(state);
+            to.snapshot_store.assert_holds(state);
         }
         Verdict::Held
     })
@@ -144,15 +145,18 @@ pub fn a_snapshot_without_a_matching_replica_fails(backend: &mut dyn TransportBa
     run_with_hosts(backend, async |net| {
         let (mut one, two) = (net.host(1), net.host(2));
         let receiver = two.add(in_epoch(identity(2), 1));
-        let [usual, unknown] = [7, 8].map(|group| one.add(one.mouth.in_group(group)));
-        let snapshots = [(&usual, State::of(1_000)), (&unknown, State::of(1_000))];
+        let [usual, unknown] = [7, 8].map(|group| one.add(one.outbox.in_group(group)));
+        let snapshots = [
+            (&usual, TestSnapshot::of(1_000)),
+            (&unknown, TestSnapshot::of(1_000)),
+        ];
         let outcomes = one.transfer(&two.peer(), &snapshots).await;
         assert!(
             outcomes.iter().all(Result::is_err),
             "a snapshot without a replica was accepted"
         );
         receiver
-            .shelf
+            .snapshot_store
             .assert_empty("a snapshot of a different epoch arrived");
         Verdict::Held
     })
@@ -164,15 +168,15 @@ pub fn a_host_that_restarts_is_reported_and_reached_again(
 ) -> Verdict {
     run_with_hosts(backend, async |net| {
         let (mut one, mut two) = (net.host(1), net.host(2));
-        let (mouth, peer) = (one.mouth.clone(), two.peer());
-        two.hear_host(&mouth, &GREETING).await;
+        let (outbox, peer) = (one.outbox.clone(), two.peer());
+        two.hear_host(&outbox, &GREETING).await;
         two.stop().await;
         let is_it = |next: &Inbound| matches!(next, Inbound::Unreachable(id) if *id == peer.id);
-        let send = || mouth.tell_host(&peer, GREETING);
+        let send = || outbox.send_host_message(&peer, GREETING);
         one.expect("the host is told that its peer is unreachable", send, is_it)
             .await;
         let mut two = net.host_at(identity(2), Some(&peer.address));
-        two.hear_host(&mouth, &GREETING).await;
+        two.hear_host(&outbox, &GREETING).await;
         Verdict::Held
     })
 }
@@ -191,11 +195,11 @@ pub fn a_host_of_a_different_cluster_is_not_heard(backend: &mut dyn TransportBac
                 },
                 None,
             )
-            .mouth;
+            .outbox;
         for round in 0..ROUNDS {
-            stranger.tell_host(&one.peer(), GREETING);
-            stranger.say(stranger.local, &one.peer(), heartbeat());
-            one.hear_host(&friend.mouth, &payload(round)).await;
+            stranger.send_host_message(&one.peer(), GREETING);
+            stranger.send_new(stranger.local, &one.peer(), heartbeat());
+            one.hear_host(&friend.outbox, &payload(round)).await;
         }
         let is_foreign = |seen: &Inbound| matches!(seen, Inbound::HostMessage { from, .. } if *from == stranger.local.node);
         let is_heard = one.seen.iter().any(is_foreign) || one.messages().next().is_some();
@@ -208,19 +212,20 @@ pub fn a_host_of_a_different_cluster_is_not_heard(backend: &mut dyn TransportBac
 pub fn a_host_and_a_lone_node_serve_one_group(backend: &mut dyn TransportBackend) -> Verdict {
     run_with_hosts(backend, async |net| {
         let (mut host, (mut lone, alone)) = (net.host(1), net.lone(2, None));
-        let (other, hosted) = (host.add(host.mouth.in_group(8)), host.add(identity(1)));
+        let (other, hosted) = (host.add(host.outbox.in_group(8)), host.add(identity(1)));
         for body in [heartbeat(), append(100_000)] {
-            host.mouth.say(other.identity, &lone.peer(), body.clone());
-            lone.hear((&host.mouth, hosted.identity), body.clone())
+            host.outbox
+                .send_new(other.identity, &lone.peer(), body.clone());
+            lone.hear((&host.outbox, hosted.identity), body.clone())
                 .await;
-            host.hear((&lone.mouth, alone.identity), body).await;
+            host.hear((&lone.outbox, alone.identity), body).await;
         }
-        let state = State::of(300_000);
+        let state = TestSnapshot::of(300_000);
         let down = host.transfer(&lone.peer(), &[(&hosted, state)]).await;
         let up = lone.transfer(&host.peer(), &[(&alone, state)]).await;
         assert_eq!([down, up], [[Ok(())], [Ok(())]], "a snapshot failed");
-        alone.shelf.assert_holds(state);
-        hosted.shelf.assert_holds(state);
+        alone.snapshot_store.assert_holds(state);
+        hosted.snapshot_store.assert_holds(state);
         Verdict::Held
     })
 }
@@ -231,10 +236,10 @@ pub fn a_lone_node_hears_only_its_group_and_epoch(backend: &mut dyn TransportBac
         let (host, (mut lone, _)) = (net.host(1), net.lone(2, None));
         let own = host.add(identity(1)).identity;
         for round in 0..ROUNDS {
-            for foreign in [host.mouth.in_group(8), in_epoch(own, 1)] {
-                host.mouth.say(foreign, &lone.peer(), append(round));
+            for foreign in [host.outbox.in_group(8), in_epoch(own, 1)] {
+                host.outbox.send_new(foreign, &lone.peer(), append(round));
             }
-            lone.hear((&host.mouth, own), append(round)).await;
+            lone.hear((&host.outbox, own), append(round)).await;
         }
         let is_own = |it: &Message| (it.group, it.term.get()) == (own.group, own.epoch.get());
         assert!(
@@ -254,13 +259,13 @@ pub fn a_host_message_finds_a_lone_node(backend: &mut dyn TransportBackend) -> V
         host.add(identity(1));
         lone.stop().await;
         let (mut lone, _) = net.lone(2, Some(&address));
-        lone.hear((&host.mouth, identity(1)), heartbeat()).await;
+        lone.hear((&host.outbox, identity(1)), heartbeat()).await;
         // This reads the earlier notices, which are ahead of it in the lane.
-        host.hear((&lone.mouth, identity(2)), heartbeat()).await;
+        host.hear((&lone.outbox, identity(2)), heartbeat()).await;
         finds(&mut host, &lone).await;
         lone.stop().await;
         let mut upgraded = net.host_at(identity(2), Some(&address));
-        upgraded.hear_host(&host.mouth, &GREETING).await;
+        upgraded.hear_host(&host.outbox, &GREETING).await;
         Verdict::Held
     })
 }
@@ -272,16 +277,16 @@ pub fn lone_nodes_of_one_id_are_reached_at_their_addresses(
     run_with_hosts(backend, async |net| {
         let host = net.host(1);
         let (first, _) = net.lone(2, None);
-        let (second, _) = net.lone_as(first.mouth.in_group(8), None);
+        let (second, _) = net.lone_as(first.outbox.in_group(8), None);
         if first.peer() == second.peer() {
             return Verdict::Skipped("second address for one node id");
         }
 
-        let senders = [7, 8].map(|group| host.add(host.mouth.in_group(group)).identity);
+        let senders = [7, 8].map(|group| host.add(host.outbox.in_group(group)).identity);
         let peers = [first.peer(), second.peer()];
         let send_to_both = || {
             for (sender, peer) in senders.iter().zip(&peers) {
-                host.mouth.say(*sender, peer, heartbeat());
+                host.outbox.send_new(*sender, peer, heartbeat());
             }
         };
         let mut nodes = [first, second];
@@ -297,10 +302,10 @@ pub fn lone_nodes_of_one_id_are_reached_at_their_addresses(
 /// How often a stranger tries to be heard.
 const ROUNDS: usize = 30;
 
-async fn finds(host: &mut Station, lone: &Station) {
-    let (mouth, peer) = (host.mouth.clone(), lone.peer());
+async fn finds(host: &mut TestProcess, lone: &TestProcess) {
+    let (outbox, peer) = (host.outbox.clone(), lone.peer());
     let is_it = |next: &Inbound| matches!(next, Inbound::LoneNode(id) if *id == peer.id);
-    let send = || mouth.tell_host(&peer, GREETING);
+    let send = || outbox.send_host_message(&peer, GREETING);
     host.expect("the host is told of the lone node", send, is_it)
         .await;
 }

@@ -9,10 +9,10 @@ use tokio::sync::oneshot;
 
 use super::backend::{TransportBackend, Verdict};
 use super::make::{self, append, append_of, heartbeat};
-use super::receiving::Shelf;
+use super::receiving::ReceivedSnapshots;
 use super::running::run;
-use super::sending::State;
-use super::test_node::{Setup, Voice};
+use super::sending::TestSnapshot;
+use super::test_node::{Outbox, Setup};
 
 /// The snapshot has [`TransportBackend::snapshot_bytes`]. Its receiver repeatedly stops writing until a
 /// heartbeat has passed in each direction. Other heartbeats pass while it writes.
@@ -21,24 +21,24 @@ pub fn heartbeats_pass_while_a_huge_snapshot_is_under_way(
 ) -> Verdict {
     const HALTS: u64 = 16;
     run(backend, async |net| {
-        let state = State::of(net.backend.snapshot_bytes());
-        let (shelf, mut valve) = Shelf::forgetting(state.size / HALTS);
-        let mut one = net.end(1);
-        let mut two = net.start(Setup::of(2).with_shelf(shelf.clone()));
-        let id = one.voice.send_snapshot(&two.peer(), state);
+        let state = TestSnapshot::of(net.backend.snapshot_bytes());
+        let (snapshot_store, mut throttle) = ReceivedSnapshots::forgetting(state.size / HALTS);
+        let mut one = net.node(1);
+        let mut two = net.start(Setup::of(2).with_snapshot_store(snapshot_store.clone()));
+        let id = one.outbox.send_snapshot(&two.peer(), state);
         for halt in 1..HALTS {
             let at = state.size / HALTS * halt;
             let what = format!("byte {at} of a snapshot of {} arrives", state.size);
-            net.patience().wait(valve.reached(at), &what).await;
-            one.voice.tell(&mut two, heartbeat()).await;
-            two.voice.tell(&mut one, heartbeat()).await;
-            valve.open_to(state.size / HALTS * (halt + 1));
-            one.voice.tell(&mut two, heartbeat()).await;
+            net.time_limit().wait(throttle.reached(at), &what).await;
+            one.outbox.deliver(&mut two, heartbeat()).await;
+            two.outbox.deliver(&mut one, heartbeat()).await;
+            throttle.open_to(state.size / HALTS * (halt + 1));
+            one.outbox.deliver(&mut two, heartbeat()).await;
         }
-        drop(valve);
+        drop(throttle);
         let outcome = one.outcome(&two.peer(), id).await;
         assert_eq!(outcome, Ok(()), "the snapshot was not sent");
-        shelf.assert_holds(state);
+        snapshot_store.assert_holds(state);
         Verdict::Held
     })
 }
@@ -48,14 +48,14 @@ pub fn heartbeats_pass_a_receiver_that_takes_no_entries(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let (mut one, mut two) = (net.end(1), net.start(full()));
-        flood(&one.voice, &two.peer(), FLOOD_BYTES).await;
+        let (mut one, mut two) = (net.node(1), net.start(full()));
+        flood(&one.outbox, &two.peer(), FLOOD_BYTES).await;
         for _ in 0..20 {
-            one.voice.tell(&mut two, heartbeat()).await;
-            two.voice.tell(&mut one, heartbeat()).await;
+            one.outbox.deliver(&mut two, heartbeat()).await;
+            two.outbox.deliver(&mut one, heartbeat()).await;
         }
         two.drain();
-        one.voice.tell(&mut two, append(10)).await;
+        one.outbox.deliver(&mut two, append(10)).await;
         Verdict::Held
     })
 }
@@ -63,14 +63,16 @@ pub fn heartbeats_pass_a_receiver_that_takes_no_entries(
 /// A node whose disk accepts no more of a snapshot still receives entries.
 pub fn entries_pass_while_a_snapshot_is_held_up(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let (mut valve, mut one, mut two) = net.pair_with_valve(100_000);
-        let id = one.voice.send_snapshot(&two.peer(), State::of(LARGE));
+        let (mut throttle, mut one, mut two) = net.pair_with_throttle(100_000);
+        let id = one
+            .outbox
+            .send_snapshot(&two.peer(), TestSnapshot::of(LARGE));
         let what = "the first bytes of a snapshot arrive";
-        net.patience().wait(valve.reached(100_000), what).await;
+        net.time_limit().wait(throttle.reached(100_000), what).await;
         for bytes in [10, 100_000, 500_000] {
-            one.voice.tell(&mut two, append(bytes)).await;
+            one.outbox.deliver(&mut two, append(bytes)).await;
         }
-        drop(valve);
+        drop(throttle);
         assert_eq!(one.outcome(&two.peer(), id).await, Ok(()));
         Verdict::Held
     })
@@ -81,9 +83,12 @@ pub fn a_snapshot_passes_a_receiver_that_takes_no_entries(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let (mut one, mut two) = (net.end(1), net.start(full()));
-        flood(&one.voice, &two.peer(), FLOOD_BYTES).await;
-        assert_eq!(one.transfer(&two.peer(), State::of(LARGE)).await, Ok(()));
+        let (mut one, mut two) = (net.node(1), net.start(full()));
+        flood(&one.outbox, &two.peer(), FLOOD_BYTES).await;
+        assert_eq!(
+            one.transfer(&two.peer(), TestSnapshot::of(LARGE)).await,
+            Ok(())
+        );
         two.received().await;
         Verdict::Held
     })
@@ -92,14 +97,14 @@ pub fn a_snapshot_passes_a_receiver_that_takes_no_entries(
 /// The blocked peer delays neither the sender's messages to others nor messages from others.
 pub fn a_peer_that_takes_nothing_holds_up_no_other(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let (mut one, mut two, mut three) = (net.end(1), net.start(full()), net.end(3));
-        for voice in [&one.voice, &three.voice] {
-            flood(voice, &two.peer(), FLOOD_BYTES).await;
+        let (mut one, mut two, mut three) = (net.node(1), net.start(full()), net.node(3));
+        for outbox in [&one.outbox, &three.outbox] {
+            flood(outbox, &two.peer(), FLOOD_BYTES).await;
         }
-        one.voice.tell(&mut three, append(100_000)).await;
-        one.voice.tell(&mut three, heartbeat()).await;
-        three.voice.tell(&mut two, heartbeat()).await;
-        two.voice.tell(&mut one, append(100_000)).await;
+        one.outbox.deliver(&mut three, append(100_000)).await;
+        one.outbox.deliver(&mut three, heartbeat()).await;
+        three.outbox.deliver(&mut two, heartbeat()).await;
+        two.outbox.deliver(&mut one, append(100_000)).await;
         Verdict::Held
     })
 }
@@ -107,8 +112,8 @@ pub fn a_peer_that_takes_nothing_holds_up_no_other(backend: &mut dyn TransportBa
 /// The event loop calls `send`, so it must not block. A message for which there is no room is dropped.
 pub fn sending_never_waits(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let (one, two) = (net.end(1), net.start(full()));
-        let (voice, peer) = (one.voice.clone(), two.peer());
+        let (one, two) = (net.node(1), net.start(full()));
+        let (outbox, peer) = (one.outbox.clone(), two.peer());
         let (done, sent) = oneshot::channel();
         let (runtime, bytes) = (Handle::current(), 2 * net.backend.held_bytes_max());
         // The test uses a thread of its own, which it abandons if the call blocks.
@@ -116,13 +121,13 @@ pub fn sending_never_waits(backend: &mut dyn TransportBackend) -> Verdict {
         let sending = sending.spawn(move || {
             let _runtime = runtime.enter();
             for body in pieces(bytes) {
-                voice.say(&peer, body);
+                outbox.send_new(&peer, body);
             }
             done.send(())
         });
         drop(sending.expect("a thread"));
         let what = "every call of send returns, though the receiver takes nothing";
-        let sent = net.patience().wait(sent, what).await;
+        let sent = net.time_limit().wait(sent, what).await;
         sent.expect("the thread that sends");
         Verdict::Held
     })
@@ -134,13 +139,13 @@ pub fn a_peer_that_takes_nothing_costs_bounded_memory(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let (one, mut two) = (net.end(1), net.start(full()));
+        let (one, mut two) = (net.node(1), net.start(full()));
         let held_max = net.backend.held_bytes_max();
-        let numbers = flood(&one.voice, &two.peer(), 3 * held_max).await;
+        let numbers = flood(&one.outbox, &two.peer(), 3 * held_max).await;
         two.drain();
-        one.voice.tell(&mut two, append(10)).await;
+        one.outbox.deliver(&mut two, append(10)).await;
         two.drain();
-        let held = one.voice.arrived(&numbers) * PIECE_BYTES;
+        let held = one.outbox.arrived(&numbers) * PIECE_BYTES;
         assert!(
             held <= held_max,
             "{held} bytes were held for a peer that takes nothing, the bound is {held_max}"
@@ -152,21 +157,21 @@ pub fn a_peer_that_takes_nothing_costs_bounded_memory(
 /// Every message arrives or is counted by its sender.
 pub fn what_is_dropped_is_counted(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let (one, mut two) = (net.end(1), net.start(full()));
-        if one.voice.endpoint.drop_count().is_none() {
+        let (one, mut two) = (net.node(1), net.start(full()));
+        if one.outbox.endpoint.drop_count().is_none() {
             return Verdict::Skipped("count of dropped messages");
         }
-        let numbers = flood(&one.voice, &two.peer(), 2 * net.backend.held_bytes_max()).await;
+        let numbers = flood(&one.outbox, &two.peer(), 2 * net.backend.held_bytes_max()).await;
         let sent = numbers.len() as u64;
-        let counted = || one.voice.endpoint.drop_count().unwrap_or(0);
-        let arrived = || one.voice.arrived(&numbers) as u64;
+        let counted = || one.outbox.endpoint.drop_count().unwrap_or(0);
+        let arrived = || one.outbox.arrived(&numbers) as u64;
         let all = async {
             while arrived() + counted() < sent {
                 two.next_entries().await;
             }
         };
         let what = format!("each of {sent} messages arrives or is counted");
-        net.patience().wait(all, &what).await;
+        net.time_limit().wait(all, &what).await;
         let (arrived, counted) = (arrived(), counted());
         assert_eq!(
             arrived + counted,
@@ -190,10 +195,10 @@ fn full() -> Setup {
 }
 
 /// Sends this many bytes of entries, and lets the transport work in between. Returns the numbers of the messages.
-async fn flood(voice: &Voice, to: &Peer, bytes: usize) -> Vec<Term> {
+async fn flood(outbox: &Outbox, to: &Peer, bytes: usize) -> Vec<Term> {
     let mut numbers = Vec::new();
     for body in pieces(bytes) {
-        numbers.push(voice.say(to, body));
+        numbers.push(outbox.send_new(to, body));
         tokio::task::yield_now().await;
     }
     numbers

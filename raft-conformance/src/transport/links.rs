@@ -3,34 +3,34 @@
 use super::backend::{TransportBackend, Verdict};
 use super::make::{append, heartbeat};
 use super::running::run;
-use super::sending::{Source, State};
+use super::sending::{Source, TestSnapshot};
 
 /// Other links continue to work.
 pub fn a_cut_link_carries_nothing_and_a_healed_one_carries_again(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let mut one = net.end(1);
-        let (mut two, mut three) = (net.end(2), net.end(3));
+        let mut one = net.node(1);
+        let (mut two, mut three) = (net.node(2), net.node(3));
         for _ in 0..3 {
-            one.voice.tell(&mut two, heartbeat()).await;
-            two.voice.tell(&mut one, append(10)).await;
+            one.outbox.deliver(&mut two, heartbeat()).await;
+            two.outbox.deliver(&mut one, append(10)).await;
             let Some(heal) = net.cut(1, 2) else {
                 return Verdict::Skipped(CUT);
             };
             two.drain();
             let mut lost = Vec::new();
             for _ in 0..20 {
-                lost.push(one.voice.say(&two.peer(), heartbeat()));
-                lost.push(one.voice.say(&two.peer(), append(1_000)));
-                one.voice.tell(&mut three, heartbeat()).await;
+                lost.push(one.outbox.send_new(&two.peer(), heartbeat()));
+                lost.push(one.outbox.send_new(&two.peer(), append(1_000)));
+                one.outbox.deliver(&mut three, heartbeat()).await;
             }
             two.drain();
-            let arrived = one.voice.arrived(&lost);
+            let arrived = one.outbox.arrived(&lost);
             assert_eq!(arrived, 0, "messages passed a link that is cut");
             heal();
-            one.voice.tell(&mut two, append(10)).await;
-            two.voice.tell(&mut one, heartbeat()).await;
+            one.outbox.deliver(&mut two, append(10)).await;
+            two.outbox.deliver(&mut one, heartbeat()).await;
         }
         Verdict::Held
     })
@@ -41,22 +41,22 @@ pub fn a_snapshot_over_a_cut_link_fails_and_goes_on_after_healing(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let state = State::of(12 << 20);
+        let state = TestSnapshot::of(12 << 20);
         let half = state.size / 2;
-        let (mut valve, mut one, two) = net.pair_with_valve(half);
-        let id = one.voice.send_snapshot(&two.peer(), state);
+        let (mut throttle, mut one, two) = net.pair_with_throttle(half);
+        let id = one.outbox.send_snapshot(&two.peer(), state);
         let what = "half of a snapshot arrives";
-        net.patience().wait(valve.reached(half), what).await;
+        net.time_limit().wait(throttle.reached(half), what).await;
         let Some(heal) = net.cut(1, 2) else {
             return Verdict::Skipped(CUT);
         };
-        drop(valve);
+        drop(throttle);
         let outcome = one.outcome(&two.peer(), id).await;
         assert!(outcome.is_err(), "a snapshot passed a link that is cut");
         heal();
         let (source, read, _) = Source::watched(state);
         assert_eq!(one.transfer(&two.peer(), source).await, Ok(()));
-        two.shelf.assert_holds(state);
+        two.snapshot_store.assert_holds(state);
         let began_at = read.began_at();
         assert!(
             began_at >= half,

@@ -7,15 +7,15 @@ use raft_core::message::{COMMAND_BYTES, MESSAGE_BYTES};
 use super::backend::{TransportBackend, Verdict};
 use super::make::{self, APPEND_BYTES, append, heartbeat, propose};
 use super::running::run;
-use super::test_node::{End, Setup};
+use super::test_node::{Setup, TestNode};
 
 /// This includes empty messages and the largest numbers.
 pub fn every_kind_of_message_arrives_as_it_was_sent(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let one = net.end(1);
-        let mut two = net.end(2);
+        let one = net.node(1);
+        let mut two = net.node(2);
         for body in make::bodies() {
-            one.voice.tell(&mut two, body).await;
+            one.outbox.deliver(&mut two, body).await;
         }
         Verdict::Held
     })
@@ -25,20 +25,21 @@ pub fn every_kind_of_message_arrives_as_it_was_sent(backend: &mut dyn TransportB
 /// arrives was sent to that node.
 pub fn nothing_arrives_that_was_not_sent(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let one = net.end(1);
-        let (mut two, mut three) = (net.end(2), net.end(3));
+        let one = net.node(1);
+        let (mut two, mut three) = (net.node(2), net.node(3));
         for round in 1..=3 {
             for number in 1..=100 {
                 for end in [&two, &three] {
-                    one.voice.say(&end.peer(), heartbeat());
-                    one.voice.say(&end.peer(), append(round * number * 37));
-                    one.voice.say(&end.peer(), propose(number));
+                    one.outbox.send_new(&end.peer(), heartbeat());
+                    one.outbox
+                        .send_new(&end.peer(), append(round * number * 37));
+                    one.outbox.send_new(&end.peer(), propose(number));
                 }
                 tokio::task::yield_now().await;
             }
             for end in [&mut two, &mut three] {
-                one.voice.tell(end, heartbeat()).await;
-                one.voice.tell(end, append(5)).await;
+                one.outbox.deliver(end, heartbeat()).await;
+                one.outbox.deliver(end, append(5)).await;
                 end.drain();
             }
             two = net.restart(two).await;
@@ -50,18 +51,18 @@ pub fn nothing_arrives_that_was_not_sent(backend: &mut dyn TransportBackend) -> 
 /// The two directions do not wait for each other.
 pub fn messages_pass_both_ways_at_once(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let (mut one, mut two) = (net.end(1), net.end(2));
-        let (first, second) = (one.voice.clone(), two.voice.clone());
+        let (mut one, mut two) = (net.node(1), net.node(2));
+        let (first, second) = (one.outbox.clone(), two.outbox.clone());
         for bytes in (0..200_000).step_by(1_000) {
-            first.say(&two.peer(), append(bytes));
-            second.say(&one.peer(), append(bytes));
+            first.send_new(&two.peer(), append(bytes));
+            second.send_new(&one.peer(), append(bytes));
             tokio::task::yield_now().await;
         }
-        let there = first.tell(&mut two, append(7));
-        let back = second.tell(&mut one, append(7));
+        let there = first.deliver(&mut two, append(7));
+        let back = second.deliver(&mut one, append(7));
         tokio::join!(there, back);
-        let there = first.tell(&mut two, heartbeat());
-        let back = second.tell(&mut one, heartbeat());
+        let there = first.deliver(&mut two, heartbeat());
+        let back = second.deliver(&mut one, heartbeat());
         tokio::join!(there, back);
         Verdict::Held
     })
@@ -70,15 +71,15 @@ pub fn messages_pass_both_ways_at_once(backend: &mut dyn TransportBackend) -> Ve
 /// Others can reach the transport at the address that it returns.
 pub fn the_local_address_can_be_dialed(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let one = net.end(1);
-        let mut two = net.end(2);
-        let Some(address) = two.voice.endpoint.transport().local_address() else {
+        let one = net.node(1);
+        let mut two = net.node(2);
+        let Some(address) = two.outbox.endpoint.transport().local_address() else {
             return Verdict::Skipped("local address");
         };
-        let id = two.voice.local.node;
+        let id = two.outbox.local.node;
         let peer = Peer { id, address };
-        one.voice.tell_at(&peer, &mut two, heartbeat()).await;
-        one.voice.tell_at(&peer, &mut two, append(10)).await;
+        one.outbox.deliver_at(&peer, &mut two, heartbeat()).await;
+        one.outbox.deliver_at(&peer, &mut two, append(10)).await;
         Verdict::Held
     })
 }
@@ -86,17 +87,17 @@ pub fn the_local_address_can_be_dialed(backend: &mut dyn TransportBackend) -> Ve
 /// One node has twenty-four peers, and uses both lanes in both directions.
 pub fn many_peers_are_reached_and_answer(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let mut centre = net.end(1);
-        let mut others: Vec<End> = (2..=25).map(|node| net.end(node)).collect();
+        let mut centre = net.node(1);
+        let mut others: Vec<TestNode> = (2..=25).map(|node| net.node(node)).collect();
         for other in &others {
-            centre.voice.say(&other.peer(), heartbeat());
-            centre.voice.say(&other.peer(), append(1_000));
+            centre.outbox.send_new(&other.peer(), heartbeat());
+            centre.outbox.send_new(&other.peer(), append(1_000));
         }
         for other in &mut others {
-            centre.voice.tell(other, heartbeat()).await;
-            centre.voice.tell(other, append(1_000)).await;
-            other.voice.tell(&mut centre, heartbeat()).await;
-            other.voice.tell(&mut centre, append(1_000)).await;
+            centre.outbox.deliver(other, heartbeat()).await;
+            centre.outbox.deliver(other, append(1_000)).await;
+            other.outbox.deliver(&mut centre, heartbeat()).await;
+            other.outbox.deliver(&mut centre, append(1_000)).await;
         }
         Verdict::Held
     })
@@ -106,19 +107,19 @@ pub fn many_peers_are_reached_and_answer(backend: &mut dyn TransportBackend) -> 
 /// with default settings puts into one message.
 pub fn a_message_at_the_limit_arrives(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let one = net.end(1);
-        let mut two = net.end(2);
-        let limit = one.voice.endpoint.transport().message_bytes_max();
+        let one = net.node(1);
+        let mut two = net.node(2);
+        let limit = one.outbox.endpoint.transport().message_bytes_max();
         let limit = limit.unwrap_or(64 << 20);
         for body in bodies_of(limit) {
-            let message = one.voice.message(&two.peer(), body.clone());
+            let message = one.outbox.message(&two.peer(), body.clone());
             assert_eq!(message.bytes(), limit, "the suite means to be at the limit");
-            one.voice.tell(&mut two, body).await;
+            one.outbox.deliver(&mut two, body).await;
         }
 
         let many = make::append_of_many(limit.min(1 << 20));
-        one.voice.tell(&mut two, many).await;
-        one.voice.tell(&mut two, append(10)).await;
+        one.outbox.deliver(&mut two, many).await;
+        one.outbox.deliver(&mut two, append(10)).await;
         Verdict::Held
     })
 }
@@ -128,28 +129,28 @@ pub fn a_message_over_the_limit_is_dropped_and_breaks_nothing(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let mut one = net.end(1);
-        let mut two = net.end(2);
-        let Some(limit) = one.voice.endpoint.transport().message_bytes_max() else {
+        let mut one = net.node(1);
+        let mut two = net.node(2);
+        let Some(limit) = one.outbox.endpoint.transport().message_bytes_max() else {
             return Verdict::Skipped("limit on messages");
         };
 
-        one.voice.tell(&mut two, heartbeat()).await;
-        one.voice.tell(&mut two, append(10)).await;
+        one.outbox.deliver(&mut two, heartbeat()).await;
+        one.outbox.deliver(&mut two, append(10)).await;
 
-        let before = one.voice.endpoint.drop_count();
+        let before = one.outbox.endpoint.drop_count();
         for body in bodies_of(limit + 1) {
-            let number = one.voice.say(&two.peer(), body);
-            one.voice.tell(&mut two, append(10)).await;
-            one.voice.tell(&mut two, heartbeat()).await;
-            let arrived = one.voice.arrived(&[number]);
+            let number = one.outbox.send_new(&two.peer(), body);
+            one.outbox.deliver(&mut two, append(10)).await;
+            one.outbox.deliver(&mut two, heartbeat()).await;
+            let arrived = one.outbox.arrived(&[number]);
             assert_eq!(
                 arrived, 0,
                 "a message over the limit of {limit} bytes arrived"
             );
         }
 
-        if let (Some(before), Some(after)) = (before, one.voice.endpoint.drop_count()) {
+        if let (Some(before), Some(after)) = (before, one.outbox.endpoint.drop_count()) {
             assert!(
                 after >= before + 2,
                 "two messages over the limit were not counted"
@@ -165,10 +166,10 @@ pub fn a_message_over_the_limit_is_dropped_and_breaks_nothing(
 /// The limit of an inbox never stops a single message, and the message's room is released afterwards.
 pub fn a_message_larger_than_the_inbox_passes_alone(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let one = net.end(1);
+        let one = net.node(1);
         let mut two = net.start(Setup::of(2).with_inbox(10_000));
         for bytes in [500_000, 9_000, 500_000, 1] {
-            one.voice.tell(&mut two, append(bytes)).await;
+            one.outbox.deliver(&mut two, append(bytes)).await;
         }
         Verdict::Held
     })
@@ -189,10 +190,10 @@ pub fn ids_and_terms_of_every_width_arrive(backend: &mut dyn TransportBackend) -
         for body in [heartbeat(), append(10)] {
             for receiver in &mut receivers {
                 let peer = receiver.peer();
-                let mut message = sender.voice.message(&peer, body.clone());
+                let mut message = sender.outbox.message(&peer, body.clone());
                 message.term = Term::new(message.term.get() + (1 << 63));
                 message.founding = Some(FoundingId::new(u64::MAX - 4));
-                sender.voice.repeat(&peer, receiver, message).await;
+                sender.outbox.repeat(&peer, receiver, message).await;
             }
         }
         Verdict::Held

@@ -12,25 +12,25 @@ use raft_core::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 use tokio::sync::watch;
 
-use super::sending::State;
-use super::throttle::{Pipe, Valve};
+use super::sending::TestSnapshot;
+use super::throttle::{Gate, Throttle};
 
 /// A snapshot store that receives snapshots. A clone is another handle to the same store.
 #[derive(Clone)]
-pub(super) struct Shelf {
+pub(super) struct ReceivedSnapshots {
     /// Stores the snapshots. `None` if they are discarded.
     kept: Option<Arc<dyn SnapshotStore>>,
     /// The descriptions of the complete snapshots.
     finished: Arc<Mutex<Vec<SnapshotMeta>>>,
     /// The number of snapshots that are being written.
     open: Arc<watch::Sender<usize>>,
-    pipe: Pipe,
+    gate: Gate,
     fails_at: Option<u64>,
 }
 
 /// Writes one snapshot.
 struct Sink {
-    shelf: Shelf,
+    snapshot_store: ReceivedSnapshots,
     header: SnapshotHeader,
     kept: Option<Box<dyn SnapshotSink>>,
     began: ContentDigest,
@@ -41,40 +41,46 @@ struct Sink {
 /// Counts a [`Sink`] for as long as it exists.
 struct Open(Arc<watch::Sender<usize>>);
 
-impl Shelf {
+impl ReceivedSnapshots {
     /// A store that keeps snapshots in memory. It pauses after `open_to` bytes of each snapshot
     /// until the throttle is moved on.
-    pub(super) fn keeping(open_to: u64) -> (Self, Valve) {
-        let (valve, pipe) = Valve::new(open_to);
-        let shelf = Self {
+    pub(super) fn keeping(open_to: u64) -> (Self, Throttle) {
+        let (throttle, gate) = Throttle::new(open_to);
+        let snapshot_store = Self {
             kept: Some(MemoryStores::new().open().snapshots),
             finished: Arc::default(),
             open: Arc::new(watch::Sender::new(0)),
-            pipe,
+            gate,
             fails_at: None,
         };
-        (shelf, valve)
+        (snapshot_store, throttle)
     }
 
     /// A store that discards every byte.
-    pub(super) fn forgetting(open_to: u64) -> (Self, Valve) {
-        let (mut shelf, valve) = Self::keeping(open_to);
-        shelf.kept = None;
-        (shelf, valve)
+    pub(super) fn forgetting(open_to: u64) -> (Self, Throttle) {
+        let (mut snapshot_store, throttle) = Self::keeping(open_to);
+        snapshot_store.kept = None;
+        (snapshot_store, throttle)
     }
 
     /// A store that fails after this many bytes.
-    pub(super) fn failing_at(fails_at: u64) -> (Self, Valve) {
-        let (shelf, valve) = Self::keeping(u64::MAX);
+    pub(super) fn failing_at(fails_at: u64) -> (Self, Throttle) {
+        let (snapshot_store, throttle) = Self::keeping(u64::MAX);
         let fails_at = Some(fails_at);
-        (Self { fails_at, ..shelf }, valve)
+        (
+            Self {
+                fails_at,
+                ..snapshot_store
+            },
+            throttle,
+        )
     }
 
     /// Waits until no snapshot is being written.
-    pub(super) async fn at_rest(&self) {
+    pub(super) async fn idle(&self) {
         let mut open = self.open.subscribe();
-        let at_rest = open.wait_for(|open| *open == 0).await;
-        drop(at_rest.expect("the shelf holds the other end"));
+        let idle = open.wait_for(|open| *open == 0).await;
+        drop(idle.expect("the shelf holds the other end"));
     }
 
     /// The complete snapshots.
@@ -89,7 +95,7 @@ impl Shelf {
     }
 
     /// Panics unless the store has `state`, byte for byte.
-    pub(super) fn assert_holds(&self, state: State) {
+    pub(super) fn assert_holds(&self, state: TestSnapshot) {
         let meta = state.meta();
         let finished = self.finished();
         assert!(
@@ -117,7 +123,7 @@ impl Shelf {
             .as_ref()
             .map_or(ContentDigest::NOTHING, |sink| sink.kept());
         Box::new(Sink {
-            shelf: self.clone(),
+            snapshot_store: self.clone(),
             header: header.clone(),
             kept,
             began,
@@ -144,7 +150,7 @@ impl Drop for Open {
     }
 }
 
-impl SnapshotStore for Shelf {
+impl SnapshotStore for ReceivedSnapshots {
     fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
         Ok(self.finished())
     }
@@ -177,13 +183,13 @@ impl SnapshotStore for Shelf {
 impl Write for Sink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self
-            .shelf
+            .snapshot_store
             .fails_at
             .is_some_and(|at| self.arrived.size >= at)
         {
             return Err(io::Error::other("the device is full"));
         }
-        let open = self.shelf.pipe.pass(self.arrived.size);
+        let open = self.snapshot_store.gate.pass(self.arrived.size);
         let count = usize::try_from(open).unwrap_or(usize::MAX).min(bytes.len());
         let (now, _) = bytes.split_at(count);
         let written = match &mut self.kept {
@@ -192,7 +198,7 @@ impl Write for Sink {
         };
         let (now, _) = now.split_at(written);
         self.arrived.add(now);
-        self.shelf.pipe.note(self.arrived.size);
+        self.snapshot_store.gate.note(self.arrived.size);
         Ok(written)
     }
 
@@ -208,7 +214,7 @@ impl SnapshotSink for Sink {
 
     fn finish(self: Box<Self>) -> Result<SnapshotMeta, StoreError> {
         let Self {
-            shelf,
+            snapshot_store,
             header,
             kept,
             arrived,
@@ -222,7 +228,7 @@ impl SnapshotSink for Sink {
                 checksum: arrived.checksum,
             },
         };
-        shelf.lock().push(meta.clone());
+        snapshot_store.lock().push(meta.clone());
         Ok(meta)
     }
 

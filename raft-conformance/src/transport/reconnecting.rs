@@ -11,13 +11,13 @@ use super::backend::{TransportBackend, Verdict};
 use super::hanging::Hanging;
 use super::make::{append, heartbeat};
 use super::running::run;
-use super::test_node::{End, Setup};
+use super::test_node::{Setup, TestNode};
 
 /// The receiver has the same address and a new inbox.
 pub fn a_receiver_that_restarts_is_reached_again(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let mut one = net.end(1);
-        let mut two = net.end(2);
+        let mut one = net.node(1);
+        let mut two = net.node(2);
         for _ in 0..5 {
             both_ways(&mut one, &mut two).await;
             two = net.restart(two).await;
@@ -32,8 +32,8 @@ pub fn a_receiver_that_restarts_elsewhere_is_reached_there(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let mut one = net.end(1);
-        let mut two = net.end(2);
+        let mut one = net.node(1);
+        let mut two = net.node(2);
         for _ in 0..5 {
             both_ways(&mut one, &mut two).await;
             let new = net.start(Setup::as_before(&two));
@@ -48,8 +48,8 @@ pub fn a_receiver_that_restarts_elsewhere_is_reached_there(
 /// The receiver accepts the new connection in place of the old one.
 pub fn a_sender_that_restarts_is_heard_again(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let mut one = net.end(1);
-        let mut two = net.end(2);
+        let mut one = net.node(1);
+        let mut two = net.node(2);
         for round in 0..5 {
             both_ways(&mut one, &mut two).await;
             if round % 2 == 0 {
@@ -57,7 +57,7 @@ pub fn a_sender_that_restarts_is_heard_again(backend: &mut dyn TransportBackend)
             } else {
                 // The sender does not close its connection, so the old one still seems to be open.
                 let new = net.start(Setup::as_before(&one));
-                new.voice.tell(&mut two, heartbeat()).await;
+                new.outbox.deliver(&mut two, heartbeat()).await;
                 one = new;
             }
         }
@@ -69,8 +69,8 @@ pub fn a_sender_that_restarts_is_heard_again(backend: &mut dyn TransportBackend)
 /// The node must learn that its messages may have been lost.
 pub fn a_lost_connection_is_told(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let mut one = net.end(1);
-        let mut two = net.end(2);
+        let mut one = net.node(1);
+        let mut two = net.node(2);
         both_ways(&mut one, &mut two).await;
         two.stop().await;
         one.told_unreachable(&two.peer()).await;
@@ -83,15 +83,15 @@ pub fn a_changed_address_is_used_and_the_old_one_is_left(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let one = net.end(1);
-        let mut old = net.end(2);
-        one.voice.tell(&mut old, heartbeat()).await;
-        one.voice.tell(&mut old, append(10)).await;
+        let one = net.node(1);
+        let mut old = net.node(2);
+        one.outbox.deliver(&mut old, heartbeat()).await;
+        one.outbox.deliver(&mut old, append(10)).await;
         let mut new = net.start(Setup::as_before(&old));
-        let moved = one.voice.newest();
+        let moved = one.outbox.newest();
         for _ in 0..20 {
-            one.voice.tell(&mut new, heartbeat()).await;
-            one.voice.tell(&mut new, append(10)).await;
+            one.outbox.deliver(&mut new, heartbeat()).await;
+            one.outbox.deliver(&mut new, append(10)).await;
         }
         let late = old.drain();
         let late = late.iter().find(|message| message.term > moved);
@@ -110,21 +110,21 @@ pub fn an_absent_peer_holds_up_no_other_and_is_reached_when_it_comes(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let one = net.end(1);
-        let two = net.end(2);
-        let mut three = net.end(3);
+        let one = net.node(1);
+        let two = net.node(2);
+        let mut three = net.node(3);
         let hanging = Hanging::beside(&three);
         two.stop().await;
         hanging.are_called_by(&one).await;
         for _ in 0..50 {
-            one.voice.say(&two.peer(), heartbeat());
-            one.voice.say(&two.peer(), append(10_000));
-            one.voice.tell(&mut three, heartbeat()).await;
+            one.outbox.send_new(&two.peer(), heartbeat());
+            one.outbox.send_new(&two.peer(), append(10_000));
+            one.outbox.deliver(&mut three, heartbeat()).await;
         }
-        one.voice.tell(&mut three, append(10_000)).await;
+        one.outbox.deliver(&mut three, append(10_000)).await;
         let mut two = net.restart(two).await;
-        one.voice.tell(&mut two, heartbeat()).await;
-        one.voice.tell(&mut two, append(10_000)).await;
+        one.outbox.deliver(&mut two, heartbeat()).await;
+        one.outbox.deliver(&mut two, append(10_000)).await;
         Verdict::Held
     })
 }
@@ -141,50 +141,50 @@ pub fn thousands_of_reconnects_leave_nothing_behind(backend: &mut dyn TransportB
     run(backend, async |net| {
         let reconnects = net.backend.reconnects();
         let rounds = reconnects.div_ceil(usize::try_from(AT_ONCE).expect("a few"));
-        let mut one = net.end(1);
-        let mut others: Vec<End> = (2..2 + AT_ONCE).map(|node| net.end(node)).collect();
-        let mut before = Held::now();
+        let mut one = net.node(1);
+        let mut others: Vec<TestNode> = (2..2 + AT_ONCE).map(|node| net.node(node)).collect();
+        let mut before = ResourceCounts::now();
         for round in 0..rounds + WARM_UP {
             hear_each_other(&mut one, &mut others).await;
             if round == WARM_UP {
-                before = Held::now();
+                before = ResourceCounts::now();
             }
             others = net.restart_all(others).await;
             one.drain();
         }
         hear_each_other(&mut one, &mut others).await;
-        Held::assert_near(&before, reconnects, net.patience().0).await;
+        ResourceCounts::assert_near(&before, reconnects, net.time_limit().0).await;
         Verdict::Held
     })
 }
 
 /// All nodes begin to connect before the test waits for one of them.
-async fn hear_each_other(one: &mut End, others: &mut [End]) {
+async fn hear_each_other(one: &mut TestNode, others: &mut [TestNode]) {
     for other in &*others {
-        one.voice.say(&other.peer(), heartbeat());
-        other.voice.say(&one.peer(), heartbeat());
+        one.outbox.send_new(&other.peer(), heartbeat());
+        other.outbox.send_new(&one.peer(), heartbeat());
     }
     for other in others {
-        one.voice.tell(other, heartbeat()).await;
-        other.voice.tell(one, heartbeat()).await;
+        one.outbox.deliver(other, heartbeat()).await;
+        other.outbox.deliver(one, heartbeat()).await;
     }
 }
 
-async fn both_ways(one: &mut End, two: &mut End) {
+async fn both_ways(one: &mut TestNode, two: &mut TestNode) {
     for body in [heartbeat(), append(1_000)] {
-        one.voice.tell(two, body.clone()).await;
-        two.voice.tell(one, body).await;
+        one.outbox.deliver(two, body.clone()).await;
+        two.outbox.deliver(one, body).await;
     }
 }
 
 /// The resources that a leak would use up.
-struct Held {
+struct ResourceCounts {
     tasks: usize,
     threads: Option<usize>,
     files: Option<usize>,
 }
 
-impl Held {
+impl ResourceCounts {
     fn now() -> Self {
         let count = |folder: &str| fs::read_dir(folder).map(Iterator::count).ok();
         Self {

@@ -5,13 +5,13 @@ use raft_core::id::Term;
 
 use super::backend::{TransportBackend, Verdict};
 use super::make::heartbeat;
-use super::running::{Net, run};
-use super::sending::{Reading, SENT_IN, Source, State};
+use super::running::{TestNetwork, run};
+use super::sending::{Reading, SENT_IN, Source, TestSnapshot};
 
 /// The next leader continues it, and does not send again what has arrived.
 pub fn a_snapshot_that_was_cut_off_is_gone_on_with(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let state = State::of(12 << 20);
+        let state = TestSnapshot::of(12 << 20);
         let (source, read, _) = Source::watched(state);
         cut_off_and_sent_again(net, state, source).await;
         let (began_at, half) = (read.began_at(), state.size / 2);
@@ -29,7 +29,7 @@ pub fn a_reader_that_cannot_go_on_in_the_middle_starts_over(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let state = State::of(12 << 20);
+        let state = TestSnapshot::of(12 << 20);
         let source = Source::from(state).only_from_the_beginning();
         cut_off_and_sent_again(net, state, source).await;
         Verdict::Held
@@ -41,8 +41,11 @@ pub fn the_sender_is_told_that_the_receiver_moves_on(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let (mut one, two) = (net.end(1), net.end(2));
-        assert_eq!(one.transfer(&two.peer(), State::of(16 << 20)).await, Ok(()));
+        let (mut one, two) = (net.node(1), net.node(2));
+        assert_eq!(
+            one.transfer(&two.peer(), TestSnapshot::of(16 << 20)).await,
+            Ok(())
+        );
         let told = one.times_progressed(&two.peer(), SENT_IN);
         assert!(told > 0, "16 MiB arrived, and no progress was reported");
         Verdict::Held
@@ -52,15 +55,15 @@ pub fn the_sender_is_told_that_the_receiver_moves_on(
 /// The sender of the snapshot is no longer the leader.
 pub fn a_snapshot_of_an_earlier_term_is_refused(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let (mut one, mut two) = (net.end(1), net.end(2));
+        let (mut one, mut two) = (net.node(1), net.node(2));
         two.is_at(SENT_IN.next(), 0);
-        let outcome = one.transfer(&two.peer(), State::of(5 << 20)).await;
+        let outcome = one.transfer(&two.peer(), TestSnapshot::of(5 << 20)).await;
         assert!(
             outcome.is_err(),
             "a snapshot of an earlier term was accepted"
         );
-        assert_eq!(two.shelf.finished(), []);
-        one.voice.tell(&mut two, heartbeat()).await;
+        assert_eq!(two.snapshot_store.finished(), []);
+        one.outbox.deliver(&mut two, heartbeat()).await;
         Verdict::Held
     })
 }
@@ -68,14 +71,14 @@ pub fn a_snapshot_of_an_earlier_term_is_refused(backend: &mut dyn TransportBacke
 /// The receiver has the whole state from elsewhere. The sender is told of success without sending anything.
 pub fn a_snapshot_that_is_not_needed_is_not_sent(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let state = State::of(24 << 20);
-        let (mut one, mut two) = (net.end(1), net.end(2));
+        let state = TestSnapshot::of(24 << 20);
+        let (mut one, mut two) = (net.node(1), net.node(2));
         two.is_at(SENT_IN, state.index);
         let (source, read, _) = Source::watched(state);
         assert_eq!(one.transfer(&two.peer(), source).await, Ok(()));
         assert_read(&read, state.size / 2);
-        assert_eq!(two.shelf.finished(), []);
-        one.voice.tell(&mut two, heartbeat()).await;
+        assert_eq!(two.snapshot_store.finished(), []);
+        one.outbox.deliver(&mut two, heartbeat()).await;
         Verdict::Held
     })
 }
@@ -86,20 +89,20 @@ pub fn a_snapshot_that_becomes_stale_on_its_way_ends(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let state = State::of(64 << 20);
+        let state = TestSnapshot::of(64 << 20);
         for (term, committed, is_success) in
             [(SENT_IN, state.index, true), (SENT_IN.next(), 0, false)]
         {
-            let (mut valve, mut one, two) = net.pair_with_valve(1 << 20);
+            let (mut throttle, mut one, two) = net.pair_with_throttle(1 << 20);
             two.is_at(Term::new(1), 0);
-            let id = one.voice.send_snapshot(&two.peer(), state);
+            let id = one.outbox.send_snapshot(&two.peer(), state);
             let what = "the first bytes of a snapshot arrive";
-            net.patience().wait(valve.reached(1 << 20), what).await;
+            net.time_limit().wait(throttle.reached(1 << 20), what).await;
             two.is_at(term, committed);
-            drop(valve);
+            drop(throttle);
             let outcome = one.outcome(&two.peer(), id).await;
             assert_eq!(outcome.is_ok(), is_success, "{outcome:?}");
-            two.shelf
+            two.snapshot_store
                 .assert_empty("a snapshot that became stale was accepted");
         }
         Verdict::Held
@@ -107,17 +110,17 @@ pub fn a_snapshot_that_becomes_stale_on_its_way_ends(
 }
 
 /// Half of the state arrives before its sender stops. Then another node sends `again`.
-async fn cut_off_and_sent_again(net: &mut Net<'_>, state: State, again: Source) {
+async fn cut_off_and_sent_again(net: &mut TestNetwork<'_>, state: TestSnapshot, again: Source) {
     let half = state.size / 2;
-    let (mut valve, one, mut two) = net.pair_with_valve(half);
-    one.voice.send_snapshot(&two.peer(), state);
+    let (mut throttle, one, mut two) = net.pair_with_throttle(half);
+    one.outbox.send_snapshot(&two.peer(), state);
     let what = "half of a snapshot arrives";
-    net.patience().wait(valve.reached(half), what).await;
+    net.time_limit().wait(throttle.reached(half), what).await;
     let mut one = net.restart(one).await;
-    drop(valve);
+    drop(throttle);
     assert_eq!(one.transfer(&two.peer(), again).await, Ok(()));
     two.received().await;
-    two.shelf.assert_holds(state);
+    two.snapshot_store.assert_holds(state);
 }
 
 fn assert_read(read: &Reading, bytes_max: u64) {

@@ -14,26 +14,26 @@ use raft_core::transport::OutboundSnapshot;
 use tokio::sync::oneshot;
 
 use super::make;
-use super::throttle::Pipe;
+use super::throttle::Gate;
 
 /// The leader's term in which the snapshots are sent.
 pub(super) const SENT_IN: Term = Term::new(3);
 
 /// A synthetic snapshot. Its bytes follow from its size and index.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct State {
+pub(super) struct TestSnapshot {
     /// The size in bytes.
     pub(super) size: u64,
     /// The index of the last entry that it contains.
     pub(super) index: u64,
 }
 
-/// Reads a [`State`].
+/// Reads a [`TestSnapshot`].
 #[derive(Debug)]
 pub(super) struct Source {
-    state: State,
+    state: TestSnapshot,
     offset: u64,
-    pipe: Option<Pipe>,
+    gate: Option<Gate>,
     fails_at: Option<u64>,
     ends_at: u64,
     goes_on: bool,
@@ -57,7 +57,7 @@ const BLOCK_BYTES: usize = 64 << 10;
 const BLOCK: u64 = BLOCK_BYTES as u64;
 const NUMBER_BYTES: usize = 8;
 
-impl State {
+impl TestSnapshot {
     /// A snapshot of this many bytes that ends with entry 9.
     pub(super) const fn of(size: u64) -> Self {
         Self { size, index: 9 }
@@ -112,13 +112,13 @@ impl State {
 impl Source {
     /// A reader of `state` that can start at any offset, with handles that show its progress and
     /// when it is dropped.
-    pub(super) fn watched(state: State) -> (Self, Arc<Reading>, GivenBack) {
+    pub(super) fn watched(state: TestSnapshot) -> (Self, Arc<Reading>, GivenBack) {
         let (sender, given_back) = oneshot::channel();
         let read = Arc::new(Reading::default());
         let source = Self {
             state,
             offset: 0,
-            pipe: None,
+            gate: None,
             fails_at: None,
             ends_at: state.size,
             goes_on: true,
@@ -130,8 +130,8 @@ impl Source {
     }
 
     /// Makes the source pause at the throttle's offset.
-    pub(super) fn through(mut self, pipe: Pipe) -> Self {
-        self.pipe = Some(pipe);
+    pub(super) fn through(mut self, gate: Gate) -> Self {
+        self.gate = Some(gate);
         self
     }
 
@@ -171,8 +171,8 @@ impl Source {
     }
 }
 
-impl From<State> for Source {
-    fn from(state: State) -> Self {
+impl From<TestSnapshot> for Source {
+    fn from(state: TestSnapshot) -> Self {
         Self::watched(state).0
     }
 }
@@ -201,15 +201,15 @@ impl Read for Source {
         if count == 0 {
             return Ok(0);
         }
-        if let Some(pipe) = &self.pipe {
-            count = count.min(pipe.pass(self.offset));
+        if let Some(gate) = &self.gate {
+            count = count.min(gate.pass(self.offset));
         }
         let (now, _) = out.split_at_mut(usize_of(count));
         self.state.fill(self.offset, now);
         self.offset += count;
         self.read.bytes.fetch_add(count, Ordering::Relaxed);
-        if let Some(pipe) = &self.pipe {
-            pipe.note(self.offset);
+        if let Some(gate) = &self.gate {
+            gate.note(self.offset);
         }
         Ok(now.len())
     }
@@ -239,7 +239,7 @@ fn usize_of(small: u64) -> usize {
 mod tests {
     use super::*;
 
-    fn bytes(state: State) -> Vec<u8> {
+    fn bytes(state: TestSnapshot) -> Vec<u8> {
         let mut bytes = Vec::new();
         Source::from(state).read_to_end(&mut bytes).unwrap();
         bytes
@@ -248,7 +248,7 @@ mod tests {
     #[test]
     fn the_checksum_is_that_of_the_bytes() {
         for size in [0, 1, BLOCK - 1, BLOCK, BLOCK + 5, 3 * BLOCK + 100] {
-            let state = State::of(size);
+            let state = TestSnapshot::of(size);
             let bytes = bytes(state);
             assert_eq!(bytes.len() as u64, size);
             assert_eq!(crc32c::crc32c(&bytes), state.meta().checksum, "{size}");
@@ -257,7 +257,7 @@ mod tests {
 
     #[test]
     fn bytes_are_the_same_wherever_reading_begins() {
-        let state = State::of(2 * BLOCK + 77);
+        let state = TestSnapshot::of(2 * BLOCK + 77);
         let whole = bytes(state);
         for offset in [1, 7, 8, 9, BLOCK - 1, BLOCK, BLOCK + 3, 2 * BLOCK + 76] {
             for count in [1_u64, 5, 70, BLOCK] {
@@ -272,11 +272,11 @@ mod tests {
 
     #[test]
     fn blocks_and_states_differ() {
-        let one = bytes(State::of(2 * BLOCK));
+        let one = bytes(TestSnapshot::of(2 * BLOCK));
         let (first, second) = one.split_at(BLOCK_BYTES);
         assert!(first != second);
         assert!(
-            one != bytes(State {
+            one != bytes(TestSnapshot {
                 index: 10,
                 size: 2 * BLOCK
             })

@@ -7,18 +7,23 @@ use tokio::time::Instant;
 use super::backend::{TransportBackend, Verdict};
 use super::hanging::Hanging;
 use super::make::{append, heartbeat};
-use super::receiving::Shelf;
+use super::receiving::ReceivedSnapshots;
 use super::running::{run, run_if_applicable};
-use super::sending::{SENT_IN, Source, State};
-use super::test_node::{End, Setup};
-use super::throttle::Valve;
+use super::sending::{SENT_IN, Source, TestSnapshot};
+use super::test_node::{Setup, TestNode};
+use super::throttle::Throttle;
 
 /// The snapshot arrives byte for byte, with its sender and the term in which it was sent.
 pub fn a_snapshot_arrives_whole_and_both_nodes_are_told(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        arrives(&mut net.end(1), &mut net.end(2), State::of(5_000_003)).await;
+        arrives(
+            &mut net.node(1),
+            &mut net.node(2),
+            TestSnapshot::of(5_000_003),
+        )
+        .await;
         Verdict::Held
     })
 }
@@ -26,7 +31,7 @@ pub fn a_snapshot_arrives_whole_and_both_nodes_are_told(
 /// A state machine may have no data.
 pub fn an_empty_snapshot_arrives(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        arrives(&mut net.end(1), &mut net.end(2), State::of(0)).await;
+        arrives(&mut net.node(1), &mut net.node(2), TestSnapshot::of(0)).await;
         Verdict::Held
     })
 }
@@ -34,27 +39,29 @@ pub fn an_empty_snapshot_arrives(backend: &mut dyn TransportBackend) -> Verdict 
 /// One node sends to three others, and one of these sends a snapshot back.
 pub fn several_snapshots_arrive_at_once(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let mut one = net.end(1);
-        let mut others = [net.end(2), net.end(3), net.end(4)];
-        let state = |end: &End| State {
+        let mut one = net.node(1);
+        let mut others = [net.node(2), net.node(3), net.node(4)];
+        let state = |end: &TestNode| TestSnapshot {
             size: 4 << 20,
-            index: 20 + end.voice.local.node.get(),
+            index: 20 + end.outbox.local.node.get(),
         };
         let mut sent = Vec::new();
         for other in &others {
-            let id = one.voice.send_snapshot(&other.peer(), state(other));
+            let id = one.outbox.send_snapshot(&other.peer(), state(other));
             sent.push((other.peer(), id));
         }
         let [two, ..] = &mut others;
-        let back = two.voice.send_snapshot(&one.peer(), State::of(3 << 20));
+        let back = two
+            .outbox
+            .send_snapshot(&one.peer(), TestSnapshot::of(3 << 20));
         for (peer, id) in sent {
             assert_eq!(one.outcome(&peer, id).await, Ok(()), "to node {}", peer.id);
         }
         assert_eq!(two.outcome(&one.peer(), back).await, Ok(()), "the way back");
-        one.shelf.assert_holds(State::of(3 << 20));
+        one.snapshot_store.assert_holds(TestSnapshot::of(3 << 20));
         for other in &mut others {
             other.received().await;
-            other.shelf.assert_holds(state(other));
+            other.snapshot_store.assert_holds(state(other));
         }
         Verdict::Held
     })
@@ -63,28 +70,28 @@ pub fn several_snapshots_arrive_at_once(backend: &mut dyn TransportBackend) -> V
 /// The disk of the sender or of the receiver is slow.
 pub fn a_snapshot_that_is_held_up_holds_up_no_other(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let state = State::of(12 << 20);
-        let (shelf, mut takes_nothing) = Shelf::keeping(100_000);
-        let (mut reads_nothing, pipe) = Valve::new(1 << 20);
-        let mut one = net.end(1);
-        let (two, mut three) = (net.end(2), net.end(3));
-        let four = net.start(Setup::of(4).with_shelf(shelf));
+        let state = TestSnapshot::of(12 << 20);
+        let (snapshot_store, mut takes_nothing) = ReceivedSnapshots::keeping(100_000);
+        let (mut reads_nothing, gate) = Throttle::new(1 << 20);
+        let mut one = net.node(1);
+        let (two, mut three) = (net.node(2), net.node(3));
+        let four = net.start(Setup::of(4).with_snapshot_store(snapshot_store));
         let source = Source::from(state);
-        let halts = one.voice.send_snapshot(&two.peer(), source.through(pipe));
-        one.voice.send_snapshot(&four.peer(), state);
+        let halts = one.outbox.send_snapshot(&two.peer(), source.through(gate));
+        one.outbox.send_snapshot(&four.peer(), state);
         let what = "the first bytes of a snapshot are read";
-        net.patience()
+        net.time_limit()
             .wait(reads_nothing.reached(1 << 20), what)
             .await;
         let what = "the first bytes of a snapshot arrive";
-        net.patience()
+        net.time_limit()
             .wait(takes_nothing.reached(100_000), what)
             .await;
         arrives(&mut one, &mut three, state).await;
         drop((takes_nothing, reads_nothing));
         for held_up in [&two, &four] {
             assert_eq!(one.outcome(&held_up.peer(), halts).await, Ok(()));
-            held_up.shelf.assert_holds(state);
+            held_up.snapshot_store.assert_holds(state);
         }
         Verdict::Held
     })
@@ -93,8 +100,8 @@ pub fn a_snapshot_that_is_held_up_holds_up_no_other(backend: &mut dyn TransportB
 /// A leader must learn that its snapshot cannot be read.
 pub fn a_failing_reader_is_told_as_not_sent(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let state = State::of(3 << 20);
-        let (mut one, mut two) = (net.end(1), net.end(2));
+        let state = TestSnapshot::of(3 << 20);
+        let (mut one, mut two) = (net.node(1), net.node(2));
         for fails_at in [0, 2_000_000] {
             let source = Source::from(state).failing_at(fails_at);
             fails(&mut one, &two, source, "its reader failed").await;
@@ -109,8 +116,8 @@ pub fn bytes_that_are_not_the_announced_ones_are_told_as_not_sent(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let state = State::of(3 << 20);
-        let (mut one, mut two) = (net.end(1), net.end(2));
+        let state = TestSnapshot::of(3 << 20);
+        let (mut one, mut two) = (net.node(1), net.node(2));
         for ends_at in [0, state.size - 1] {
             let source = Source::from(state).ending_at(ends_at);
             fails(&mut one, &two, source, "it was not all there").await;
@@ -127,13 +134,13 @@ pub fn a_receiver_that_cannot_write_is_told_as_not_sent(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let (shelf, _open) = Shelf::failing_at(300_000);
-        let mut one = net.end(1);
-        let mut two = net.start(Setup::of(2).with_shelf(shelf));
-        let source = Source::from(State::of(20 << 20));
+        let (snapshot_store, _open) = ReceivedSnapshots::failing_at(300_000);
+        let mut one = net.node(1);
+        let mut two = net.start(Setup::of(2).with_snapshot_store(snapshot_store));
+        let source = Source::from(TestSnapshot::of(20 << 20));
         fails(&mut one, &two, source, "its receiver has no room").await;
-        one.voice.tell(&mut two, heartbeat()).await;
-        one.voice.tell(&mut two, append(100)).await;
+        one.outbox.deliver(&mut two, heartbeat()).await;
+        one.outbox.deliver(&mut two, append(100)).await;
         Verdict::Held
     })
 }
@@ -143,8 +150,8 @@ pub fn a_snapshot_to_an_absent_node_is_told_as_not_sent(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let mut one = net.end(1);
-        let two = net.end(2);
+        let mut one = net.node(1);
+        let two = net.node(2);
         let hanging = Hanging::beside(&two);
         two.stop().await;
 
@@ -152,8 +159,8 @@ pub fn a_snapshot_to_an_absent_node_is_told_as_not_sent(
         let hung = hanging
             .peers
             .first()
-            .map(|peer| (peer, one.voice.send_snapshot(peer, State::of(100))));
-        let source = Source::from(State::of(100));
+            .map(|peer| (peer, one.outbox.send_snapshot(peer, TestSnapshot::of(100))));
+        let source = Source::from(TestSnapshot::of(100));
         fails(&mut one, &two, source, "its receiver has stopped").await;
 
         if let Some((peer, id)) = hung {
@@ -172,15 +179,16 @@ pub fn the_snapshot_rate_is_shared_and_can_be_lifted(
         if !net.backend.limits_snapshot_rate() {
             return Verdict::Skipped("limit on the rate of snapshots");
         }
-        let (mut valve, mut one, two) = net.pair_with_valve(1);
-        let others = [3, 4, 5, 6].map(|node| net.end(node));
+        let (mut throttle, mut one, two) = net.pair_with_throttle(1);
+        let others = [3, 4, 5, 6].map(|node| net.node(node));
 
         // This takes two seconds. A limiter may allow a burst of one second, and a slow machine only adds time.
         one.transport().set_snapshot_rate(Some(4 << 20));
         let began = Instant::now();
-        let ids = others
-            .each_ref()
-            .map(|other| one.voice.send_snapshot(&other.peer(), State::of(2 << 20)));
+        let ids = others.each_ref().map(|other| {
+            one.outbox
+                .send_snapshot(&other.peer(), TestSnapshot::of(2 << 20))
+        });
         for (other, id) in others.iter().zip(ids) {
             assert_eq!(one.outcome(&other.peer(), id).await, Ok(()));
         }
@@ -191,31 +199,33 @@ pub fn the_snapshot_rate_is_shared_and_can_be_lifted(
         );
 
         one.transport().set_snapshot_rate(Some(128 << 10));
-        let id = one.voice.send_snapshot(&two.peer(), State::of(24 << 20));
-        net.patience()
-            .wait(valve.reached(1), "the first bytes of a snapshot arrive")
+        let id = one
+            .outbox
+            .send_snapshot(&two.peer(), TestSnapshot::of(24 << 20));
+        net.time_limit()
+            .wait(throttle.reached(1), "the first bytes of a snapshot arrive")
             .await;
         one.transport().set_snapshot_rate(None);
-        drop(valve);
+        drop(throttle);
         assert_eq!(one.outcome(&two.peer(), id).await, Ok(()));
         Verdict::Held
     })
 }
 
-async fn arrives(one: &mut End, two: &mut End, state: State) {
-    let id = one.voice.send_snapshot(&two.peer(), state);
+async fn arrives(one: &mut TestNode, two: &mut TestNode, state: TestSnapshot) {
+    let id = one.outbox.send_snapshot(&two.peer(), state);
     let (from, term, meta) = two.received().await;
-    let expected = (one.voice.local.node, SENT_IN, state.meta());
+    let expected = (one.outbox.local.node, SENT_IN, state.meta());
     assert_eq!((from, term, meta), expected, "what the receiver is told");
     let outcome = one.outcome(&two.peer(), id).await;
     assert_eq!(outcome, Ok(()), "what the sender is told");
-    two.shelf.assert_holds(state);
+    two.snapshot_store.assert_holds(state);
 }
 
-async fn fails(one: &mut End, two: &End, source: Source, because: &str) {
+async fn fails(one: &mut TestNode, two: &TestNode, source: Source, because: &str) {
     let outcome = one.transfer(&two.peer(), source).await;
     let reason = outcome.expect_err("the sender is told why");
     assert!(!reason.is_empty(), "the sender is told why");
-    let finished = two.shelf.finished();
+    let finished = two.snapshot_store.finished();
     assert_eq!(finished, [], "a snapshot is there although {because}");
 }

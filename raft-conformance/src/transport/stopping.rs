@@ -11,16 +11,16 @@ use tokio::time::timeout;
 use super::backend::{TransportBackend, Verdict};
 use super::hanging::Hanging;
 use super::make::{append, heartbeat, identity};
-use super::receiving::Shelf;
-use super::running::{Net, run};
-use super::sending::{Source, State};
-use super::test_node::{End, Setup};
+use super::receiving::ReceivedSnapshots;
+use super::running::{TestNetwork, run};
+use super::sending::{Source, TestSnapshot};
+use super::test_node::{Setup, TestNode};
 
 /// Either end is stopped while its queues are full of entries, a snapshot is being sent, and other peers hang.
 pub fn stopping_while_sending_returns_at_once(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
         for stops_first in [0, 1] {
-            let (one, two, _valve) = busy(net).await;
+            let (one, two, _throttle) = busy(net).await;
             let hanging = Hanging::beside(&two);
             hanging.are_called_by(&one).await;
             let mut ends = [&one, &two];
@@ -37,18 +37,18 @@ pub fn stopping_while_sending_returns_at_once(backend: &mut dyn TransportBackend
 /// This includes messages that were waiting for room in the inbox.
 pub fn a_stopped_transport_delivers_nothing(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let one = net.end(1);
+        let one = net.node(1);
         let mut two = net.start(Setup::of(2).with_inbox(1_000));
-        let mut three = net.end(3);
-        one.voice.tell(&mut two, heartbeat()).await;
+        let mut three = net.node(3);
+        one.outbox.deliver(&mut two, heartbeat()).await;
         flood(&one, &two.peer()).await;
         two.stop().await;
         two.drain();
         for _ in 0..20 {
-            one.voice.say(&two.peer(), heartbeat());
-            one.voice.say(&two.peer(), append(100));
-            one.voice.tell(&mut three, heartbeat()).await;
-            one.voice.tell(&mut three, append(100)).await;
+            one.outbox.send_new(&two.peer(), heartbeat());
+            one.outbox.send_new(&two.peer(), append(100));
+            one.outbox.deliver(&mut three, heartbeat()).await;
+            one.outbox.deliver(&mut three, append(100)).await;
         }
         let late = two.drain();
         assert_eq!(late.len(), 0, "messages were delivered after the stop");
@@ -59,26 +59,27 @@ pub fn a_stopped_transport_delivers_nothing(backend: &mut dyn TransportBackend) 
 /// Neither messages nor snapshots are sent, and the readers of the snapshots are dropped.
 pub fn sending_after_a_stop_does_nothing(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let one = net.end(1);
-        let (mut two, mut three) = (net.end(2), net.end(3));
-        one.voice.tell(&mut two, heartbeat()).await;
+        let one = net.node(1);
+        let (mut two, mut three) = (net.node(2), net.node(3));
+        one.outbox.deliver(&mut two, heartbeat()).await;
         one.stop().await;
         let mut sent = Vec::new();
         for _ in 0..20 {
-            sent.push(one.voice.say(&two.peer(), heartbeat()));
-            sent.push(one.voice.say(&two.peer(), append(100)));
-            three.voice.tell(&mut two, heartbeat()).await;
-            two.voice.tell(&mut three, append(100)).await;
+            sent.push(one.outbox.send_new(&two.peer(), heartbeat()));
+            sent.push(one.outbox.send_new(&two.peer(), append(100)));
+            three.outbox.deliver(&mut two, heartbeat()).await;
+            two.outbox.deliver(&mut three, append(100)).await;
         }
-        let (source, _, given_back) = Source::watched(State::of(1 << 20));
-        one.voice.send_snapshot(&two.peer(), source);
+        let (source, _, given_back) = Source::watched(TestSnapshot::of(1 << 20));
+        one.outbox.send_snapshot(&two.peer(), source);
         let what = "the reader of a snapshot is given back after a stop";
         // An error means that the other end was dropped, as expected.
-        let _ = net.patience().wait(given_back, what).await;
+        let _ = net.time_limit().wait(given_back, what).await;
         two.drain();
-        let arrived = one.voice.arrived(&sent);
+        let arrived = one.outbox.arrived(&sent);
         assert_eq!(arrived, 0, "messages that were sent after the stop arrived");
-        two.shelf.assert_empty("a snapshot was sent after the stop");
+        two.snapshot_store
+            .assert_empty("a snapshot was sent after the stop");
         Verdict::Held
     })
 }
@@ -89,16 +90,16 @@ pub fn stopping_twice_or_unstarted_is_harmless(backend: &mut dyn TransportBacken
         let unstarted = net.backend.open(identity(5), None);
         unstarted.transport().stop();
         unstarted.transport().stop();
-        let mut one = net.end(1);
-        let two = net.end(2);
-        let former = two.voice.clone();
+        let mut one = net.node(1);
+        let two = net.node(2);
+        let former = two.outbox.clone();
         two.stop().await;
         two.stop().await;
         let mut two = net.restart(two).await;
-        one.voice.tell(&mut two, heartbeat()).await;
+        one.outbox.deliver(&mut two, heartbeat()).await;
         former.stop().await;
-        one.voice.tell(&mut two, append(100)).await;
-        two.voice.tell(&mut one, append(100)).await;
+        one.outbox.deliver(&mut two, append(100)).await;
+        two.outbox.deliver(&mut one, append(100)).await;
         Verdict::Held
     })
 }
@@ -108,13 +109,13 @@ pub fn stopping_twice_or_unstarted_is_harmless(backend: &mut dyn TransportBacken
 pub fn a_stopped_transport_gives_back_the_inbox(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
         for stops_first in [0, 1] {
-            let (one, two, valve) = busy(net).await;
+            let (one, two, throttle) = busy(net).await;
             let mut ends = [one, two];
             ends.rotate_left(stops_first);
             for end in &ends {
                 end.stop().await;
             }
-            drop(valve);
+            drop(throttle);
             for end in ends {
                 let mut receiver = end.into_receiver();
                 let given_back = async {
@@ -122,7 +123,7 @@ pub fn a_stopped_transport_gives_back_the_inbox(backend: &mut dyn TransportBacke
                     while receiver.bulk.recv().await.is_some() {}
                 };
                 let what = "a transport that was stopped and dropped releases the inbox";
-                net.patience().wait(given_back, what).await;
+                net.time_limit().wait(given_back, what).await;
             }
         }
         Verdict::Held
@@ -135,11 +136,11 @@ pub fn the_reader_of_a_snapshot_is_given_back_on_a_stop(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let (mut valve, one, two) = net.pair_with_valve(100_000);
+        let (mut throttle, one, two) = net.pair_with_throttle(100_000);
         let mut held = Vec::new();
         let send = |held: &mut Vec<_>| {
-            let (source, _, given_back) = Source::watched(State::of(24 << 20));
-            one.voice.send_snapshot(&two.peer(), source);
+            let (source, _, given_back) = Source::watched(TestSnapshot::of(24 << 20));
+            one.outbox.send_snapshot(&two.peer(), source);
             held.push(given_back);
         };
         for _ in 0..20 {
@@ -148,25 +149,25 @@ pub fn the_reader_of_a_snapshot_is_given_back_on_a_stop(
 
         // The transport may refuse some of so many snapshots. Then there is room for one more.
         let begins = async {
-            while timeout(AGAIN, valve.reached(100_000)).await.is_err() {
+            while timeout(AGAIN, throttle.reached(100_000)).await.is_err() {
                 send(&mut held);
             }
         };
         let what = "the first bytes of a snapshot arrive";
-        net.patience().wait(begins, what).await;
+        net.time_limit().wait(begins, what).await;
 
         one.stop().await;
-        drop(valve);
+        drop(throttle);
 
         for given_back in held {
             let what = "the reader of a snapshot is given back on a stop";
             // An error means that the other end was dropped, as expected.
-            let _ = net.patience().wait(given_back, what).await;
+            let _ = net.time_limit().wait(given_back, what).await;
         }
 
         let what = "the receiver stops writing a snapshot whose sender has stopped";
-        net.patience().wait(two.shelf.at_rest(), what).await;
-        two.shelf
+        net.time_limit().wait(two.snapshot_store.idle(), what).await;
+        two.snapshot_store
             .assert_empty("a snapshot was sent although its sender had stopped");
         Verdict::Held
     })
@@ -177,21 +178,21 @@ pub fn a_receiver_that_stops_half_way_is_told_to_the_sender(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
-        let state = State::of(24 << 20);
-        let (mut valve, mut one, two) = net.pair_with_valve(100_000);
-        let mut three = net.end(3);
-        let id = one.voice.send_snapshot(&two.peer(), state);
+        let state = TestSnapshot::of(24 << 20);
+        let (mut throttle, mut one, two) = net.pair_with_throttle(100_000);
+        let mut three = net.node(3);
+        let id = one.outbox.send_snapshot(&two.peer(), state);
         let what = "the first bytes of a snapshot arrive";
-        net.patience().wait(valve.reached(100_000), what).await;
+        net.time_limit().wait(throttle.reached(100_000), what).await;
         two.stop().await;
-        drop(valve);
+        drop(throttle);
         let outcome = one.outcome(&two.peer(), id).await;
         assert!(
             outcome.is_err(),
             "a snapshot was sent to a node that stopped half way"
         );
-        assert_eq!(two.shelf.finished(), []);
-        one.voice.tell(&mut three, append(100)).await;
+        assert_eq!(two.snapshot_store.finished(), []);
+        one.outbox.deliver(&mut three, append(100)).await;
         Verdict::Held
     })
 }
@@ -200,32 +201,37 @@ pub fn a_receiver_that_stops_half_way_is_told_to_the_sender(
 const AGAIN: Duration = Duration::from_millis(500);
 
 /// Two nodes that send each other as much as they can, and a snapshot that is blocked.
-async fn busy(net: &mut Net<'_>) -> (End, End, super::throttle::Valve) {
-    let (shelf, mut valve) = Shelf::keeping(100_000);
+async fn busy(net: &mut TestNetwork<'_>) -> (TestNode, TestNode, super::throttle::Throttle) {
+    let (snapshot_store, mut throttle) = ReceivedSnapshots::keeping(100_000);
     let mut one = net.start(Setup::of(1).with_inbox(1_000));
-    let mut two = net.start(Setup::of(2).with_inbox(1_000).with_shelf(shelf));
-    one.voice.tell(&mut two, append(10)).await;
-    two.voice.tell(&mut one, append(10)).await;
-    one.voice.send_snapshot(&two.peer(), State::of(24 << 20));
+    let mut two = net.start(
+        Setup::of(2)
+            .with_inbox(1_000)
+            .with_snapshot_store(snapshot_store),
+    );
+    one.outbox.deliver(&mut two, append(10)).await;
+    two.outbox.deliver(&mut one, append(10)).await;
+    one.outbox
+        .send_snapshot(&two.peer(), TestSnapshot::of(24 << 20));
     let what = "the first bytes of a snapshot arrive";
-    net.patience().wait(valve.reached(100_000), what).await;
+    net.time_limit().wait(throttle.reached(100_000), what).await;
     flood(&one, &two.peer()).await;
     flood(&two, &one.peer()).await;
-    (one, two, valve)
+    (one, two, throttle)
 }
 
-async fn flood(from: &End, to: &Peer) {
+async fn flood(from: &TestNode, to: &Peer) {
     for _ in 0..50 {
-        from.voice.say(to, append(100_000));
-        from.voice.say(to, heartbeat());
+        from.outbox.send_new(to, append(100_000));
+        from.outbox.send_new(to, heartbeat());
         tokio::task::yield_now().await;
     }
 }
 
 /// Stops the transport on a thread of its own, which is abandoned if the call blocks.
-async fn stop_on_a_thread(net: &Net<'_>, end: &End) {
+async fn stop_on_a_thread(net: &TestNetwork<'_>, end: &TestNode) {
     let (done, stopped) = oneshot::channel();
-    let (endpoint, runtime) = (end.voice.endpoint.clone(), Handle::current());
+    let (endpoint, runtime) = (end.outbox.endpoint.clone(), Handle::current());
     let stopping = thread::Builder::new().name("stops".into()).spawn(move || {
         let _runtime = runtime.enter();
         endpoint.transport().stop();
@@ -233,7 +239,7 @@ async fn stop_on_a_thread(net: &Net<'_>, end: &End) {
     });
     drop(stopping.expect("a thread"));
     let stopped = net
-        .patience()
+        .time_limit()
         .wait(stopped, "the call of stop returns")
         .await;
     stopped.expect("the thread that stops");

@@ -7,7 +7,7 @@ use raft_core::id::{ClusterId, GroupId, NodeId, RecoveryEpoch};
 use super::backend::{TransportBackend, Verdict};
 use super::make::{append, heartbeat};
 use super::running::run;
-use super::sending::State;
+use super::sending::TestSnapshot;
 use super::test_node::Setup;
 
 /// Two clusters have each other's addresses.
@@ -31,23 +31,23 @@ pub fn the_time_before_a_recovery_is_not_heard(backend: &mut dyn TransportBacken
 /// node.
 pub fn a_message_for_another_node_is_not_delivered(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let mut one = net.end(1);
-        let (mut two, mut friend) = (net.end(2), net.end(4));
+        let mut one = net.node(1);
+        let (mut two, mut friend) = (net.node(2), net.node(4));
         let mut wrong = two.peer();
         wrong.id = NodeId::new(3);
         for _ in 0..ROUNDS {
-            one.voice.say(&wrong, heartbeat());
-            one.voice.say(&wrong, append(100));
-            one.voice.tell(&mut friend, heartbeat()).await;
-            one.voice.tell(&mut friend, append(100)).await;
+            one.outbox.send_new(&wrong, heartbeat());
+            one.outbox.send_new(&wrong, append(100));
+            one.outbox.deliver(&mut friend, heartbeat()).await;
+            one.outbox.deliver(&mut friend, append(100)).await;
         }
-        let outcome = one.transfer(&wrong, State::of(10_000)).await;
+        let outcome = one.transfer(&wrong, TestSnapshot::of(10_000)).await;
         assert!(outcome.is_err(), "a snapshot for node 3 was sent to node 2");
-        one.voice.tell(&mut two, append(100)).await;
+        one.outbox.deliver(&mut two, append(100)).await;
         two.stop().await;
         // The inbox checks that every message was meant for node 2.
         two.drain();
-        two.shelf
+        two.snapshot_store
             .assert_empty("node 2 accepted a snapshot for node 3");
         Verdict::Held
     })
@@ -56,16 +56,16 @@ pub fn a_message_for_another_node_is_not_delivered(backend: &mut dyn TransportBa
 /// The sender is told, whichever of the two nodes has connected.
 pub fn a_snapshot_of_a_stranger_is_refused(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
-        let mut one = net.end(1);
+        let mut one = net.node(1);
         let other = |local: &mut Identity| local.cluster = ClusterId::from_name("another");
         let mut stranger = net.start(Setup::of(2).named(other));
         let (ours, theirs) = (one.peer(), stranger.peer());
         for (from, to) in [(&mut one, theirs), (&mut stranger, ours)] {
-            let outcome = from.transfer(&to, State::of(1 << 20)).await;
+            let outcome = from.transfer(&to, TestSnapshot::of(1 << 20)).await;
             assert!(outcome.is_err(), "a foreign node accepted a snapshot");
         }
         for end in [&one, &stranger] {
-            end.shelf
+            end.snapshot_store
                 .assert_empty("a snapshot from a foreign node arrived");
         }
         Verdict::Held
@@ -80,15 +80,15 @@ const ROUNDS: usize = 50;
 /// would have too.
 fn is_not_heard(backend: &mut dyn TransportBackend, differs: fn(&mut Identity)) -> Verdict {
     run(backend, async |net| {
-        let (one, mut friend) = (net.end(1), net.end(4));
+        let (one, mut friend) = (net.node(1), net.node(4));
         let stranger = net.start(Setup::of(2).named(differs));
         let mut relative = net.start(Setup::of(3).named(differs));
         for _ in 0..ROUNDS {
             for body in [heartbeat(), append(100)] {
-                stranger.voice.say(&one.peer(), body.clone());
-                one.voice.say(&stranger.peer(), body.clone());
-                stranger.voice.tell(&mut relative, body.clone()).await;
-                one.voice.tell(&mut friend, body).await;
+                stranger.outbox.send_new(&one.peer(), body.clone());
+                one.outbox.send_new(&stranger.peer(), body.clone());
+                stranger.outbox.deliver(&mut relative, body.clone()).await;
+                one.outbox.deliver(&mut friend, body).await;
             }
         }
         for mut end in [one, friend, stranger, relative] {

@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 use super::backend::Endpoint;
 use super::make;
-use super::receiving::Shelf;
+use super::receiving::ReceivedSnapshots;
 use super::sending::Source;
 
 /// The settings of a node that is to be started.
@@ -29,13 +29,13 @@ pub(super) struct Setup {
     pub(super) local: Identity,
     pub(super) listen: Option<String>,
     pub(super) inbox_bytes_max: u32,
-    pub(super) shelf: Shelf,
+    pub(super) snapshot_store: ReceivedSnapshots,
 }
 
 /// A started transport, with the inbox and the snapshot store that it delivers to.
-pub(super) struct End {
-    pub(super) voice: Voice,
-    pub(super) shelf: Shelf,
+pub(super) struct TestNode {
+    pub(super) outbox: Outbox,
+    pub(super) snapshot_store: ReceivedSnapshots,
     inbox_bytes_max: u32,
     inbox: Inbox,
     receiver: InboxReceiver,
@@ -46,27 +46,27 @@ pub(super) struct End {
 /// The sending half of a [`TestNode`]. It can be cloned, and used while the node is borrowed to
 /// receive.
 #[derive(Clone)]
-pub(super) struct Voice {
+pub(super) struct Outbox {
     pub(super) local: Identity,
     pub(super) endpoint: Endpoint,
     ledger: Ledger,
-    patience: Patience,
+    time_limit: TimeLimit,
 }
 
 /// All messages that were sent in a test. Each has a unique number in its term field, by which an
 /// arriving message is matched with the one that was sent.
 #[derive(Clone, Default)]
-pub(super) struct Ledger(Arc<Mutex<Lines>>);
+pub(super) struct Ledger(Arc<Mutex<LedgerState>>);
 
 #[derive(Default)]
-struct Lines {
+struct LedgerState {
     last: u64,
-    sent: BTreeMap<Term, Line>,
+    sent: BTreeMap<Term, SentMessage>,
     /// The newest message that has arrived, by sender, receiver, and lane (`true` for heartbeats).
     newest: BTreeMap<(NodeId, NodeId, bool), Term>,
 }
 
-struct Line {
+struct SentMessage {
     from: Identity,
     meant_for: NodeId,
     message: Message,
@@ -86,22 +86,22 @@ const NEW_MAX: Duration = Duration::from_millis(50);
 impl Setup {
     /// The default settings for this node ID.
     pub(super) fn of(node: u64) -> Self {
-        let (shelf, _) = Shelf::keeping(u64::MAX);
+        let (snapshot_store, _) = ReceivedSnapshots::keeping(u64::MAX);
         Self {
             local: make::identity(node),
             listen: None,
             inbox_bytes_max: 64 << 20,
-            shelf,
+            snapshot_store,
         }
     }
 
     /// The settings that an earlier node was started with, but with a new address.
-    pub(super) fn as_before(end: &End) -> Self {
+    pub(super) fn as_before(end: &TestNode) -> Self {
         Self {
-            local: end.voice.local,
+            local: end.outbox.local,
             listen: None,
             inbox_bytes_max: end.inbox_bytes_max,
-            shelf: end.shelf.clone(),
+            snapshot_store: end.snapshot_store.clone(),
         }
     }
 
@@ -118,31 +118,31 @@ impl Setup {
     }
 
     /// Sets the snapshot store.
-    pub(super) fn with_shelf(mut self, shelf: Shelf) -> Self {
-        self.shelf = shelf;
+    pub(super) fn with_snapshot_store(mut self, snapshot_store: ReceivedSnapshots) -> Self {
+        self.snapshot_store = snapshot_store;
         self
     }
 }
 
-impl End {
+impl TestNode {
     pub(super) fn start(
         setup: Setup,
         endpoint: Endpoint,
         ledger: Ledger,
-        patience: Patience,
+        time_limit: TimeLimit,
     ) -> Self {
-        let snapshots: Arc<dyn SnapshotStore> = Arc::new(setup.shelf.clone());
+        let snapshots: Arc<dyn SnapshotStore> = Arc::new(setup.snapshot_store.clone());
         let (inbox, receiver) = Inbox::new(setup.inbox_bytes_max, snapshots);
         let started = endpoint.transport().start(setup.local, inbox.clone());
         started.expect("a transport that starts");
         Self {
-            voice: Voice {
+            outbox: Outbox {
                 local: setup.local,
                 endpoint,
                 ledger,
-                patience,
+                time_limit,
             },
-            shelf: setup.shelf,
+            snapshot_store: setup.snapshot_store,
             inbox_bytes_max: setup.inbox_bytes_max,
             inbox,
             receiver,
@@ -153,27 +153,27 @@ impl End {
     /// The node as a member, as the others know it.
     pub(super) fn peer(&self) -> Peer {
         Peer {
-            id: self.voice.local.node,
+            id: self.outbox.local.node,
             address: self.address(),
         }
     }
 
     pub(super) fn transport(&self) -> &dyn Transport {
-        self.voice.endpoint.transport().as_ref()
+        self.outbox.endpoint.transport().as_ref()
     }
 
     pub(super) fn address(&self) -> String {
-        self.voice.endpoint.address()
+        self.outbox.endpoint.address()
     }
 
     /// Stops the transport, and waits for its last task if the backend supports this.
     pub(super) async fn stop(&self) {
-        self.voice.stop().await;
+        self.outbox.stop().await;
     }
 
     /// Stops the transport without waiting.
     pub(super) fn begin_to_stop(&self) {
-        self.voice.endpoint.transport().stop();
+        self.outbox.endpoint.transport().stop();
     }
 
     /// Tells the inbox the node's term and commit index.
@@ -209,13 +209,13 @@ impl End {
             self.notices.push_back(next);
             return None;
         };
-        self.voice.ledger.check(&arrived, &self.voice.local);
+        self.outbox.ledger.check(&arrived, &self.outbox.local);
         Some(arrived)
     }
 
     /// Waits for the next notice for which `pick` returns a value.
     async fn notice<T>(&mut self, what: &str, pick: impl Fn(&Inbound) -> Option<T>) -> T {
-        self.voice.patience.wait(self.seek(pick), what).await
+        self.outbox.time_limit.wait(self.seek(pick), what).await
     }
 
     /// Like `notice`, without a time limit. Messages are checked and skipped, and other notices are
@@ -241,10 +241,10 @@ impl End {
     /// transport may only notice a broken connection when it sends.
     pub(super) async fn told_unreachable(&mut self, peer: &Peer) {
         let what = format!("the node is told that node {} is unreachable", peer.id);
-        let voice = self.voice.clone();
+        let outbox = self.outbox.clone();
         let is_it = |notice: &Inbound| matches!(notice, Inbound::Unreachable(id) if *id == peer.id);
         let send = || {
-            voice.say(peer, make::heartbeat());
+            outbox.send_new(peer, make::heartbeat());
         };
         self.told(&what, send, is_it).await;
     }
@@ -256,14 +256,14 @@ impl End {
         provoke: impl Fn(),
         is_it: impl Fn(&Inbound) -> bool,
     ) {
-        let patience = self.voice.patience;
+        let time_limit = self.outbox.time_limit;
         let pick = |notice: &Inbound| is_it(notice).then_some(());
         let told = async {
             while timeout(AGAIN, self.seek(pick)).await.is_err() {
                 provoke();
             }
         };
-        patience.wait(told, what).await;
+        time_limit.wait(told, what).await;
     }
 
     /// Whether the notices that have arrived include a stated address.
@@ -285,7 +285,7 @@ impl End {
         peer: &Peer,
         source: impl Into<Source>,
     ) -> Result<(), String> {
-        let id = self.voice.send_snapshot(peer, source);
+        let id = self.outbox.send_snapshot(peer, source);
         self.outcome(peer, id).await
     }
 
@@ -339,7 +339,7 @@ impl End {
         loop {
             let next = self.receiver.bulk.recv().await;
             if let Inbound::Message(arrived, _) = next.expect("the property holds the inbox") {
-                self.voice.ledger.check(&arrived, &self.voice.local);
+                self.outbox.ledger.check(&arrived, &self.outbox.local);
                 return arrived;
             }
         }
@@ -352,7 +352,7 @@ impl End {
     }
 }
 
-impl Voice {
+impl Outbox {
     /// A new message for `to`.
     pub(super) fn message(&self, to: &Peer, body: Body) -> Message {
         Message {
@@ -373,7 +373,7 @@ impl Voice {
     }
 
     /// Sends a new message once, and returns its number.
-    pub(super) fn say(&self, to: &Peer, body: Body) -> Term {
+    pub(super) fn send_new(&self, to: &Peer, body: Body) -> Term {
         let message = self.message(to, body);
         let number = message.term;
         self.send(to, message);
@@ -389,18 +389,18 @@ impl Voice {
     }
 
     /// Sends a new message to `to` repeatedly, until it has arrived.
-    pub(super) async fn tell(&self, to: &mut End, body: Body) {
+    pub(super) async fn deliver(&self, to: &mut TestNode, body: Body) {
         let peer = to.peer();
-        self.tell_at(&peer, to, body).await;
+        self.deliver_at(&peer, to, body).await;
     }
 
     /// Sends a new message to the node at `peer` repeatedly, until it has arrived at `to`.
-    pub(super) async fn tell_at(&self, peer: &Peer, to: &mut End, body: Body) {
+    pub(super) async fn deliver_at(&self, peer: &Peer, to: &mut TestNode, body: Body) {
         self.repeat(peer, to, self.message(peer, body)).await;
     }
 
     /// Sends `message` to the node at `peer` repeatedly, until it has arrived at `to`.
-    pub(super) async fn repeat(&self, peer: &Peer, to: &mut End, message: Message) {
+    pub(super) async fn repeat(&self, peer: &Peer, to: &mut TestNode, message: Message) {
         let (from, kind, bytes) = (self.local.node, message.body.name(), message.bytes());
         let what = format!(
             "{kind} of node {from} ({bytes} bytes) arrives at node {}",
@@ -417,11 +417,11 @@ impl Voice {
                 pause = (pause * 2).min(AGAIN_MAX);
             }
         };
-        self.patience.wait(arrives, &what).await;
+        self.time_limit.wait(arrives, &what).await;
     }
 
     /// Sends new messages to `to`, each of them once, until one has arrived.
-    pub(super) async fn insist(&self, to: &mut End, body: &Body) {
+    pub(super) async fn deliver_any(&self, to: &mut TestNode, body: &Body) {
         let (peer, before) = (to.peer(), self.newest());
         let (from, kind) = (self.local.node, body.name());
         let what = format!(
@@ -432,7 +432,7 @@ impl Voice {
         let arrives = async {
             let mut pause = AGAIN;
             loop {
-                self.say(&peer, body.clone());
+                self.send_new(&peer, body.clone());
                 let heard = to.hear_on(body.is_control(), is_new);
                 if timeout(pause, heard).await.is_ok() {
                     return;
@@ -440,7 +440,7 @@ impl Voice {
                 pause = (pause * 2).min(NEW_MAX);
             }
         };
-        self.patience.wait(arrives, &what).await;
+        self.time_limit.wait(arrives, &what).await;
     }
 
     /// Panics if a message that was sent after `number` has arrived twice.
@@ -464,7 +464,7 @@ impl Voice {
     pub(super) async fn stop(&self) {
         self.endpoint.transport().stop();
         if let Some(ended) = self.endpoint.end() {
-            self.patience
+            self.time_limit
                 .wait(ended, "the last task ends after a stop")
                 .await;
         }
@@ -494,7 +494,7 @@ impl Ledger {
         self.lock()
             .sent
             .entry(message.term)
-            .or_insert_with(|| Line {
+            .or_insert_with(|| SentMessage {
                 from,
                 meant_for: to.id,
                 message: message.clone(),
@@ -507,7 +507,7 @@ impl Ledger {
     fn check(&self, arrived: &Message, at: &Identity) {
         let family = |of: &Identity| (of.cluster, of.group, of.epoch);
         let mut lines = self.lock();
-        let Lines { sent, newest, .. } = &mut *lines;
+        let LedgerState { sent, newest, .. } = &mut *lines;
         let line = sent.get_mut(&arrived.term);
         let node = at.node;
         let found = line.is_some();
@@ -542,13 +542,13 @@ impl Ledger {
         *newest = arrived.term.max(*newest);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Lines> {
+    fn lock(&self) -> MutexGuard<'_, LedgerState> {
         self.0.lock()
     }
 }
 
-impl Lines {
-    fn since(&self, number: Term) -> impl Iterator<Item = (&Term, &Line)> {
+impl LedgerState {
+    fn since(&self, number: Term) -> impl Iterator<Item = (&Term, &SentMessage)> {
         self.sent.range((Bound::Excluded(number), Bound::Unbounded))
     }
 }
@@ -562,9 +562,9 @@ fn brief(message: &Message) -> String {
 
 /// The time limit for each expected event.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Patience(pub(super) Duration);
+pub(super) struct TimeLimit(pub(super) Duration);
 
-impl Patience {
+impl TimeLimit {
     /// Waits for `event`. Panics if it takes too long.
     #[expect(clippy::panic, reason = "a property that fails panics")]
     pub(super) async fn wait<T>(self, event: impl Future<Output = T>, what: &str) -> T {

@@ -15,26 +15,26 @@ use tokio::time::timeout;
 
 use super::backend::Endpoint;
 use super::make;
-use super::receiving::Shelf;
-use super::running::Net;
-use super::sending::{Source, State};
-use super::test_node::Patience;
+use super::receiving::ReceivedSnapshots;
+use super::running::TestNetwork;
+use super::sending::{Source, TestSnapshot};
+use super::test_node::TimeLimit;
 
 /// A started host or lone node.
-pub(super) struct Station {
-    pub(super) mouth: Mouth,
+pub(super) struct TestProcess {
+    pub(super) outbox: ProcessOutbox,
     inbox: Inbox,
     receiver: InboxReceiver,
     /// Whether the lane for entries is read.
     pub(super) takes_entries: bool,
     /// Everything that has arrived.
     pub(super) seen: Vec<Inbound>,
-    patience: Patience,
+    time_limit: TimeLimit,
 }
 
 /// The sending half of a [`TestProcess`].
 #[derive(Clone)]
-pub(super) struct Mouth {
+pub(super) struct ProcessOutbox {
     /// The node's identity. For a host, that of its replica in the default group, which it need not
     /// run.
     pub(super) local: Identity,
@@ -45,7 +45,7 @@ pub(super) struct Mouth {
 /// One group's inbox and snapshot store in a [`TestProcess`].
 pub(super) struct Replica {
     pub(super) identity: Identity,
-    pub(super) shelf: Shelf,
+    pub(super) snapshot_store: ReceivedSnapshots,
     inbox: Inbox,
 }
 
@@ -54,25 +54,25 @@ pub(super) const INBOX_BYTES: u32 = 4 << 20;
 const AGAIN: Duration = Duration::from_millis(5);
 const AGAIN_MAX: Duration = Duration::from_secs(1);
 
-impl Net<'_> {
+impl TestNetwork<'_> {
     /// Starts a host of the usual cluster, without groups.
-    pub(super) fn host(&mut self, node: u64) -> Station {
+    pub(super) fn host(&mut self, node: u64) -> TestProcess {
         self.host_at(make::identity(node), None)
     }
 
-    pub(super) fn host_at(&mut self, local: Identity, listen: Option<&str>) -> Station {
-        let host = self.station(local, true, listen, Inbox::for_host(INBOX_BYTES));
+    pub(super) fn host_at(&mut self, local: Identity, listen: Option<&str>) -> TestProcess {
+        let host = self.process(local, true, listen, Inbox::for_host(INBOX_BYTES));
         let (identity, inbox) = (
             HostIdentity::new(local.cluster, local.node),
             host.inbox.clone(),
         );
-        let started = host.mouth.endpoint.transport().start_host(identity, inbox);
+        let started = host.outbox.endpoint.transport().start_host(identity, inbox);
         started.expect("a transport that starts for a host");
         host
     }
 
     /// Starts a lone node of the usual group.
-    pub(super) fn lone(&mut self, node: u64, listen: Option<&str>) -> (Station, Replica) {
+    pub(super) fn lone(&mut self, node: u64, listen: Option<&str>) -> (TestProcess, Replica) {
         self.lone_as(make::identity(node), listen)
     }
 
@@ -80,13 +80,13 @@ impl Net<'_> {
         &mut self,
         identity: Identity,
         listen: Option<&str>,
-    ) -> (Station, Replica) {
-        let (shelf, _) = Shelf::keeping(u64::MAX);
-        let inbox = Inbox::new(INBOX_BYTES, Arc::new(shelf.clone()));
-        let lone = self.station(identity, false, listen, inbox);
+    ) -> (TestProcess, Replica) {
+        let (snapshot_store, _) = ReceivedSnapshots::keeping(u64::MAX);
+        let inbox = Inbox::new(INBOX_BYTES, Arc::new(snapshot_store.clone()));
+        let lone = self.process(identity, false, listen, inbox);
         let inbox = lone.inbox.clone();
         let started = lone
-            .mouth
+            .outbox
             .endpoint
             .transport()
             .start(identity, inbox.clone());
@@ -95,22 +95,22 @@ impl Net<'_> {
             lone,
             Replica {
                 identity,
-                shelf,
+                snapshot_store,
                 inbox,
             },
         )
     }
 
-    fn station(
+    fn process(
         &mut self,
         local: Identity,
         is_host: bool,
         listen: Option<&str>,
         (inbox, receiver): (Inbox, InboxReceiver),
-    ) -> Station {
+    ) -> TestProcess {
         let endpoint = self.backend.open(local, listen);
-        Station {
-            mouth: Mouth {
+        TestProcess {
+            outbox: ProcessOutbox {
                 local,
                 is_host,
                 endpoint,
@@ -119,35 +119,37 @@ impl Net<'_> {
             receiver,
             takes_entries: true,
             seen: Vec::new(),
-            patience: self.patience(),
+            time_limit: self.time_limit(),
         }
     }
 }
 
-impl Station {
+impl TestProcess {
     pub(super) fn peer(&self) -> Peer {
         Peer {
-            id: self.mouth.local.node,
-            address: self.mouth.endpoint.address(),
+            id: self.outbox.local.node,
+            address: self.outbox.endpoint.address(),
         }
     }
 
     /// Starts a replica in a host.
     pub(super) fn add(&self, identity: Identity) -> Replica {
-        let (shelf, _) = Shelf::keeping(u64::MAX);
-        let inbox = self.inbox.add_group(identity, 1, Arc::new(shelf.clone()));
+        let (snapshot_store, _) = ReceivedSnapshots::keeping(u64::MAX);
+        let inbox = self
+            .inbox
+            .add_group(identity, 1, Arc::new(snapshot_store.clone()));
         Replica {
             identity,
-            shelf,
+            snapshot_store,
             inbox,
         }
     }
 
     /// Stops the transport, and waits for its last task if the backend supports this.
     pub(super) async fn stop(&self) {
-        self.mouth.endpoint.transport().stop();
-        if let Some(ended) = self.mouth.endpoint.end() {
-            self.patience
+        self.outbox.endpoint.transport().stop();
+        if let Some(ended) = self.outbox.endpoint.end() {
+            self.time_limit
                 .wait(ended, "the last task ends after a stop")
                 .await;
         }
@@ -160,7 +162,7 @@ impl Station {
         send: impl Fn(),
         mut is_it: impl FnMut(&Inbound) -> bool,
     ) {
-        let patience = self.patience;
+        let time_limit = self.time_limit;
         let arrives = async {
             let mut pause = AGAIN;
             loop {
@@ -171,7 +173,7 @@ impl Station {
                 pause = (pause * 2).min(AGAIN_MAX);
             }
         };
-        patience.wait(arrives, what).await;
+        time_limit.wait(arrives, what).await;
     }
 
     /// Waits without a time limit until something arrives for which `is_it` is true.
@@ -195,8 +197,8 @@ impl Station {
     }
 
     /// Waits until a message of the replica `from` has arrived unchanged: in an envelope between hosts, otherwise without.
-    pub(super) async fn hear(&mut self, (mouth, from): (&Mouth, Identity), body: Body) {
-        let (peer, joins_hosts) = (self.peer(), mouth.is_host && self.mouth.is_host);
+    pub(super) async fn hear(&mut self, (outbox, from): (&ProcessOutbox, Identity), body: Body) {
+        let (peer, joins_hosts) = (self.peer(), outbox.is_host && self.outbox.is_host);
         let sent = message(from, peer.id, body);
         let (kind, group, to) = (sent.body.name(), from.group, peer.id);
         let what = format!(
@@ -210,29 +212,37 @@ impl Station {
             Inbound::Message(message, _) => !joins_hosts && *message == sent,
             _ => false,
         };
-        self.expect(&what, || mouth.say(from, &peer, sent.body.clone()), is_it)
-            .await;
+        self.expect(
+            &what,
+            || outbox.send_new(from, &peer, sent.body.clone()),
+            is_it,
+        )
+        .await;
     }
 
     /// Waits until a host message from `mouth` has arrived unchanged.
-    pub(super) async fn hear_host(&mut self, mouth: &Mouth, sent: &Bytes) {
-        let (peer, sender) = (self.peer(), mouth.local.node);
+    pub(super) async fn hear_host(&mut self, outbox: &ProcessOutbox, sent: &Bytes) {
+        let (peer, sender) = (self.peer(), outbox.local.node);
         let what = format!("a host message of {} bytes arrives", sent.len());
         let is_it = |next: &Inbound| matches!(next, Inbound::HostMessage { from, data } if *from == sender && data == sent);
-        self.expect(&what, || mouth.tell_host(&peer, sent.clone()), is_it)
-            .await;
+        self.expect(
+            &what,
+            || outbox.send_host_message(&peer, sent.clone()),
+            is_it,
+        )
+        .await;
     }
 
     /// Sends a snapshot of each replica at the same time, and waits for their outcomes.
     pub(super) async fn transfer(
         &mut self,
         to: &Peer,
-        snapshots: &[(&Replica, State)],
+        snapshots: &[(&Replica, TestSnapshot)],
     ) -> Vec<Result<(), String>> {
-        let transport = self.mouth.endpoint.transport();
+        let transport = self.outbox.endpoint.transport();
         for (replica, state) in snapshots {
             let snapshot = Source::from(*state).outbound();
-            if self.mouth.is_host {
+            if self.outbox.is_host {
                 let (identity, inbox) = (replica.identity, replica.inbox.clone());
                 let snapshot = Box::new(snapshot);
                 transport.send_envelope(
@@ -248,7 +258,7 @@ impl Station {
             }
         }
 
-        let (mut outcomes, is_host) = (Vec::new(), self.mouth.is_host);
+        let (mut outcomes, is_host) = (Vec::new(), self.outbox.is_host);
         let is_last = |next: &Inbound| {
             for (replica, _) in snapshots {
                 let notice = match is_host {
@@ -280,9 +290,9 @@ impl Station {
     }
 }
 
-impl Mouth {
+impl ProcessOutbox {
     /// Sends a message of the replica `from`.
-    pub(super) fn say(&self, from: Identity, to: &Peer, body: Body) {
+    pub(super) fn send_new(&self, from: Identity, to: &Peer, body: Body) {
         let (transport, epoch) = (self.endpoint.transport(), from.epoch);
         let message = message(from, to.id, body);
         match self.is_host {
@@ -291,7 +301,7 @@ impl Mouth {
         }
     }
 
-    pub(super) fn tell_host(&self, to: &Peer, data: Bytes) {
+    pub(super) fn send_host_message(&self, to: &Peer, data: Bytes) {
         self.endpoint
             .transport()
             .send_envelope(to, Envelope::Host(data));

@@ -11,38 +11,38 @@ use tokio::sync::watch;
 
 /// The test's handle. Dropping it lifts the limit permanently, so no thread stays blocked.
 #[derive(Debug)]
-pub(super) struct Valve {
-    shared: Arc<Shared>,
+pub(super) struct Throttle {
+    shared: Arc<Limit>,
     reached: watch::Receiver<u64>,
 }
 
 /// The handle of the thread that reads or writes the snapshot.
 #[derive(Clone, Debug)]
-pub(super) struct Pipe {
-    shared: Arc<Shared>,
+pub(super) struct Gate {
+    shared: Arc<Limit>,
     reached: Arc<watch::Sender<u64>>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct Limit {
     /// Bytes before this offset may pass.
     open_to: Mutex<u64>,
     moved: Condvar,
 }
 
-impl Valve {
+impl Throttle {
     /// A throttle that lets the first `open_to` bytes pass.
-    pub(super) fn new(open_to: u64) -> (Self, Pipe) {
-        let shared = Arc::new(Shared {
+    pub(super) fn new(open_to: u64) -> (Self, Gate) {
+        let shared = Arc::new(Limit {
             open_to: Mutex::new(open_to),
             moved: Condvar::new(),
         });
         let (sender, reached) = watch::channel(0);
-        let pipe = Pipe {
+        let gate = Gate {
             shared: Arc::clone(&shared),
             reached: Arc::new(sender),
         };
-        (Self { shared, reached }, pipe)
+        (Self { shared, reached }, gate)
     }
 
     /// Lets the bytes before `offset` pass.
@@ -59,7 +59,7 @@ impl Valve {
     }
 }
 
-impl Pipe {
+impl Gate {
     /// Blocks until bytes from `offset` on may pass, and returns their number.
     pub(super) fn pass(&self, offset: u64) -> u64 {
         self.note(offset);
@@ -80,13 +80,13 @@ impl Pipe {
     }
 }
 
-impl Shared {
+impl Limit {
     fn lock(&self) -> MutexGuard<'_, u64> {
         self.open_to.lock()
     }
 }
 
-impl Drop for Valve {
+impl Drop for Throttle {
     fn drop(&mut self) {
         self.open_to(u64::MAX);
     }

@@ -16,18 +16,18 @@ use raft_core::store::{StableKey, StoreError, Stores};
 
 use super::Open;
 use super::image::Disk;
-use super::script::{Script, Told};
+use super::script::{ChildProgress, Script};
 use super::shim::Shim;
 use super::trace::{Record, parse};
 use crate::contract::engine;
 use crate::environment::unsuitable;
 use crate::store::entries_after;
-use crate::store::history::{Call, History, State};
-use crate::store::kill::Order;
+use crate::store::history::{Call, History, StoreContents};
+use crate::store::kill::ChildTask;
 use crate::store::medium::{Crash, Files};
 
 /// Starts child processes of one test, with the shim preloaded.
-pub(super) struct Bench {
+pub(super) struct ChildRunner {
     test: String,
     pub(super) base: PathBuf,
     shim: Arc<Shim>,
@@ -40,7 +40,7 @@ pub(super) struct Fault {
     /// The number of the first call that fails, counted from one.
     pub(super) call: u64,
     pub(super) errno: Errno,
-    pub(super) way: Way,
+    pub(super) mode: FaultMode,
 }
 
 /// The error that the call returns. The value is its number on Linux.
@@ -52,7 +52,7 @@ pub(super) enum Errno {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Way {
+pub(super) enum FaultMode {
     Once,
     /// Every later call fails, too.
     Lasting,
@@ -64,11 +64,11 @@ pub(super) enum Way {
 
 /// The result of a child.
 #[derive(Default)]
-pub(super) struct Run {
+pub(super) struct ChildRun {
     /// The reason why the child failed. `None` if it succeeded.
     pub(super) died: Option<String>,
     pub(super) disk: Disk,
-    pub(super) told: Told,
+    pub(super) told: ChildProgress,
     pub(super) failure: Option<Failure>,
     /// The number of calls that could have failed.
     pub(super) calls: u64,
@@ -89,7 +89,7 @@ pub(super) struct Failure {
     pub(super) text: String,
 }
 
-impl Bench {
+impl ChildRunner {
     /// Compiles the shim. The stores will be below `base`.
     pub(super) fn new(test: &str, base: &Path) -> Self {
         let base = fs::canonicalize(base).expect("the directory is there");
@@ -110,9 +110,9 @@ impl Bench {
         work: &(dyn Fn(&Self, &T) -> R + Sync),
     ) -> Vec<R> {
         let lane = |number: usize| {
-            let bench = self.lane(number);
+            let runner = self.lane(number);
             let mine = items.iter().skip(number).step_by(LANES);
-            mine.map(|item| work(&bench, item)).collect::<Vec<R>>()
+            mine.map(|item| work(&runner, item)).collect::<Vec<R>>()
         };
         thread::scope(|scope| {
             let start = |number| scope.spawn(move || lane(number));
@@ -147,7 +147,7 @@ impl Bench {
     }
 
     /// Runs a child that works through the script on the stores in `directory`, which is new.
-    pub(super) fn run(&self, directory: &Path, fault: Option<Fault>) -> Run {
+    pub(super) fn run(&self, directory: &Path, fault: Option<Fault>) -> ChildRun {
         self.start(directory, STEPS, fault)
     }
 
@@ -165,7 +165,7 @@ impl Bench {
         opening.disk
     }
 
-    fn start(&self, directory: &Path, steps: u64, fault: Option<Fault>) -> Run {
+    fn start(&self, directory: &Path, steps: u64, fault: Option<Fault>) -> ChildRun {
         let [told, trace] = ["told", "trace"].map(|name| self.base.join(name));
         for left in [&told, &trace] {
             if left.exists() {
@@ -174,22 +174,22 @@ impl Bench {
         }
 
         let mut disk = Disk::holding(directory);
-        let mut command = Order::new(SEED, directory).command(&self.test);
+        let mut command = ChildTask::new(SEED, directory).command(&self.test);
         command
             .env("LD_PRELOAD", self.shim.path())
             .env("RAFT_DISK_WATCHED", directory)
             .env("RAFT_DISK_TRACE", &trace)
             .env(TOLD, &told)
             .env(STEPS_OF_CHILD, steps.to_string());
-        if let Some(Fault { call, errno, way }) = fault {
-            let order = format!("{call} {} {}", errno as i32, way.word());
-            command.env("RAFT_DISK_FAULT", order);
+        if let Some(Fault { call, errno, mode }) = fault {
+            let task = format!("{call} {} {}", errno as i32, mode.word());
+            command.env("RAFT_DISK_FAULT", task);
         }
 
         let output = command.output().expect("the child is started");
         engine::look_in(directory);
 
-        let mut run = Run::default();
+        let mut run = ChildRun::default();
         if !output.status.success() {
             let [said, errors] =
                 [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
@@ -226,7 +226,7 @@ impl Bench {
         judged.unwrap_or_else(|error| unreachable!("{moment}: {error}"));
     }
 
-    /// Like [`Bench::judge`], but returns the error if the store reports corruption.
+    /// Like [`ChildRunner::judge`], but returns the error if the store reports corruption.
     #[track_caller]
     pub(super) fn judge_if_whole(
         &self,
@@ -237,10 +237,10 @@ impl Bench {
     ) -> Result<(), StoreError> {
         let read = |step: &str| {
             let stores = open(directory)?;
-            let found = State::read(&stores);
+            let found = StoreContents::read(&stores);
             Ok(found.unwrap_or_else(|error| unreachable!("{moment}{step}: {error}")))
         };
-        let found: Result<State, StoreError> = read("");
+        let found: Result<StoreContents, StoreError> = read("");
         let found = match found {
             Err(error) if !error.is_damage() => unreachable!("{moment}: {error}"),
             found => found?,
@@ -259,7 +259,7 @@ impl Bench {
     }
 }
 
-impl Run {
+impl ChildRun {
     fn take(&mut self, disk: &mut Disk, record: &Record) {
         match record.kind {
             b'T' => {
@@ -304,7 +304,7 @@ impl Run {
     }
 }
 
-impl Way {
+impl FaultMode {
     fn word(self) -> &'static str {
         match self {
             Self::Once => "once",
@@ -316,18 +316,18 @@ impl Way {
 }
 
 /// The work of the child: the whole script, or the part before the disk fails.
-pub(super) fn work(order: &Order, open: Open<'_>) {
+pub(super) fn work(task: &ChildTask, open: Open<'_>) {
     let mut tell = reporter();
-    let mut stores = match open(&order.directory) {
+    let mut stores = match open(&task.directory) {
         Ok(stores) => stores,
         Err(error) => return tell(&in_words(&error)),
     };
     let steps = variable(STEPS_OF_CHILD).parse().expect("a number");
-    for call in Script::new(order.seed, steps).calls {
+    for call in Script::new(task.seed, steps).calls {
         tell("begun");
         if let Err(error) = call.make(&mut stores) {
             tell(&in_words(&error));
-            if !refuses(&mut stores, &call) {
+            if !rejects(&mut stores, &call) {
                 tell("accepted");
             }
             return;
@@ -350,7 +350,7 @@ fn variable(name: &str) -> String {
 }
 
 /// Whether stores in which a call has failed refuse both a repetition of that call and any other.
-fn refuses(stores: &mut Stores, failed: &Call) -> bool {
+fn rejects(stores: &mut Stores, failed: &Call) -> bool {
     let again = [failed, failed].map(|call| call.make(stores).is_err());
     let vote = stores
         .stable
@@ -374,7 +374,7 @@ pub(super) fn in_words(error: &StoreError) -> String {
 }
 
 /// A few further calls that are valid in any state, to check that a recovered store still works.
-fn more(state: &State) -> [Call; 3] {
+fn more(state: &StoreContents) -> [Call; 3] {
     let last = state.log.last();
     let entries = entries_after(last, last.id.term.get() + 1, 3);
     let vote = Call::Set(StableKey::HardState, b"after the restart".to_vec());

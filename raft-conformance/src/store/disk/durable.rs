@@ -12,7 +12,7 @@ use super::Open;
 use super::plan::{Plan, Step};
 use crate::store::calls::{full_disk, link, reclaim_all};
 use crate::store::command;
-use crate::store::history::State;
+use crate::store::history::StoreContents;
 use crate::store::snapshot::{announced, header, pattern};
 
 /// Each kind of call is made alone, so that no fsync of a different call covers it. The power fails after each, and
@@ -190,7 +190,7 @@ fn finish(mut sink: Box<dyn SnapshotSink>, data: &[u8]) -> Result<(), StoreError
 
 /// Leaves out the older snapshots, because `retain` need not be durable.
 fn describe(stores: &mut Stores) -> Result<String, StoreError> {
-    let state = State::read(stores)?;
+    let state = StoreContents::read(stores)?;
     if let Some(error) = stores.snapshots.damaged()?.pop() {
         return Err(error);
     }

@@ -8,10 +8,10 @@ use raft_core::id::ChainLink;
 use raft_core::store::{StoreError, Stores};
 
 use super::Open;
-use super::child::{Bench, Errno, Fault, Way, in_words, reporter};
+use super::child::{ChildRunner, Errno, Fault, FaultMode, in_words, reporter};
 use crate::contract::engine;
-use crate::store::history::State;
-use crate::store::kill::Order;
+use crate::store::history::StoreContents;
+use crate::store::kill::ChildTask;
 use crate::store::{entries_after, sized};
 use crate::transport::Verdict;
 
@@ -22,8 +22,8 @@ pub fn a_large_commit_of_an_engine_is_atomic<D: AsRef<Path>>(
     open: Open<'_>,
     entries: usize,
 ) -> Verdict {
-    if let Some(order) = Order::given() {
-        return work(&order, open, &|stores| {
+    if let Some(task) = ChildTask::given() {
+        return work(&task, open, &|stores| {
             stores
                 .log
                 .append(&entries_after(ChainLink::ORIGIN, 1, entries))?;
@@ -41,17 +41,17 @@ pub fn a_failed_read_of_an_engine_starts_no_repair<D: AsRef<Path>>(
     open: Open<'_>,
     entries: usize,
 ) -> Verdict {
-    if let Some(order) = Order::given() {
-        return work(&order, open, &|stores| State::read(stores).map(drop));
+    if let Some(task) = ChildTask::given() {
+        return work(&task, open, &|stores| StoreContents::read(stores).map(drop));
     }
     fail_reads(test, directory().as_ref(), open, entries.min(4_096))
 }
 
 fn interrupt_commit(test: &str, base: &Path, open: Open<'_>) -> Verdict {
-    let Some((bench, directory)) = new_engine(test, base, open) else {
+    let Some((runner, directory)) = new_engine(test, base, open) else {
         return NO_ENGINE;
     };
-    let run = bench.run(&directory, None);
+    let run = runner.run(&directory, None);
     assert_eq!(run.died, None);
     assert_eq!(run.told.returned, 1, "{:?}", run.failure);
 
@@ -59,18 +59,18 @@ fn interrupt_commit(test: &str, base: &Path, open: Open<'_>) -> Verdict {
     let disk = &run.disk;
     let at_fsyncs = disk
         .bare_crashes()
-        .filter(|crash| disk.told_at(crash).begun == 1);
+        .filter(|crash| disk.progress_at(crash).begun == 1);
     let between_fsyncs = disk.crashes(2 * CRASHES).filter(|crash| crash.is_in_order);
     for crash in at_fsyncs.take(CRASHES).chain(between_fsyncs) {
-        let image = bench.lay_out("image", disk, &crash.files);
-        let found = open(&image).and_then(|stores| State::read(&stores));
+        let image = runner.lay_out("image", disk, &crash.files);
+        let found = open(&image).and_then(|stores| StoreContents::read(&stores));
         found.unwrap_or_else(|error| unreachable!("{crash}: {error}"));
     }
     Verdict::Held
 }
 
 fn fail_reads(test: &str, base: &Path, open: Open<'_>, entries: usize) -> Verdict {
-    let Some((bench, directory)) = new_engine(test, base, open) else {
+    let Some((runner, directory)) = new_engine(test, base, open) else {
         return NO_ENGINE;
     };
     let filled = open(&directory).and_then(|stores| fill(stores, entries));
@@ -80,9 +80,9 @@ fn fail_reads(test: &str, base: &Path, open: Open<'_>, entries: usize) -> Verdic
     let fault = Fault {
         call: 0,
         errno: Errno::NoMemory,
-        way: Way::Reads,
+        mode: FaultMode::Reads,
     };
-    let run = bench.run(&directory, Some(fault));
+    let run = runner.run(&directory, Some(fault));
     assert_eq!(run.died, None);
 
     let Some(read) = run.faults.first() else {
@@ -99,11 +99,11 @@ fn fail_reads(test: &str, base: &Path, open: Open<'_>, entries: usize) -> Verdic
 }
 
 /// Creates an empty store, and returns its directory. `None` unless the store is built on an engine.
-fn new_engine(test: &str, base: &Path, open: Open<'_>) -> Option<(Bench, PathBuf)> {
-    let bench = Bench::new(test, base);
-    let directory = bench.directory("stores");
+fn new_engine(test: &str, base: &Path, open: Open<'_>) -> Option<(ChildRunner, PathBuf)> {
+    let runner = ChildRunner::new(test, base);
+    let directory = runner.directory("stores");
     drop(open(&directory).expect("the store opens"));
-    engine::is_in(&directory).then_some((bench, directory))
+    engine::is_in(&directory).then_some((runner, directory))
 }
 
 /// The entries are large, so that the next opening does not bring them all into a cache.
@@ -117,12 +117,12 @@ fn fill(mut stores: Stores, entries: usize) -> Result<(), StoreError> {
 
 /// The work of the child: one call between two reports.
 fn work(
-    order: &Order,
+    task: &ChildTask,
     open: Open<'_>,
     call: &dyn Fn(&mut Stores) -> Result<(), StoreError>,
 ) -> Verdict {
     let mut tell = reporter();
-    let mut stores = open(&order.directory).expect("the store opens");
+    let mut stores = open(&task.directory).expect("the store opens");
 
     tell("begun");
     match call(&mut stores) {

@@ -8,9 +8,9 @@ use rand_core::SeedableRng;
 use rand_pcg::Pcg64;
 
 use super::Open;
-use super::child::{Bench, Errno, Failure, Fault, Run, Way, work};
+use super::child::{ChildRun, ChildRunner, Errno, Failure, Fault, FaultMode, work};
 use crate::store::history::below;
-use crate::store::kill::Order;
+use crate::store::kill::ChildTask;
 
 /// One call fails with an input/output error, and all others succeed.
 pub fn a_disk_that_fails_once_loses_nothing<D: AsRef<Path>>(
@@ -19,8 +19,15 @@ pub fn a_disk_that_fails_once_loses_nothing<D: AsRef<Path>>(
     open: Open<'_>,
     runs: usize,
 ) {
-    examine(test, directory, open, &|bench, whole| {
-        fail_everywhere(bench, whole, open, runs, Errno::InputOutput, Way::Once);
+    examine(test, directory, open, &|runner, whole| {
+        fail_everywhere(
+            runner,
+            whole,
+            open,
+            runs,
+            Errno::InputOutput,
+            FaultMode::Once,
+        );
     });
 }
 
@@ -31,8 +38,15 @@ pub fn a_disk_that_fills_up_loses_nothing<D: AsRef<Path>>(
     open: Open<'_>,
     runs: usize,
 ) {
-    examine(test, directory, open, &|bench, whole| {
-        fail_everywhere(bench, whole, open, runs, Errno::NoSpace, Way::Lasting);
+    examine(test, directory, open, &|runner, whole| {
+        fail_everywhere(
+            runner,
+            whole,
+            open,
+            runs,
+            Errno::NoSpace,
+            FaultMode::Lasting,
+        );
     });
 }
 
@@ -43,8 +57,15 @@ pub fn a_write_that_is_cut_short_loses_nothing<D: AsRef<Path>>(
     open: Open<'_>,
     runs: usize,
 ) {
-    examine(test, directory, open, &|bench, whole| {
-        fail_everywhere(bench, whole, open, runs, Errno::InputOutput, Way::Short);
+    examine(test, directory, open, &|runner, whole| {
+        fail_everywhere(
+            runner,
+            whole,
+            open,
+            runs,
+            Errno::InputOutput,
+            FaultMode::Short,
+        );
     });
 }
 
@@ -55,40 +76,40 @@ pub(super) fn examine<D: AsRef<Path>>(
     test: &str,
     directory: impl FnOnce() -> D,
     open: Open<'_>,
-    property: &dyn Fn(&Bench, &Run),
+    property: &dyn Fn(&ChildRunner, &ChildRun),
 ) {
-    if let Some(order) = Order::given() {
-        return work(&order, open);
+    if let Some(task) = ChildTask::given() {
+        return work(&task, open);
     }
     let directory = directory();
-    let bench = Bench::new(test, directory.as_ref());
-    let whole = bench.run(&bench.directory("stores"), None);
-    assert_healthy(&bench, &whole);
-    property(&bench, &whole);
+    let runner = ChildRunner::new(test, directory.as_ref());
+    let whole = runner.run(&runner.directory("stores"), None);
+    assert_healthy(&runner, &whole);
+    property(&runner, &whole);
 }
 
 fn fail_everywhere(
-    bench: &Bench,
-    whole: &Run,
+    runner: &ChildRunner,
+    whole: &ChildRun,
     open: Open<'_>,
     runs: usize,
     errno: Errno,
-    way: Way,
+    mode: FaultMode,
 ) {
     // A small sample may miss the few calls of the opening.
     let mut calls = vec![1];
     calls.extend(sample(whole.calls, runs));
     calls.dedup();
 
-    let seen = bench.in_lanes(&calls, &|bench, &call| {
-        fail_at(bench, open, Fault { call, errno, way })
+    let seen = runner.in_lanes(&calls, &|runner, &call| {
+        fail_at(runner, open, Fault { call, errno, mode })
     });
-    Seen::all(&seen).assert_enough();
+    Coverage::all(&seen).assert_enough();
 }
 
-fn fail_at(bench: &Bench, open: Open<'_>, fault: Fault) -> Seen {
-    let stores = bench.directory("stores");
-    let run = bench.run(&stores, Some(fault));
+fn fail_at(runner: &ChildRunner, open: Open<'_>, fault: Fault) -> Coverage {
+    let stores = runner.directory("stores");
+    let run = runner.run(&stores, Some(fault));
     let moment = format!("{fault:?} in {:?}", run.faults.first());
     let died = run.died.as_deref();
     assert!(died.is_none(), "{moment}: {}", died.unwrap_or_default());
@@ -96,13 +117,13 @@ fn fail_at(bench: &Bench, open: Open<'_>, fault: Fault) -> Seen {
         assert_honest(failure, &moment);
     }
     // The process has ended, and the system has what it wrote.
-    let history = bench.script.history(run.told);
-    bench.judge(&stores, open, &history, &moment);
+    let history = runner.script.history(run.told);
+    runner.judge(&stores, open, &history, &moment);
     // Now the power fails too. Bytes that a failed fsync discarded were never durable.
-    let image = bench.lay_out("image", &run.disk, &run.disk.synced_files());
+    let image = runner.lay_out("image", &run.disk, &run.disk.synced_files());
     let moment = format!("{moment}, and a loss of power");
-    bench.judge(&image, open, &history, &moment);
-    Seen::of(&run)
+    runner.judge(&image, open, &history, &moment);
+    Coverage::of(&run)
 }
 
 /// About `runs` of the calls, evenly spread from the first to the last.
@@ -115,11 +136,11 @@ pub(super) fn sample(calls: u64, runs: usize) -> Vec<u64> {
 }
 
 #[track_caller]
-fn assert_healthy(bench: &Bench, run: &Run) {
+fn assert_healthy(runner: &ChildRunner, run: &ChildRun) {
     let died = run.died.as_deref();
     assert!(died.is_none(), "{}", died.unwrap_or_default());
     assert!(run.failure.is_none(), "nothing fails: {:?}", run.failure);
-    assert_eq!(run.told.returned, bench.script.calls.len(), "all was done");
+    assert_eq!(run.told.returned, runner.script.calls.len(), "all was done");
 }
 
 #[track_caller]
@@ -143,15 +164,15 @@ pub(super) fn assert_honest(failure: &Failure, moment: &str) {
 /// Counts the situations that occurred, because a suite that never reaches a situation proves nothing about
 /// it.
 #[derive(Debug, Default)]
-struct Seen {
+struct Coverage {
     hit: usize,
     syncs: usize,
     in_opening: usize,
     in_calls: usize,
 }
 
-impl Seen {
-    fn of(run: &Run) -> Self {
+impl Coverage {
+    fn of(run: &ChildRun) -> Self {
         let is_sync = |fault: &String| fault.starts_with("sync ");
         let has_failed = run.failure.is_some();
         Self {

@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use super::script::Told;
+use super::script::ChildProgress;
 use super::trace::Record;
 use crate::store::medium::{Crash, Files, Medium, MediumFile, SECTOR_BYTES};
 
@@ -25,7 +25,7 @@ pub(super) struct Disk {
     events: Vec<Event>,
     synced: BTreeSet<Node>,
     last: Node,
-    timeline: Vec<(usize, Told)>,
+    timeline: Vec<(usize, ChildProgress)>,
     /// The first and the last physical sector of each write that is not synced yet.
     in_flight: BTreeMap<Node, BTreeSet<usize>>,
     /// The sectors that each sync has written: the number of operations before it, the file, and the sector.
@@ -67,7 +67,7 @@ impl Disk {
         disk.find(ROOT, directory, &mut files);
         disk.medium = Medium::holding(files);
         disk.base.clone_from(&disk.current);
-        disk.timeline.push((0, Told::default()));
+        disk.timeline.push((0, ChildProgress::default()));
         disk
     }
 
@@ -100,7 +100,7 @@ impl Disk {
     }
 
     /// Records the child's reported progress at the current point of the trace.
-    pub(super) fn at_this_moment(&mut self, told: Told) {
+    pub(super) fn at_this_moment(&mut self, told: ChildProgress) {
         self.timeline.push((self.medium.operations(), told));
     }
 
@@ -333,7 +333,7 @@ impl Disk {
     }
 
     /// The child's last report at the latest moment at which this crash could have happened.
-    pub(super) fn told_at(&self, crash: &Crash) -> Told {
+    pub(super) fn progress_at(&self, crash: &Crash) -> ChildProgress {
         let mut before = self.timeline.iter().rev();
         let found = before.find(|(operations, _)| *operations <= crash.operations);
         found.expect("it begins before every crash").1

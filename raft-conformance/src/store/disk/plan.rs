@@ -8,10 +8,10 @@ use std::path::Path;
 use raft_core::store::StoreError;
 
 use super::Open;
-use super::child::{Bench, Errno, Fault, Way, in_words, reporter};
+use super::child::{ChildRunner, Errno, Fault, FaultMode, in_words, reporter};
 use super::failing::{assert_honest, sample};
-use super::script::Told;
-use crate::store::kill::Order;
+use super::script::ChildProgress;
+use crate::store::kill::ChildTask;
 
 /// A named group of calls, which must take effect atomically and be durable on return.
 pub(super) type Step<S> = (&'static str, fn(&mut S) -> Result<(), StoreError>);
@@ -32,14 +32,14 @@ impl<S> Plan<'_, S> {
         directory: impl FnOnce() -> D,
         runs: usize,
     ) {
-        if let Some(order) = Order::given() {
-            return self.work(&order.directory);
+        if let Some(task) = ChildTask::given() {
+            return self.work(&task.directory);
         }
 
         let directory = directory();
-        let bench = Bench::new(test, directory.as_ref());
-        let states = self.states(&bench);
-        let whole = bench.run(&bench.directory("stores"), None);
+        let runner = ChildRunner::new(test, directory.as_ref());
+        let states = self.states(&runner);
+        let whole = runner.run(&runner.directory("stores"), None);
         assert_eq!(whole.died, None);
         assert_eq!(whole.told.returned, self.steps.len(), "{:?}", whole.failure);
 
@@ -47,25 +47,25 @@ impl<S> Plan<'_, S> {
         let disk = &whole.disk;
         let mut returned = None;
         let after_steps = disk.bare_crashes().filter(|crash| {
-            let now = disk.told_at(crash).returned;
+            let now = disk.progress_at(crash).returned;
             returned.replace(now) != Some(now)
         });
         let within_steps = disk.crashes(runs).filter(|crash| crash.is_in_order);
         for crash in after_steps.chain(within_steps) {
-            let image = bench.lay_out("image", disk, &crash.files);
-            self.judge(&image, &states, disk.told_at(&crash), &crash);
+            let image = runner.lay_out("image", disk, &crash.files);
+            self.judge(&image, &states, disk.progress_at(&crash), &crash);
         }
 
         // The properties of a failing disk cover the opening.
         let calls = sample(whole.calls - whole.opening_calls, runs);
-        bench.in_lanes(&calls, &|bench, &call| {
-            self.fail_at(bench, &states, whole.opening_calls + call);
+        runner.in_lanes(&calls, &|runner, &call| {
+            self.fail_at(runner, &states, whole.opening_calls + call);
         });
     }
 
     /// The contents before the first step, and after each.
-    fn states(&self, bench: &Bench) -> Vec<String> {
-        let directory = bench.directory("reference");
+    fn states(&self, runner: &ChildRunner) -> Vec<String> {
+        let directory = runner.directory("reference");
         let mut states = vec![self.contents(&directory).expect("a new store")];
         for (name, step) in self.steps {
             (self.open)(&directory)
@@ -81,24 +81,30 @@ impl<S> Plan<'_, S> {
     }
 
     /// Fails one system call, and cuts the power once the child has ended.
-    fn fail_at(&self, bench: &Bench, states: &[String], call: u64) {
+    fn fail_at(&self, runner: &ChildRunner, states: &[String], call: u64) {
         let fault = Fault {
             call,
             errno: Errno::InputOutput,
-            way: Way::Once,
+            mode: FaultMode::Once,
         };
-        let run = bench.run(&bench.directory("stores"), Some(fault));
+        let run = runner.run(&runner.directory("stores"), Some(fault));
         let moment = format!("a failure of {:?}, and a loss of power", run.faults);
         assert_eq!(run.died, None, "{moment}");
         if let Some(failure) = &run.failure {
             assert_honest(failure, &moment);
         }
 
-        let image = bench.lay_out("image", &run.disk, &run.disk.synced_files());
+        let image = runner.lay_out("image", &run.disk, &run.disk.synced_files());
         self.judge(&image, states, run.told, &moment);
     }
 
-    fn judge(&self, image: &Path, states: &[String], told: Told, moment: &dyn fmt::Display) {
+    fn judge(
+        &self,
+        image: &Path,
+        states: &[String],
+        told: ChildProgress,
+        moment: &dyn fmt::Display,
+    ) {
         let possible = states
             .get(told.returned..=told.begun)
             .expect("a state for each step");

@@ -7,12 +7,12 @@ use std::path::Path;
 
 use raft_core::store::StoreError;
 
-use super::child::{Bench, Run};
+use super::child::{ChildRun, ChildRunner};
 use super::failing::examine;
 use super::image::Disk;
 use super::{EVERY_CALL, Open};
-use crate::store::history::{History, State};
-use crate::store::kill::Order;
+use crate::store::history::{History, StoreContents};
+use crate::store::kill::ChildTask;
 use crate::store::medium::Crash;
 
 /// Bytes and names that were not synced are lost, kept, torn, or kept in part.
@@ -22,31 +22,31 @@ pub fn a_loss_of_power_at_any_call_leaves_what_was_acknowledged<D: AsRef<Path>>(
     open: Open<'_>,
     runs: usize,
 ) {
-    examine(test, directory, open, &|bench, run| {
-        lose_power(bench, run, open, runs);
+    examine(test, directory, open, &|runner, run| {
+        lose_power(runner, run, open, runs);
     });
 }
 
-fn lose_power(bench: &Bench, run: &Run, open: Open<'_>, runs: usize) {
+fn lose_power(runner: &ChildRunner, run: &ChildRun, open: Open<'_>, runs: usize) {
     run.disk
-        .assert_complete(&bench.base.join("stores"), &|seen| {
-            let image = bench.lay_out("image", &run.disk, seen);
-            let found = open(&image).and_then(|stores| State::read(&stores));
-            found.is_ok_and(|found| found == bench.script.history(run.told).now())
+        .assert_complete(&runner.base.join("stores"), &|seen| {
+            let image = runner.lay_out("image", &run.disk, seen);
+            let found = open(&image).and_then(|stores| StoreContents::read(&stores));
+            found.is_ok_and(|found| found == runner.script.history(run.told).now())
         });
 
     let crashes: Vec<Crash> = run.disk.crashes(runs).collect();
-    let damaged = bench.in_lanes(&crashes, &|bench, crash| {
-        let history = bench.script.history(run.disk.told_at(crash));
-        is_damaged(bench, (&run.disk, crash), open, &history, crash)
+    let corrupted = runner.in_lanes(&crashes, &|runner, crash| {
+        let history = runner.script.history(run.disk.progress_at(crash));
+        reports_corruption(runner, (&run.disk, crash), open, &history, crash)
     });
     let wanted = if runs == EVERY_CALL {
         CRASHES_MIN
     } else {
         runs / 2
     };
-    assert!(damaged.len() > wanted, "{} crashes", damaged.len());
-    assert_few(&damaged);
+    assert!(corrupted.len() > wanted, "{} crashes", corrupted.len());
+    assert_few(&corrupted);
 }
 
 /// The power returns, and fails again while the store is opened.
@@ -56,12 +56,12 @@ pub fn a_loss_of_power_while_opening_after_one_leaves_what_was_acknowledged<D: A
     open: Open<'_>,
     runs: usize,
 ) {
-    examine(test, directory, open, &|bench, run| {
-        lose_power_twice(bench, run, open, runs);
+    examine(test, directory, open, &|runner, run| {
+        lose_power_twice(runner, run, open, runs);
     });
 }
 
-fn lose_power_twice(bench: &Bench, run: &Run, open: Open<'_>, runs: usize) {
+fn lose_power_twice(runner: &ChildRunner, run: &ChildRun, open: Open<'_>, runs: usize) {
     // Trying all pairs of power failures would take too long.
     let first_losses = if runs == EVERY_CALL {
         CRASHES_MIN / 2
@@ -69,24 +69,26 @@ fn lose_power_twice(bench: &Bench, run: &Run, open: Open<'_>, runs: usize) {
         runs / AGAIN
     };
     let crashes: Vec<Crash> = run.disk.crashes(first_losses).collect();
-    let again = bench.in_lanes(&crashes, &|bench, crash| {
-        let history = bench.script.history(run.disk.told_at(crash));
+    let again = runner.in_lanes(&crashes, &|runner, crash| {
+        let history = runner.script.history(run.disk.progress_at(crash));
         // Corruption from the first power failure remains after the second, even if the second
         // keeps the order of writes.
-        if !crash.is_in_order && is_damaged(bench, (&run.disk, crash), open, &history, crash) {
+        if !crash.is_in_order
+            && reports_corruption(runner, (&run.disk, crash), open, &history, crash)
+        {
             return vec![true];
         }
-        let opening = bench.run_opening(&run.disk, crash);
+        let opening = runner.run_opening(&run.disk, crash);
         let second = opening.crashes(AGAIN).map(|second| {
             let moment = format!("{crash}; {second}");
-            is_damaged(bench, (&opening, &second), open, &history, &moment)
+            reports_corruption(runner, (&opening, &second), open, &history, &moment)
         });
         second.collect::<Vec<bool>>()
     });
-    let damaged = again.concat();
+    let corrupted = again.concat();
     let writes = "the store writes nothing while it is opened";
-    assert!(damaged.len() > crashes.len(), "{writes}");
-    assert_few(&damaged);
+    assert!(corrupted.len() > crashes.len(), "{writes}");
+    assert_few(&corrupted);
 }
 
 /// The power fails while a physical sector of 4 KiB is written, and leaves none of its bytes. This happens during the
@@ -97,22 +99,22 @@ pub fn a_torn_sector_of_4_kib_leaves_what_was_acknowledged<D: AsRef<Path>>(
     open: Open<'_>,
     runs: usize,
 ) {
-    examine(test, directory, open, &|bench, run| {
-        tear_sectors(bench, run, open, runs);
+    examine(test, directory, open, &|runner, run| {
+        tear_sectors(runner, run, open, runs);
     });
 }
 
-fn tear_sectors(bench: &Bench, run: &Run, open: Open<'_>, runs: usize) {
+fn tear_sectors(runner: &ChildRunner, run: &ChildRun, open: Open<'_>, runs: usize) {
     let crashes = run.disk.torn_sectors(runs);
     assert!(!crashes.is_empty(), "the store syncs nothing");
-    bench.in_lanes(&crashes, &|bench, crash| {
-        let history = bench.script.history(run.disk.told_at(crash));
+    runner.in_lanes(&crashes, &|runner, crash| {
+        let history = runner.script.history(run.disk.progress_at(crash));
         let judge = |disk: &Disk, left: &Crash, moment: &dyn fmt::Display| {
-            let image = bench.lay_out("image", disk, &left.files);
-            bench.judge(&image, open, &history, moment);
+            let image = runner.lay_out("image", disk, &left.files);
+            runner.judge(&image, open, &history, moment);
         };
         judge(&run.disk, crash, crash);
-        let opening = bench.run_opening(&run.disk, crash);
+        let opening = runner.run_opening(&run.disk, crash);
         for second in opening.torn_sectors(AGAIN) {
             judge(&opening, &second, &format!("{crash}; {second}"));
         }
@@ -132,16 +134,16 @@ pub fn lose_power_during<Case: fmt::Debug, Before: Sync>(
     judge: impl Fn(&Before, &Path) -> Result<(), StoreError> + Sync,
     runs: usize,
 ) {
-    if let Some(order) = Order::given() {
-        return work(&order.directory);
+    if let Some(task) = ChildTask::given() {
+        return work(&task.directory);
     }
 
     let base = crate::store::directory();
-    let bench = Bench::new(test, base.path());
+    let runner = ChildRunner::new(test, base.path());
     for case in cases {
-        let directory = bench.directory("stores");
+        let directory = runner.directory("stores");
         let before = prepare(case, &directory);
-        let Run { died, disk, .. } = bench.run(&directory, None);
+        let ChildRun { died, disk, .. } = runner.run(&directory, None);
         assert!(died.is_none(), "{case:?}: {}", died.unwrap_or_default());
         disk.assert_complete(&directory, &|_| false);
 
@@ -160,8 +162,8 @@ pub fn lose_power_during<Case: fmt::Debug, Before: Sync>(
         assert!(!crashes.is_empty(), "{case:?}: nothing is written");
 
         let case = format!("{case:?}");
-        assert_few(&bench.in_lanes(&crashes, &|bench, crash| {
-            let image = bench.lay_out("image", &disk, &crash.files);
+        assert_few(&runner.in_lanes(&crashes, &|runner, crash| {
+            let image = runner.lay_out("image", &disk, &crash.files);
             match panic::catch_unwind(AssertUnwindSafe(|| judge(&before, &image))) {
                 Ok(Ok(())) => false,
                 Ok(Err(error)) if error.is_damage() && !crash.is_in_order => true,
@@ -175,19 +177,21 @@ pub fn lose_power_during<Case: fmt::Debug, Before: Sync>(
 /// Whether the store reports corruption in the files that this crash left. It must not if bytes and
 /// names reached the disk in order.
 #[track_caller]
-fn is_damaged(
-    bench: &Bench,
+fn reports_corruption(
+    runner: &ChildRunner,
     (disk, crash): (&Disk, &Crash),
     open: Open<'_>,
     history: &History,
     moment: &dyn fmt::Display,
 ) -> bool {
-    let image = bench.lay_out("image", disk, &crash.files);
+    let image = runner.lay_out("image", disk, &crash.files);
     if crash.is_in_order {
-        bench.judge(&image, open, history, moment);
+        runner.judge(&image, open, history, moment);
         return false;
     }
-    bench.judge_if_whole(&image, open, history, moment).is_err()
+    runner
+        .judge_if_whole(&image, open, history, moment)
+        .is_err()
 }
 
 /// Checks that at most 5 % of the crashes are reported as corruption. If a disk reorders the writes
@@ -195,8 +199,8 @@ fn is_damaged(
 /// but must be rare. A sample of fewer than 100 may also have five, because it varies between runs
 /// if the store has background threads.
 #[track_caller]
-fn assert_few(damaged: &[bool]) {
-    let (count, all) = (damaged.iter().filter(|is| **is).count(), damaged.len());
+fn assert_few(corrupted: &[bool]) {
+    let (count, all) = (corrupted.iter().filter(|is| **is).count(), corrupted.len());
     assert!(
         count * 20 <= all.max(100),
         "{count} of {all} crashes are reported as corruption"

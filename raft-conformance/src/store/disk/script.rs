@@ -4,7 +4,7 @@
 use rand_core::SeedableRng;
 use rand_pcg::Pcg64;
 
-use crate::store::history::{Call, History, State, Step};
+use crate::store::history::{Call, History, Step, StoreContents};
 
 /// Calls on new stores that follow from a seed.
 pub(super) struct Script {
@@ -13,7 +13,7 @@ pub(super) struct Script {
 
 /// The progress that a child has reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct Told {
+pub(super) struct ChildProgress {
     /// The number of calls that have begun.
     pub(super) begun: usize,
     /// The number of calls that have returned without an error.
@@ -37,8 +37,8 @@ impl Script {
     }
 
     /// The history at the time of this report. It says what the stores may contain.
-    pub(super) fn history(&self, told: Told) -> History {
-        let mut history = History::of(State::default());
+    pub(super) fn history(&self, told: ChildProgress) -> History {
+        let mut history = History::of(StoreContents::default());
         for (at, call) in self.calls.iter().take(told.begun).enumerate() {
             history.begun(call);
             if at < told.returned {

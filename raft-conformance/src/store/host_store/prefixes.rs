@@ -13,7 +13,7 @@ use crate::store::calls::{append, bounds, purge, read, truncate};
 use crate::store::entries_after;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-struct State {
+struct GroupContents {
     record: Vec<u8>,
     vote: Option<Vec<u8>>,
     purged: ChainLink,
@@ -23,9 +23,9 @@ struct State {
 struct Group {
     id: u64,
     stores: Option<Stores>,
-    now: State,
+    now: GroupContents,
     /// The contents that a reopening may find: those at the last commit, or after any later call.
-    possible: Vec<State>,
+    possible: Vec<GroupContents>,
 }
 
 pub(super) fn run(backend: &mut dyn HostStoreBackend) {
@@ -34,7 +34,7 @@ pub(super) fn run(backend: &mut dyn HostStoreBackend) {
     let mut groups = GROUPS.map(|id| Group {
         id,
         stores: None,
-        now: State::default(),
+        now: GroupContents::default(),
         possible: Vec::new(),
     });
     groups.iter_mut().for_each(|it| it.put(&mut host, 0));
@@ -52,9 +52,9 @@ pub(super) fn run(backend: &mut dyn HostStoreBackend) {
                 let group = &mut groups[chance.next_u32() as usize % GROUPS.len()];
                 group.stores = None;
                 host.erase(group.id);
-                group.now = State {
+                group.now = GroupContents {
                     record: group.now.record.clone(),
-                    ..State::default()
+                    ..GroupContents::default()
                 };
                 // An erasure without its commit may leave any part of the data.
                 commit(&mut host, &mut groups);
@@ -126,7 +126,7 @@ impl Group {
             true => Ok(Vec::new()),
             false => read(stores, range.start.get(), range.end.get(), usize::MAX),
         };
-        self.now = State {
+        self.now = GroupContents {
             record,
             vote: voted(stores),
             purged: bounds.purged,

@@ -38,8 +38,8 @@ pub(crate) enum Fault {
     ForgetsThatItFailed,
     NamelessFailure,
     KeepsTheLastFrameToItself,
-    TakesDamageForTheEnd,
-    NamelessDamage,
+    TakesCorruptionForTheEnd,
+    NamelessCorruption,
     MissingJournalIsNew,
     TakesNoLock,
     SyncsOnlyAppends,
@@ -150,8 +150,8 @@ impl CrashBackend for Journal {
 }
 
 fn open_on(medium: &Medium, fault: Option<Fault>) -> Result<Stores, StoreError> {
-    let (journal, floor) = (medium.file("journal"), medium.file("floor"));
-    open(Box::new(journal), Box::new(floor), fault)
+    let (journal, watermark) = (medium.file("journal"), medium.file("floor"));
+    open(Box::new(journal), Box::new(watermark), fault)
 }
 
 /// Opens a journal on real files below `directory`. Panics on errors.
@@ -167,17 +167,17 @@ pub(crate) fn try_open_in(directory: &Path, fault: Option<Fault>) -> Result<Stor
         let opened = options.open(directory.join(name));
         Ok(Box::new(opened.map_err(StoreError::io(name, "open"))?))
     };
-    let (journal, floor) = (file("journal")?, file("floor")?);
+    let (journal, watermark) = (file("journal")?, file("floor")?);
     let synced = File::open(directory).and_then(|folder| folder.sync_all());
     synced.map_err(StoreError::io("the directory", "sync"))?;
-    open(journal, floor, fault)
+    open(journal, watermark, fault)
 }
 
 type Shared = Arc<Mutex<Writer>>;
 
 struct Writer {
     journal: Box<dyn Place>,
-    floor: Box<dyn Place>,
+    watermark: Box<dyn Place>,
     end: u64,
     frames: u64,
     has_failed: bool,
@@ -188,19 +188,19 @@ struct Writer {
 
 fn open(
     journal: Box<dyn Place>,
-    floor: Box<dyn Place>,
+    watermark: Box<dyn Place>,
     fault: Option<Fault>,
 ) -> Result<Stores, StoreError> {
     let io = |operation| StoreError::io("journal", operation);
     let content = Bytes::from(journal.content().map_err(io("read"))?);
-    let counted = read_floor(&*floor, content.is_empty())?;
+    let counted = read_watermark(&*watermark, content.is_empty())?;
 
     let mut stores = MemoryStores::new().open();
     let (end, frames) = replay(&content, &mut stores, fault)?;
     let seems_new = content.is_empty() && fault == Some(Fault::MissingJournalIsNew);
-    if frames < counted && !seems_new && fault != Some(Fault::TakesDamageForTheEnd) {
+    if frames < counted && !seems_new && fault != Some(Fault::TakesCorruptionForTheEnd) {
         let place = match fault {
-            Some(Fault::NamelessDamage) => "",
+            Some(Fault::NamelessCorruption) => "",
             _ => "journal",
         };
         let detail = format!("{counted} frames were made durable");
@@ -224,7 +224,7 @@ fn open(
 
     let writer = Arc::new(Mutex::new(Writer {
         journal,
-        floor,
+        watermark,
         end: end as u64,
         frames,
         has_failed: false,
@@ -247,12 +247,14 @@ fn open(
 }
 
 /// The number of frames that are certainly durable.
-fn read_floor(floor: &dyn Place, is_new: bool) -> Result<u64, StoreError> {
+fn read_watermark(watermark: &dyn Place, is_new: bool) -> Result<u64, StoreError> {
     let io = |operation| StoreError::io("floor", operation);
-    let content = floor.content().map_err(io("read"))?;
+    let content = watermark.content().map_err(io("read"))?;
     // An earlier creation may have been cut short.
     if content.len() < slot(0).len() && is_new {
-        let created = floor.write_at(0, &slot(0)).and_then(|()| floor.sync());
+        let created = watermark
+            .write_at(0, &slot(0))
+            .and_then(|()| watermark.sync());
         created.map_err(io("create"))?;
         return Ok(0);
     }
@@ -348,8 +350,8 @@ impl Writer {
         }
         self.journal.sync()?;
         let at = (self.frames % 2) * SLOT_AT as u64;
-        self.floor.write_at(at, &slot(self.frames))?;
-        self.floor.sync()
+        self.watermark.write_at(at, &slot(self.frames))?;
+        self.watermark.sync()
     }
 }
 

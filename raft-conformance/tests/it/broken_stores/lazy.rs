@@ -14,7 +14,7 @@ use raft_core::store::{LogBounds, LogReader, LogStore, StoreError, Stores};
 /// The fault of its reader.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Fault {
-    EndsBeforeADamagedEntry,
+    EndsBeforeACorruptEntry,
     NamesNoEntry,
 }
 
@@ -119,7 +119,7 @@ impl LogReader for LazyLog {
     fn read(&mut self, range: Range<LogIndex>, _: usize) -> Result<Vec<Entry>, StoreError> {
         let indexes = (range.start.get()..range.end.get()).map(LogIndex::new);
         let entries = indexes.map(|index| self.entry(index));
-        if self.fault == Some(Fault::EndsBeforeADamagedEntry) {
+        if self.fault == Some(Fault::EndsBeforeACorruptEntry) {
             return Ok(entries.map_while(Result::ok).collect());
         }
         entries.collect()

@@ -69,7 +69,7 @@ impl LogStore for BrokenLog {
     fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
         let mut last = self.last();
         for (at, entry) in entries.iter().enumerate() {
-            if let Some(fault) = why_refused(last, entry) {
+            if let Some(fault) = why_rejected(last, entry) {
                 if self.remembered.is(Fault::AppendsWhatStandsBeforeAGap) {
                     self.inner.append(&entries[..at])?;
                 }
@@ -175,7 +175,7 @@ impl LogStore for BrokenLog {
 }
 
 /// The fault that accepts the entry after `last`, if a correct store must reject it.
-fn why_refused(last: ChainLink, entry: &Entry) -> Option<Fault> {
+fn why_rejected(last: ChainLink, entry: &Entry) -> Option<Fault> {
     if entry.index() != last.id.index.next() {
         Some(Fault::AcceptsAGap)
     } else if entry.term() < last.id.term {
@@ -199,7 +199,7 @@ impl LogReader for BrokenReader {
             .seen
             .last_key_value()
             .is_none_or(|(last, _)| *last >= range.start);
-        if fault == Some(Fault::CallsNewEntriesDamaged) && !knows_all {
+        if fault == Some(Fault::CallsNewEntriesCorrupt) && !knows_all {
             return Err(StoreError::damaged("log", "an entry", &"it is new"));
         }
 
@@ -234,7 +234,7 @@ impl LogReader for BrokenReader {
                 let more = range.end..range.end.next();
                 found.extend(self.inner.read(more, 0).unwrap_or_default());
             }
-            Some(Fault::RemembersWhatItRead | Fault::CallsNewEntriesDamaged) => {
+            Some(Fault::RemembersWhatItRead | Fault::CallsNewEntriesCorrupt) => {
                 for entry in &mut found {
                     *entry = self
                         .seen

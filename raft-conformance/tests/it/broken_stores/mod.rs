@@ -77,7 +77,7 @@ fn of_logs() -> Vec<Row> {
         ReturnsPurgedEntries => reading::a_read_of_purged_entries_says_so,
         EndsInSilence => reading::a_read_beyond_the_end_is_misuse,
         RemembersWhatItRead => reading::a_reader_goes_on_during_truncation_and_purge,
-        CallsNewEntriesDamaged => reading::a_reader_reads_on_while_the_log_grows,
+        CallsNewEntriesCorrupt => reading::a_reader_reads_on_while_the_log_grows,
         OutlinesReplacedEntries => reading::an_outline_has_no_replaced_entry,
         ShowsGarbageUntilTheSync => reading::readers_see_whole_entries_while_another_thread_writes,
         RemembersWhatItRead => reading::readers_see_whole_entries_while_another_thread_writes,
@@ -122,7 +122,7 @@ fn of_snapshots() -> Vec<Row> {
         DiscardedPartComesBack => snapshot::a_received_part_that_is_discarded_is_gone,
         TwoAttemptsMix => snapshot::a_second_attempt_does_not_mix_with_the_first,
         ReaderStartsElsewhere => snapshot::a_reader_that_starts_later_gives_the_rest,
-        AbsenceIsDamage => snapshot::a_snapshot_that_is_not_there_is_misuse,
+        AbsenceIsCorruption => snapshot::a_snapshot_that_is_not_there_is_misuse,
         ReaderEndsWithTheRemoval => snapshot::an_open_reader_reads_on_after_removal,
         RemovesBeforeReplacing => snapshot::an_abandoned_replacement_leaves_the_finished_snapshot,
         RemovalDoesNothing => snapshot::a_removed_snapshot_stays_removed,
@@ -140,9 +140,9 @@ fn of_snapshot_files() -> Vec<Row> {
             snapshot_files::a_copy_taken_while_a_snapshot_is_written_does_not_show_it,
         KeptOneByteMore =>
             snapshot_files::a_copy_taken_while_a_snapshot_is_received_goes_on_with_it,
-        HidesDamage =>
+        HidesCorruption =>
             snapshot_files::a_flipped_byte_of_a_snapshot_is_noticed_before_it_is_used,
-        HidesDamage => snapshot_files::a_snapshot_cut_short_is_noticed_before_it_is_used,
+        HidesCorruption => snapshot_files::a_snapshot_cut_short_is_noticed_before_it_is_used,
     ] }
 }
 
@@ -168,21 +168,21 @@ fn of_journals() -> Vec<Row> {
         ForgetsThatItFailed => faults::a_failed_record_is_final_until_the_store_is_opened_again,
         NamelessFailure => faults::a_failure_names_the_place_and_the_operation,
         KeepsTheLastFrameToItself => files::the_files_of_an_open_store_hold_what_was_acknowledged,
-        TakesDamageForTheEnd => files::a_flipped_byte_is_noticed_before_it_is_used,
-        TakesDamageForTheEnd => files::a_file_cut_short_is_noticed_before_it_is_used,
-        NamelessDamage => files::damage_is_named_by_place_and_record,
+        TakesCorruptionForTheEnd => files::a_flipped_byte_is_noticed_before_it_is_used,
+        TakesCorruptionForTheEnd => files::a_file_cut_short_is_noticed_before_it_is_used,
+        NamelessCorruption => files::damage_is_named_by_place_and_record,
         TakesNoLock => files::an_open_store_is_locked,
-        TakesDamageForTheEnd => loss::corruption_after_a_kill_is_not_taken_for_a_torn_write,
+        TakesCorruptionForTheEnd => loss::corruption_after_a_kill_is_not_taken_for_a_torn_write,
         BelievesTornFrames => loss::a_corrupt_record_of_any_kind_is_noticed,
         MissingJournalIsNew => loss::a_lost_file_is_not_taken_for_a_new_store,
-        TakesDamageForTheEnd => loss::an_older_copy_of_a_file_is_noticed,
+        TakesCorruptionForTheEnd => loss::an_older_copy_of_a_file_is_noticed,
     ] }
 }
 
-fn of_readers_of_damage() -> Vec<Row> {
+fn of_readers_of_corruption() -> Vec<Row> {
     rows! { Lazy::new, LazyFault, [
-        EndsBeforeADamagedEntry => files::a_flipped_byte_is_noticed_before_it_is_used,
-        EndsBeforeADamagedEntry => files::a_file_cut_short_is_noticed_before_it_is_used,
+        EndsBeforeACorruptEntry => files::a_flipped_byte_is_noticed_before_it_is_used,
+        EndsBeforeACorruptEntry => files::a_file_cut_short_is_noticed_before_it_is_used,
         NamesNoEntry => files::damage_is_named_by_place_and_record,
     ] }
 }
@@ -243,7 +243,7 @@ fn every_broken_snapshot_store_is_found() {
 #[test]
 fn every_broken_journal_is_found() {
     check(&of_journals());
-    check(&of_readers_of_damage());
+    check(&of_readers_of_corruption());
 }
 
 #[test]

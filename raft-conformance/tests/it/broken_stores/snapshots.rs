@@ -96,7 +96,7 @@ impl SnapshotStore for BrokenSnapshots {
     }
 
     fn damaged(&self) -> Result<Vec<StoreError>, StoreError> {
-        match self.remembered.is(Fault::HidesDamage) {
+        match self.remembered.is(Fault::HidesCorruption) {
             true => Ok(Vec::new()),
             false => self.inner.damaged(),
         }
@@ -114,7 +114,7 @@ impl SnapshotStore for BrokenSnapshots {
 
     fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
         let opened = self.inner.open(last);
-        let is_broken = self.remembered.is(Fault::AbsenceIsDamage);
+        let is_broken = self.remembered.is(Fault::AbsenceIsCorruption);
         let (meta, reader) = opened.map_err(|error| match error {
             StoreError::Misuse { place, detail } if is_broken => {
                 StoreError::damaged(place, "a snapshot", &detail)

@@ -385,8 +385,8 @@ impl BrokenTransport {
                 }
                 true
             }
-            Some(Fault::RefusesAtTheLimit) => bytes >= LIMIT,
-            Some(Fault::RefusesWhatIsLarge) => bytes > LIMIT / 3,
+            Some(Fault::RejectsAtTheLimit) => bytes >= LIMIT,
+            Some(Fault::RejectsWhatIsLarge) => bytes > LIMIT / 3,
             Some(Fault::LosesEmptyAppends) => {
                 matches!(&message.body, Body::Append { entries, .. } if entries.is_empty())
             }

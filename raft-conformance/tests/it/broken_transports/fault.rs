@@ -18,13 +18,13 @@ pub(crate) enum Fault {
     /// It can connect to ten peers, not to eleven.
     HasTenPeers,
     /// It drops a message that has exactly the announced limit.
-    RefusesAtTheLimit,
+    RejectsAtTheLimit,
     /// It delivers a message above the announced limit.
     DeliversOverTheLimit,
     /// A message above the announced limit breaks the connection.
     BreaksOverTheLimit,
     /// It drops a message of half the limit.
-    RefusesWhatIsLarge,
+    RejectsWhatIsLarge,
     /// All messages for a peer use one queue.
     OneLane,
     /// All messages for all peers use one queue.

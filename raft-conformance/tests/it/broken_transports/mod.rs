@@ -47,12 +47,12 @@ const ROWS: &[Row] = rows! {
     GoesOneWay => messages::messages_pass_both_ways_at_once: "arrives at node 1",
     GivesAWrongAddress => messages::the_local_address_can_be_dialed: "arrives at node 2",
     HasTenPeers => messages::many_peers_are_reached_and_answer: "arrives at node 12",
-    RefusesAtTheLimit => messages::a_message_at_the_limit_arrives: "(1048576 bytes) arrives",
+    RejectsAtTheLimit => messages::a_message_at_the_limit_arrives: "(1048576 bytes) arrives",
     DeliversOverTheLimit =>
         messages::a_message_over_the_limit_is_dropped_and_breaks_nothing: "bytes arrived",
     BreaksOverTheLimit =>
         messages::a_message_over_the_limit_is_dropped_and_breaks_nothing: "broke the conn",
-    RefusesWhatIsLarge =>
+    RejectsWhatIsLarge =>
         messages::a_message_larger_than_the_inbox_passes_alone: "arrives at node 2",
     CutsTermsTo32Bits => messages::ids_and_terms_of_every_width_arrive: "was never sent",
     Reorders => connections::a_message_does_not_wait_for_the_next_one: "is sent once",
