@@ -87,7 +87,7 @@ impl Driven {
     /// Begins to create a further group on this host, and returns its id.
     pub fn create(&mut self, id: u64, membership: Membership) -> GroupId {
         let group = self.cluster.add_group(id.into(), membership);
-        self.act(|cluster| cluster.within(group, |it| create(it, id.into(), LABEL)));
+        self.act(|cluster| cluster.within(group, |cluster| create(cluster, id.into(), LABEL)));
         group
     }
 

@@ -12,9 +12,9 @@ use crate::plan::Plan;
 use crate::plan::hosting::Hosting;
 use crate::report::{Report, Violation};
 use crate::run::Run;
-use crate::user_machine::{Directories, Root, Trial, Workload};
+use crate::user_machine::{Directories, ScratchRoot, Trial, Workload};
 use crate::world::Fault;
-use crate::{Replay, told};
+use crate::{Replay, replay_run};
 
 /// Like [`run_plan`](crate::run_plan), for a state machine that keeps its state in the directory that `open` gets.
 ///
@@ -67,7 +67,7 @@ where
     F: Fn(&Path) -> M + 'static,
     W: Workload<M>,
 {
-    told(on_disk(plan, &Hosting::lone(plan), open, workload))
+    replay_run(on_disk(plan, &Hosting::lone(plan), open, workload))
 }
 
 /// Like [`run_durable`], on hosts with many groups, as in [`run_groups`](crate::run_groups). Each replica has a directory.
@@ -106,7 +106,7 @@ where
     F: Fn(&Path) -> M + 'static,
     W: Workload<M>,
 {
-    told(on_disk(plan, hosting, open, workload))
+    replay_run(on_disk(plan, hosting, open, workload))
 }
 
 fn on_disk<M: StateMachine>(
@@ -115,7 +115,7 @@ fn on_disk<M: StateMachine>(
     open: impl Fn(&Path) -> M + 'static,
     workload: impl Workload<M>,
 ) -> Run {
-    let root = Rc::new(Root::new());
+    let root = Rc::new(ScratchRoot::new());
     let open = Rc::new(open);
     let restores_backups = workload.restores_backups();
     let mut run = Run::new(plan.clone(), hosting.clone()).with(Box::new(move |seed| {

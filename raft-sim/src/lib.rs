@@ -129,7 +129,7 @@ where
     W: Workload<M>,
 {
     Run::simulate(move || {
-        own(
+        user_run(
             plan,
             &Hosting::lone(plan),
             machine.clone(),
@@ -155,7 +155,7 @@ where
     F: Fn() -> M + Clone + 'static,
     W: Workload<M>,
 {
-    told(own(plan, &Hosting::lone(plan), machine, workload))
+    replay_run(user_run(plan, &Hosting::lone(plan), machine, workload))
 }
 
 /// Like [`run_plan`], on [hosts](raft_core::host) with many groups, which are created, changed and
@@ -187,7 +187,7 @@ where
     F: Fn() -> M + Clone + 'static,
     W: Workload<M>,
 {
-    Run::simulate(move || own(plan, hosting, machine.clone(), workload.clone()))
+    Run::simulate(move || user_run(plan, hosting, machine.clone(), workload.clone()))
 }
 
 /// Repeats a run of [`run_groups`], and records everything.
@@ -197,10 +197,10 @@ where
     F: Fn() -> M + Clone + 'static,
     W: Workload<M>,
 {
-    told(own(plan, hosting, machine, workload))
+    replay_run(user_run(plan, hosting, machine, workload))
 }
 
-fn own<M, F, W>(plan: &Plan, hosting: &Hosting, machine: F, workload: W) -> Run
+fn user_run<M, F, W>(plan: &Plan, hosting: &Hosting, machine: F, workload: W) -> Run
 where
     M: StateMachine,
     F: Fn() -> M + Clone + 'static,
@@ -304,7 +304,7 @@ pub fn run_hosts(seed: u64) -> Result<Report, Box<Violation>> {
 /// Repeats the run of [`run_hosts`], and records everything. The first event has the rest of the plan.
 #[doc(hidden)]
 pub fn replay_hosts(seed: u64) -> Replay {
-    told(run_of_host_seed(seed))
+    replay_run(run_of_host_seed(seed))
 }
 
 /// The outcome of a repeated run, with its trace.
@@ -321,12 +321,12 @@ pub struct Replay {
 /// Repeats the run of `seed`, and records everything.
 #[doc(hidden)]
 pub fn replay_seed(seed: u64) -> Replay {
-    told(run_of_seed(seed))
+    replay_run(run_of_seed(seed))
 }
 
-fn told(run: Run) -> Replay {
+fn replay_run(run: Run) -> Replay {
     let plan = Plan::clone(&run.cluster.plan);
-    let (outcome, story) = run.run_told(STORY_LINES_MAX);
+    let (outcome, story) = run.run_traced(REPLAY_LINES_MAX);
     Replay {
         plan,
         outcome,
@@ -334,4 +334,4 @@ fn told(run: Run) -> Replay {
     }
 }
 
-const STORY_LINES_MAX: usize = 1_000_000;
+const REPLAY_LINES_MAX: usize = 1_000_000;

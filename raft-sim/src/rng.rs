@@ -231,7 +231,7 @@ mod tests {
 
         while let Some(path) = paths.pop() {
             if path.is_dir() {
-                paths.extend(fs::read_dir(path).unwrap().map(|it| it.unwrap().path()));
+                paths.extend(fs::read_dir(path).unwrap().map(|item| item.unwrap().path()));
                 continue;
             }
             if path.ends_with("rng.rs") {
@@ -240,7 +240,8 @@ mod tests {
 
             let source = fs::read_to_string(&path).unwrap();
             for rest in source.split("Stream::").skip(1) {
-                let name = String::from_iter(rest.chars().take_while(|it| it.is_alphanumeric()));
+                let name =
+                    String::from_iter(rest.chars().take_while(|letter| letter.is_alphanumeric()));
                 let is_variant = name.starts_with(char::is_uppercase);
                 assert!(
                     !is_variant || used.insert(name.clone()),

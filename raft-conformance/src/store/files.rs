@@ -185,7 +185,7 @@ fn read_files_with(
         for (path, ..) in &listed {
             let name = path.strip_prefix(directory).unwrap_or(path);
             let bytes = unless_removed(read(path))?;
-            files.extend(bytes.map(|it| (name.to_string_lossy().into_owned(), it)));
+            files.extend(bytes.map(|bytes| (name.to_string_lossy().into_owned(), bytes)));
         }
         if std::mem::replace(&mut listed, list_files(directory)?) == listed {
             break;

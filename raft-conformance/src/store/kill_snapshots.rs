@@ -133,7 +133,7 @@ fn data(index: u64) -> Vec<u8> {
     pattern(bytes)
 }
 
-/// Returns the indexes of the listed snapshots. Panics if one of them is incomplete or damaged.
+/// Returns the indexes of the listed snapshots. Panics if one of them is incomplete or corrupt.
 fn check_listed(stores: &Stores) -> BTreeSet<u64> {
     let corrupted = stores
         .snapshots

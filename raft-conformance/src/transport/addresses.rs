@@ -146,10 +146,10 @@ pub fn the_own_address_has_the_declared_form(backend: &mut dyn TransportBackend)
     })
 }
 
-fn without_address(end: &TestNode) -> Peer {
+fn without_address(node: &TestNode) -> Peer {
     Peer {
         address: String::new(),
-        ..end.peer()
+        ..node.peer()
     }
 }
 

@@ -180,30 +180,30 @@ pub fn a_failed_second_start_leaves_the_first_running(
     })
 }
 
-fn has_no_connection(end: &TestNode) -> bool {
-    end.transport().connections() == Some(0)
+fn has_no_connection(node: &TestNode) -> bool {
+    node.transport().connections() == Some(0)
 }
 
 /// Waits until the node has no connection. It polls, because no event reports a closed incoming
 /// connection.
-async fn disconnected(end: &TestNode) {
+async fn disconnected(node: &TestNode) {
     let mut polls = interval(Duration::from_millis(5));
-    while !has_no_connection(end) {
+    while !has_no_connection(node) {
         polls.tick().await;
     }
 }
 
 /// Starts node 2, and finds the socket at which it listens.
 async fn listening_node(net: &mut TestNetwork<'_>) -> Option<(TestNode, Socket)> {
-    let end = net.node(2);
-    let address = end.transport().local_address()?;
+    let node = net.node(2);
+    let address = node.transport().local_address()?;
 
     #[cfg(unix)]
     {
         use std::os::unix::fs::FileTypeExt;
 
         if std::fs::metadata(&address).is_ok_and(|file| file.file_type().is_socket()) {
-            return Some((end, Socket::Unix(address)));
+            return Some((node, Socket::Unix(address)));
         }
     }
 
@@ -214,7 +214,7 @@ async fn listening_node(net: &mut TestNetwork<'_>) -> Option<(TestNode, Socket)>
     if is_free(port) {
         return None;
     }
-    end.stop().await;
+    node.stop().await;
     let freed = async {
         let mut polls = interval(Duration::from_millis(5));
         while !is_free(port) {
@@ -223,9 +223,9 @@ async fn listening_node(net: &mut TestNetwork<'_>) -> Option<(TestNode, Socket)>
     };
     timeout(net.time_limit().0, freed).await.ok()?;
 
-    let end = net.node(2);
-    let port = end.transport().local_address()?.parse().ok()?;
-    (!is_free(port)).then_some((end, Socket::Tcp(port)))
+    let node = net.node(2);
+    let port = node.transport().local_address()?.parse().ok()?;
+    (!is_free(port)).then_some((node, Socket::Tcp(port)))
 }
 
 #[derive(Clone)]

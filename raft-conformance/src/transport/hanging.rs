@@ -19,8 +19,8 @@ pub(super) struct Hanging {
 impl Hanging {
     /// Listens at an address of the same kind as the given node's. There are no peers unless that
     /// is a port or a Unix socket.
-    pub(super) fn beside(end: &TestNode) -> Self {
-        let Some((address, socket)) = listen(&end.address()) else {
+    pub(super) fn beside(node: &TestNode) -> Self {
+        let Some((address, socket)) = listen(&node.address()) else {
             return Self {
                 peers: Vec::new(),
                 _socket: Box::new(()),
@@ -40,10 +40,10 @@ impl Hanging {
     }
 
     /// Sends a message on each lane to each peer, and lets the transport begin to connect.
-    pub(super) async fn are_called_by(&self, end: &TestNode) {
+    pub(super) async fn are_called_by(&self, node: &TestNode) {
         for peer in &self.peers {
-            end.outbox.send_new(peer, heartbeat());
-            end.outbox.send_new(peer, append(10_000));
+            node.outbox.send_new(peer, heartbeat());
+            node.outbox.send_new(peer, append(10_000));
             tokio::task::yield_now().await;
         }
     }

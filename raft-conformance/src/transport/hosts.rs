@@ -126,8 +126,11 @@ pub fn each_snapshot_reaches_its_own_group(backend: &mut dyn TransportBackend) -
         assert_eq!(outcomes, [Ok(()), Ok(()), Ok(())], "a snapshot failed");
         let mut untold = BTreeSet::from(groups.each_ref().map(|(_, to, _)| to.identity.group));
         let is_last = |next: &Inbound| {
-            untold.retain(|it| {
-                !matches!(of_group(next, *it), Some(Inbound::SnapshotReceived { .. }))
+            untold.retain(|group| {
+                !matches!(
+                    of_group(next, *group),
+                    Some(Inbound::SnapshotReceived { .. })
+                )
             });
             untold.is_empty()
         };
@@ -241,7 +244,8 @@ pub fn a_lone_node_hears_only_its_group_and_epoch(backend: &mut dyn TransportBac
             }
             lone.hear((&host.outbox, own), append(round)).await;
         }
-        let is_own = |it: &Message| (it.group, it.term.get()) == (own.group, own.epoch.get());
+        let is_own =
+            |message: &Message| (message.group, message.term.get()) == (own.group, own.epoch.get());
         assert!(
             lone.messages().all(is_own),
             "a lone node heard a different group or epoch"

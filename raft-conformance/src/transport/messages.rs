@@ -29,18 +29,18 @@ pub fn nothing_arrives_that_was_not_sent(backend: &mut dyn TransportBackend) -> 
         let (mut two, mut three) = (net.node(2), net.node(3));
         for round in 1..=3 {
             for number in 1..=100 {
-                for end in [&two, &three] {
-                    one.outbox.send_new(&end.peer(), heartbeat());
+                for node in [&two, &three] {
+                    one.outbox.send_new(&node.peer(), heartbeat());
                     one.outbox
-                        .send_new(&end.peer(), append(round * number * 37));
-                    one.outbox.send_new(&end.peer(), propose(number));
+                        .send_new(&node.peer(), append(round * number * 37));
+                    one.outbox.send_new(&node.peer(), propose(number));
                 }
                 tokio::task::yield_now().await;
             }
-            for end in [&mut two, &mut three] {
-                one.outbox.deliver(end, heartbeat()).await;
-                one.outbox.deliver(end, append(5)).await;
-                end.drain();
+            for node in [&mut two, &mut three] {
+                one.outbox.deliver(node, heartbeat()).await;
+                one.outbox.deliver(node, append(5)).await;
+                node.drain();
             }
             two = net.restart(two).await;
         }

@@ -86,22 +86,22 @@ impl TestNetwork<'_> {
     }
 
     /// Stops a node, and starts it again at the same address.
-    pub(super) async fn restart(&mut self, end: TestNode) -> TestNode {
-        end.stop().await;
-        let mut setup = Setup::as_before(&end);
-        setup.listen = Some(end.address());
-        drop(end);
+    pub(super) async fn restart(&mut self, node: TestNode) -> TestNode {
+        node.stop().await;
+        let mut setup = Setup::as_before(&node);
+        setup.listen = Some(node.address());
+        drop(node);
         self.start(setup)
     }
 
     /// Restarts all these nodes. They stop at the same time.
-    pub(super) async fn restart_all(&mut self, ends: Vec<TestNode>) -> Vec<TestNode> {
-        for end in &ends {
-            end.begin_to_stop();
+    pub(super) async fn restart_all(&mut self, nodes: Vec<TestNode>) -> Vec<TestNode> {
+        for node in &nodes {
+            node.begin_to_stop();
         }
         let mut again = Vec::new();
-        for end in ends {
-            again.push(self.restart(end).await);
+        for node in nodes {
+            again.push(self.restart(node).await);
         }
         again
     }

@@ -41,9 +41,9 @@ pub fn several_snapshots_arrive_at_once(backend: &mut dyn TransportBackend) -> V
     run(backend, async |net| {
         let mut one = net.node(1);
         let mut others = [net.node(2), net.node(3), net.node(4)];
-        let state = |end: &TestNode| TestSnapshot {
+        let state = |node: &TestNode| TestSnapshot {
             size: 4 << 20,
-            index: 20 + end.outbox.local.node.get(),
+            index: 20 + node.outbox.local.node.get(),
         };
         let mut sent = Vec::new();
         for other in &others {

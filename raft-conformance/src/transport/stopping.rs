@@ -23,11 +23,11 @@ pub fn stopping_while_sending_returns_at_once(backend: &mut dyn TransportBackend
             let (one, two, _throttle) = busy(net).await;
             let hanging = Hanging::beside(&two);
             hanging.are_called_by(&one).await;
-            let mut ends = [&one, &two];
-            ends.rotate_left(stops_first);
-            for end in ends {
-                stop_on_a_thread(net, end).await;
-                end.stop().await;
+            let mut nodes = [&one, &two];
+            nodes.rotate_left(stops_first);
+            for node in nodes {
+                stop_on_a_thread(net, node).await;
+                node.stop().await;
             }
         }
         Verdict::Held
@@ -110,14 +110,14 @@ pub fn a_stopped_transport_gives_back_the_inbox(backend: &mut dyn TransportBacke
     run(backend, async |net| {
         for stops_first in [0, 1] {
             let (one, two, throttle) = busy(net).await;
-            let mut ends = [one, two];
-            ends.rotate_left(stops_first);
-            for end in &ends {
-                end.stop().await;
+            let mut nodes = [one, two];
+            nodes.rotate_left(stops_first);
+            for node in &nodes {
+                node.stop().await;
             }
             drop(throttle);
-            for end in ends {
-                let mut receiver = end.into_receiver();
+            for node in nodes {
+                let mut receiver = node.into_receiver();
                 let given_back = async {
                     while receiver.control.recv().await.is_some() {}
                     while receiver.bulk.recv().await.is_some() {}
@@ -147,7 +147,7 @@ pub fn the_reader_of_a_snapshot_is_given_back_on_a_stop(
             send(&mut held);
         }
 
-        // The transport may refuse some of so many snapshots. Then there is room for one more.
+        // The transport may reject some of so many snapshots. Then there is room for one more.
         let begins = async {
             while timeout(AGAIN, throttle.reached(100_000)).await.is_err() {
                 send(&mut held);
@@ -197,7 +197,7 @@ pub fn a_receiver_that_stops_half_way_is_told_to_the_sender(
     })
 }
 
-/// The pause before another snapshot is sent in place of the refused ones.
+/// The pause before a further snapshot is sent in place of the rejected ones.
 const AGAIN: Duration = Duration::from_millis(500);
 
 /// Two nodes that send each other as much as they can, and a snapshot that is blocked.
@@ -229,9 +229,9 @@ async fn flood(from: &TestNode, to: &Peer) {
 }
 
 /// Stops the transport on a thread of its own, which is abandoned if the call blocks.
-async fn stop_on_a_thread(net: &TestNetwork<'_>, end: &TestNode) {
+async fn stop_on_a_thread(net: &TestNetwork<'_>, node: &TestNode) {
     let (done, stopped) = oneshot::channel();
-    let (endpoint, runtime) = (end.outbox.endpoint.clone(), Handle::current());
+    let (endpoint, runtime) = (node.outbox.endpoint.clone(), Handle::current());
     let stopping = thread::Builder::new().name("stops".into()).spawn(move || {
         let _runtime = runtime.enter();
         endpoint.transport().stop();

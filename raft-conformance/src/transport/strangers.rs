@@ -64,8 +64,8 @@ pub fn a_snapshot_of_a_stranger_is_refused(backend: &mut dyn TransportBackend) -
             let outcome = from.transfer(&to, TestSnapshot::of(1 << 20)).await;
             assert!(outcome.is_err(), "a foreign node accepted a snapshot");
         }
-        for end in [&one, &stranger] {
-            end.snapshot_store
+        for node in [&one, &stranger] {
+            node.snapshot_store
                 .assert_empty("a snapshot from a foreign node arrived");
         }
         Verdict::Held
@@ -91,10 +91,10 @@ fn is_not_heard(backend: &mut dyn TransportBackend, differs: fn(&mut Identity)) 
                 one.outbox.deliver(&mut friend, body).await;
             }
         }
-        for mut end in [one, friend, stranger, relative] {
-            end.stop().await;
+        for mut node in [one, friend, stranger, relative] {
+            node.stop().await;
             // The inbox reports every message from a stranger.
-            end.drain();
+            node.drain();
         }
         Verdict::Held
     })

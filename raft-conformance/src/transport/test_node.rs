@@ -96,12 +96,12 @@ impl Setup {
     }
 
     /// The settings that an earlier node was started with, but with a new address.
-    pub(super) fn as_before(end: &TestNode) -> Self {
+    pub(super) fn as_before(node: &TestNode) -> Self {
         Self {
-            local: end.outbox.local,
+            local: node.outbox.local,
             listen: None,
-            inbox_bytes_max: end.inbox_bytes_max,
-            snapshot_store: end.snapshot_store.clone(),
+            inbox_bytes_max: node.inbox_bytes_max,
+            snapshot_store: node.snapshot_store.clone(),
         }
     }
 

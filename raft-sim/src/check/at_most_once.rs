@@ -12,8 +12,8 @@ const PROPERTY: &str = "at most once";
 impl Checks {
     /// Records that a client's write was rejected, which promises that it is in no log and never
     /// will be.
-    pub(crate) fn refused(&mut self, value: u64) -> CheckResult {
-        self.refused.insert(value);
+    pub(crate) fn rejected(&mut self, value: u64) -> CheckResult {
+        self.rejected.insert(value);
         match self.written.get(&value) {
             Some(index) => {
                 let detail = format!("write {value} is applied at {index}, and is rejected");
@@ -42,7 +42,7 @@ impl Checks {
     /// Records that a node applied a write, and checks that the write was not rejected or applied
     /// at a different index.
     pub(crate) fn applied(&mut self, value: u64, index: LogIndex) -> CheckResult {
-        if self.refused.contains(&value) {
+        if self.rejected.contains(&value) {
             let detail = format!("write {value} was rejected, and is applied at {index}");
             return broken(PROPERTY, detail);
         }

@@ -6,7 +6,7 @@ use raft_core::consensus::Effect;
 use raft_core::entry::Entry;
 use raft_core::id::ChainLink;
 
-use super::step::{Says, Step, Took};
+use super::step::{MessageKind, Step, StepEvent};
 use super::{CheckResult, Nodes, broken};
 use crate::node::disk::Image;
 
@@ -41,9 +41,9 @@ impl Step<'_> {
 
     /// Every entry that a leader believes to be stored on a follower is stored there.
     pub(crate) fn knows_its_followers(&self, nodes: Nodes<'_>) -> CheckResult {
-        let Took::Message {
+        let StepEvent::Message {
             from,
-            says: Says::Follows | Says::Rejects { .. },
+            says: MessageKind::Follows | MessageKind::Rejects { .. },
             ..
         } = self.moment.took
         else {
@@ -59,7 +59,7 @@ impl Step<'_> {
         let mut disks = node.disks().filter(|(of, _)| Some(*of) == incarnation);
         // A later leader may have replaced the entry without this leader's knowledge.
         let has_moved_on = disks.any(|(_, disk)| disk.term() > self.after.term);
-        let has_held = incarnation.is_some_and(|it| node.has_held(it, matched));
+        let has_held = incarnation.is_some_and(|incarnation| node.has_held(incarnation, matched));
         if has_moved_on || has_held || matched == ChainLink::ORIGIN {
             return Ok(());
         }

@@ -4,8 +4,8 @@
 use raft_core::consensus::Effect;
 use raft_core::message::Body;
 
-use super::step::{Step, Took};
-use super::watched::Watched;
+use super::step::{Step, StepEvent};
+use super::watched::ProcessHistory;
 use super::{CheckResult, broken};
 
 /// The number of messages that may exceed the window: one that asks again for a reply that may be
@@ -17,7 +17,7 @@ const COMMAND_BYTES_MAX: usize = 256;
 impl Step<'_> {
     /// After a node's own snapshot, the log behind it stays within the configured bytes.
     pub(crate) fn keeps_a_short_log(&self) -> CheckResult {
-        if self.moment.took != Took::OwnSnapshot {
+        if self.moment.took != StepEvent::OwnSnapshot {
             return Ok(());
         }
         let config = self.config;
@@ -36,7 +36,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    pub(crate) fn keeps_bounds(&self, watched: &Watched) -> CheckResult {
+    pub(crate) fn keeps_bounds(&self, watched: &ProcessHistory) -> CheckResult {
         let (config, in_use) = (self.config, &watched.in_use);
         let receivers = self.effects.iter().filter_map(|effect| match effect {
             Effect::Send(message) if matches!(message.body, Body::Append { .. }) => {

@@ -5,8 +5,8 @@
 use raft_core::consensus::RoleName;
 use raft_core::internal::sim::{has_diverged, stall_timeout};
 
-use super::step::{Moment, Says, Step, Took};
-use super::watched::Watched;
+use super::step::{BeforeStep, MessageKind, Step, StepEvent};
+use super::watched::ProcessHistory;
 use super::{CheckResult, broken};
 
 impl Step<'_> {
@@ -15,7 +15,7 @@ impl Step<'_> {
     /// lead (thesis §4.2.2). A node that has diverged, is drained, has a lower priority or waits
     /// for an upgrade leaves the first timeouts to the others.
     pub(crate) fn campaigns_when_due(&self, is_outdated: bool) -> CheckResult {
-        let Moment {
+        let BeforeStep {
             local,
             took,
             before,
@@ -26,7 +26,7 @@ impl Step<'_> {
         let timeout = self.config.election_timeout;
         let is_due = election_deadline
             .is_some_and(|deadline| *local >= deadline && local.since(deadline) < timeout);
-        if *took != Took::TimePassed || before.role != RoleName::Follower || !is_due {
+        if *took != StepEvent::TimePassed || before.role != RoleName::Follower || !is_due {
             return Ok(());
         }
 
@@ -50,7 +50,11 @@ impl Step<'_> {
         broken("who has a vote campaigns", detail)
     }
 
-    pub(crate) fn campaigns_rightly(&self, watched: &Watched, restores: bool) -> CheckResult {
+    pub(crate) fn campaigns_rightly(
+        &self,
+        watched: &ProcessHistory,
+        restores: bool,
+    ) -> CheckResult {
         if !self.campaigns() {
             return Ok(());
         }
@@ -61,14 +65,14 @@ impl Step<'_> {
         let silent_since = oldest.map(|(_, since)| watched.persisted_at.max(*since));
         let is_stalled = silent_since.is_some_and(|since| local.since(since) > stall);
         let overslept = self.moment.election_deadline.is_some_and(|deadline| {
-            self.moment.took == Took::TimePassed
+            self.moment.took == StepEvent::TimePassed
                 && self.moment.before.role == RoleName::Follower
                 && local.since(deadline) >= self.config.election_timeout
         });
         let is_ordered_by_nobody = match self.moment.took {
-            Took::Message {
+            StepEvent::Message {
                 from,
-                says: Says::TimeoutNow,
+                says: MessageKind::TimeoutNow,
                 ..
             } => self.moment.leader != Some(from),
             _ => false,

@@ -7,7 +7,7 @@ use super::{CheckResult, broken};
 impl Step<'_> {
     pub(crate) fn commits_rightly(&self) -> CheckResult {
         let (before, after) = (&self.moment.before, self.after);
-        if !after.is_leader || after.committed <= before.committed || self.lands() {
+        if !after.is_leader || after.committed <= before.committed || self.completes_jump() {
             return Ok(());
         }
         let term = self.raft.term_at(after.committed);

@@ -16,7 +16,7 @@ const PROPERTY: &str = "configuration safety";
 impl Checks {
     /// Checks that a membership change which was reported as complete is committed.
     pub(crate) fn changed(&self, at: LogId) -> CheckResult {
-        if self.canon_memberships.contains(&at) {
+        if self.committed_memberships.contains(&at) {
             return Ok(());
         }
         let detail =
@@ -31,12 +31,12 @@ impl Checks {
 
     /// The newest committed membership. `None` during the bootstrap.
     pub(crate) fn newest_membership(&self) -> Option<LogId> {
-        self.canon_memberships.last().copied()
+        self.committed_memberships.last().copied()
     }
 
     /// The newest committed membership up to `index`.
     pub(crate) fn membership_through(&self, index: LogIndex) -> Option<LogId> {
-        let mut committed = self.canon_memberships.iter().copied();
+        let mut committed = self.committed_memberships.iter().copied();
         committed.rfind(|at| at.index <= index)
     }
 
@@ -47,7 +47,7 @@ impl Checks {
         if is_old || committed == LogIndex::ZERO {
             return Ok(());
         }
-        let known = self.canon_memberships.iter().rev();
+        let known = self.committed_memberships.iter().rev();
         let newest = known.into_iter().find(|at| at.index <= committed);
         let is_right = if own.index <= committed {
             newest.is_none_or(|newest| *newest == own)

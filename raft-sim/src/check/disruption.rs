@@ -7,8 +7,8 @@ use raft_core::id::NodeId;
 use raft_core::message::Body;
 
 use super::jumps::compare_logs;
-use super::step::{Says, Step, Took};
-use super::watched::Watched;
+use super::step::{MessageKind, Step, StepEvent};
+use super::watched::ProcessHistory;
 use super::{CheckResult, broken};
 
 const PROPERTY: &str = "a live leader is not disrupted";
@@ -16,8 +16,8 @@ const PROPERTY: &str = "a live leader is not disrupted";
 impl Step<'_> {
     /// A node that hears a leader votes for no other node, and grants no pre-vote. A pre-vote request
     /// changes nothing in the node.
-    pub(crate) fn is_not_disrupted(&self, watched: &Watched) -> CheckResult {
-        let Took::Message { from, says, .. } = self.moment.took else {
+    pub(crate) fn is_not_disrupted(&self, watched: &ProcessHistory) -> CheckResult {
+        let StepEvent::Message { from, says, .. } = self.moment.took else {
             return Ok(());
         };
 
@@ -27,19 +27,19 @@ impl Step<'_> {
         let node = self.node;
 
         match says {
-            Says::Vote {
+            MessageKind::Vote {
                 transfer: false, ..
             } if hears && is_new_term => broken(
                 PROPERTY,
                 format!("node {node} hears a leader, and follows candidate {from}"),
             ),
-            Says::PreVote { .. } if is_new_term || before.role != after.role => broken(
+            MessageKind::PreVote { .. } if is_new_term || before.role != after.role => broken(
                 PROPERTY,
                 format!("node {node} is asked by {from} whether it would vote, and is {after:?}"),
             ),
             // A leader that transfers its leadership first sends its successor the whole log.
-            Says::PreVote { transfer: true, .. } => Ok(()),
-            Says::PreVote { last, .. }
+            MessageKind::PreVote { transfer: true, .. } => Ok(()),
+            MessageKind::PreVote { last, .. }
                 if self.grants_pre_vote() && (hears || compare_logs(last, before.last).is_lt()) =>
             {
                 let detail = format!(
@@ -53,13 +53,13 @@ impl Step<'_> {
         }
     }
 
-    fn hears_another(&self, candidate: NodeId, watched: &Watched) -> bool {
-        let patience = self.config.election_timeout;
+    fn hears_another(&self, candidate: NodeId, watched: &ProcessHistory) -> bool {
+        let time_limit = self.config.election_timeout;
         let local = self.moment.local;
         self.moment.before.is_leader
             || watched.silent_until.is_some_and(|until| local < until)
             || watched.leader_heard.is_some_and(|(leader, at)| {
-                leader != candidate && self.moment.local.since(at) < patience
+                leader != candidate && self.moment.local.since(at) < time_limit
             })
     }
 

@@ -6,17 +6,17 @@ use raft_core::entry::Entry;
 use raft_core::message::Body;
 
 use super::jumps::compare_logs;
-use super::step::{Says, Step, Took};
-use super::watched::Watched;
+use super::step::{MessageKind, Step, StepEvent};
+use super::watched::ProcessHistory;
 use super::{CheckResult, broken};
 
 impl Step<'_> {
     /// A leader or candidate of an earlier term is told the current term, so that it steps down.
     pub(crate) fn tells_who_is_behind(&self, is_message: bool) -> CheckResult {
-        let Took::Message {
+        let StepEvent::Message {
             from,
             term,
-            says: Says::Leads | Says::Vote { .. },
+            says: MessageKind::Leads | MessageKind::Vote { .. },
         } = self.moment.took
         else {
             return Ok(());
@@ -25,8 +25,8 @@ impl Step<'_> {
         // A leader, or a node that hears one, does not answer a candidate that disturbs the group.
         let is_ignored = matches!(
             self.moment.took,
-            Took::Message {
-                says: Says::Vote {
+            StepEvent::Message {
+                says: MessageKind::Vote {
                     transfer: false,
                     ..
                 },
@@ -57,9 +57,9 @@ impl Step<'_> {
 
     /// A node votes only for a candidate whose log is at least as complete as its own (thesis §3.6.1).
     pub(crate) fn votes_for_complete_logs(&self) -> CheckResult {
-        let Took::Message {
+        let StepEvent::Message {
             from,
-            says: Says::Vote { last, .. },
+            says: MessageKind::Vote { last, .. },
             ..
         } = self.moment.took
         else {
@@ -78,7 +78,7 @@ impl Step<'_> {
     }
 
     /// A follower commits only as far as this leader's appends have shown the two logs to match.
-    pub(crate) fn commits_what_it_verified(&self, watched: &Watched) -> CheckResult {
+    pub(crate) fn commits_what_it_verified(&self, watched: &ProcessHistory) -> CheckResult {
         let limit = watched.verified.max(self.moment.before.committed);
         if self.moment.covers.is_none() || self.after.committed <= limit {
             return Ok(());
@@ -89,9 +89,9 @@ impl Step<'_> {
     }
 
     /// A state machine is restored only from a newer state, and gets every entry once and in order.
-    pub(crate) fn feeds_its_machine(&self, watched: &mut Watched) -> CheckResult {
+    pub(crate) fn feeds_its_machine(&self, watched: &mut ProcessHistory) -> CheckResult {
         let node = self.node;
-        if self.lands() {
+        if self.completes_jump() {
             watched.fed = self.raft.purged();
         }
 
@@ -148,7 +148,7 @@ impl Step<'_> {
 
     /// A forwarded read is confirmed by a round that began after it, and that a quorum has answered (thesis
     /// §6.4), unless the reader and the leader are a quorum.
-    pub(crate) fn confirms_rightly(&self, watched: &Watched) -> CheckResult {
+    pub(crate) fn confirms_rightly(&self, watched: &ProcessHistory) -> CheckResult {
         let answered = watched.rounds.confirmed;
         for effect in self.effects {
             let Effect::Send(message) = effect else {
@@ -177,7 +177,7 @@ impl Step<'_> {
 
     /// A lease begins when the round was sent that a quorum has answered, and is shortened by the possible
     /// drift of clocks (thesis §6.4.1).
-    pub(crate) fn has_no_long_lease(&self, watched: &Watched) -> CheckResult {
+    pub(crate) fn has_no_long_lease(&self, watched: &ProcessHistory) -> CheckResult {
         let local = self.moment.local;
         if !self.config.lease_reads || !self.raft.has_lease_at(local) {
             return Ok(());

@@ -65,10 +65,10 @@ impl Futures {
         }
     }
 
-    /// Checks that no request has been open for longer than `patience`. Call it only after that
+    /// Checks that no request has been open for longer than `time_limit`. Call it only after that
     /// much time without faults.
-    pub(crate) fn all_end(&self, now: Timestamp, patience: Duration) -> CheckResult {
-        let late = |since: &Timestamp| now.since(*since) > patience;
+    pub(crate) fn all_end(&self, now: Timestamp, time_limit: Duration) -> CheckResult {
+        let late = |since: &Timestamp| now.since(*since) > time_limit;
         match self.0.iter().find(|(_, since)| late(since)) {
             Some(((node, asked), since)) => broken(
                 PROPERTY,

@@ -16,7 +16,7 @@ use raft_core::time::ClusterTime;
 /// with the count.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ExactlyOnce {
-    sessions: BTreeMap<SessionId, Promised>,
+    sessions: BTreeMap<SessionId, ExpectedSession>,
     /// The one-off commands, which carry a token instead of a session ID: until when each is
     /// remembered, and its first answer.
     once: BTreeMap<u128, (ClusterTime, Bytes)>,
@@ -26,7 +26,7 @@ pub(crate) struct ExactlyOnce {
 
 /// The expected state of one session.
 #[derive(Clone, Debug)]
-struct Promised {
+struct ExpectedSession {
     limits: SessionLimits,
     until: ClusterTime,
     /// The client has all answers below this number.
@@ -101,7 +101,7 @@ impl ExactlyOnce {
         if self.is_full(limits.sessions_max) {
             return *reply == Reply::TooManySessions;
         }
-        let session = Promised {
+        let session = ExpectedSession {
             limits,
             until: time.plus(limits.lifetime),
             floor: Sequence(1),
@@ -133,7 +133,7 @@ impl ExactlyOnce {
     }
 }
 
-impl Promised {
+impl ExpectedSession {
     fn executed(&mut self, sequence: Sequence, reply: &Reply, applied: &mut u64) -> bool {
         if sequence < self.floor {
             return *reply == Reply::Settled;

@@ -66,7 +66,7 @@ impl GroupTime {
             self.0.extend(
                 entry
                     .landing()
-                    .map(|it| ((it.id.index, it.checksum), stamp)),
+                    .map(|landing| ((landing.id.index, landing.checksum), stamp)),
             );
 
             let before = (id.index.previous(), entry.previous_checksum());

@@ -11,15 +11,21 @@ use crate::node::machine::Machine;
 impl Checks {
     /// The index of the group's first entry.
     pub(crate) fn first_index(&self) -> LogIndex {
-        self.canon.first().map_or(LogIndex::FIRST, |it| it.id.index)
+        self.committed_log
+            .first()
+            .map_or(LogIndex::FIRST, |link| link.id.index)
     }
 
     /// A forced recovery continues from this disk. Forgets the committed entries that it lacks, and returns the
     /// last one that remains.
     pub(crate) fn rewind_to(&mut self, survivor: &Image) -> LogIndex {
-        while self.canon.pop_if(|link| !survivor.holds(*link)).is_some() {}
+        while self
+            .committed_log
+            .pop_if(|link| !survivor.holds(*link))
+            .is_some()
+        {}
         let kept = self.committed();
-        self.canon_memberships.retain(|at| at.index <= kept);
+        self.committed_memberships.retain(|at| at.index <= kept);
         self.states.retain(|index, _| *index <= kept);
         self.written.retain(|_, index| *index <= kept);
         self.completed = self.completed.min(kept);
@@ -28,13 +34,13 @@ impl Checks {
         }
         self.progress.clear();
         // The survivor's entries stay, including those that a later leader had replaced elsewhere.
-        self.refused.clear();
+        self.rejected.clear();
         kept
     }
 
     /// A recovered group has committed the forced membership, and so every entry that the survivor had.
     pub(crate) fn has_recovered(&self, forced: ChainLink) -> CheckResult {
-        match self.canonical(forced.id.index) {
+        match self.committed_entry(forced.id.index) {
             Some(committed) if committed == forced => Ok(()),
             other => broken(
                 "a recovery keeps the survivor's log",
@@ -55,7 +61,7 @@ impl Checks {
             let detail = format!("node {node} starts as {first:?} from the backup {backup:?}");
             return broken("a new group continues its backup", detail);
         }
-        self.canon = vec![first.last];
+        self.committed_log = vec![first.last];
         self.completed = backup.applied();
         Ok(())
     }
@@ -83,14 +89,14 @@ mod tests {
         let first = entry(ChainLink::ORIGIN, 1);
         let (lost, forced) = (entry(first.link(), 2).link(), entry(first.link(), 9).link());
         let mut checks = Checks {
-            canon: vec![first.link(), lost],
+            committed_log: vec![first.link(), lost],
             ..Checks::default()
         };
         checks.has_recovered(forced).unwrap_err();
         let survivor = Image::bootstrapped(vec![first]);
         assert_eq!(checks.rewind_to(survivor.durable()), LogIndex::FIRST);
         checks.has_recovered(forced).unwrap_err();
-        checks.canon.push(forced);
+        checks.committed_log.push(forced);
         checks.has_recovered(forced).unwrap();
     }
 
@@ -106,6 +112,6 @@ mod tests {
         changed.hash += 1;
         checks.begin_with(node, &changed, &backup).unwrap_err();
         checks.begin_with(node, &backup, &backup).unwrap();
-        assert_eq!(checks.canonical(backup.applied()), Some(backup.last));
+        assert_eq!(checks.committed_entry(backup.applied()), Some(backup.last));
     }
 }

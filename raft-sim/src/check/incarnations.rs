@@ -6,7 +6,7 @@ use raft_core::consensus::{Effect, Raft};
 use raft_core::id::{LogId, NodeId};
 use raft_core::message::Body;
 
-use super::step::{Says, Step, Took};
+use super::step::{MessageKind, Step, StepEvent};
 use super::{CheckResult, Checks, Nodes, broken};
 use crate::node::SimNode;
 use crate::node::disk::Disk;
@@ -24,8 +24,8 @@ impl Step<'_> {
         // A node that finds that its disk has lost data records a vote for the leader, which is elected already.
         let is_late = matches!(
             moment.took,
-            Took::Message {
-                says: Says::Leads,
+            StepEvent::Message {
+                says: MessageKind::Leads,
                 ..
             }
         );
@@ -62,7 +62,8 @@ impl Step<'_> {
 
     /// A leader removes only the incarnation that was reported as ended, and none that is still running.
     pub(crate) fn strikes_off_who_is_over(&self, nodes: Nodes<'_>) -> CheckResult {
-        let (Took::Message { from, .. }, Some(over)) = (self.moment.took, self.moment.claims_over)
+        let (StepEvent::Message { from, .. }, Some(over)) =
+            (self.moment.took, self.moment.claims_over)
         else {
             return Ok(());
         };
@@ -108,7 +109,9 @@ impl Checks {
     pub(crate) fn repaired(&self, id: NodeId, node: &SimNode, raft: &Raft) -> CheckResult {
         let at = raft.membership_at();
         let link = raft.link_at(at.index);
-        let is_committed = self.canonical(at.index).is_some_and(|known| known.id == at);
+        let is_committed = self
+            .committed_entry(at.index)
+            .is_some_and(|known| known.id == at);
         let is_durable = link.is_none_or(|link| node.disk.durable().holds(link));
         if is_committed && is_durable {
             return Ok(());

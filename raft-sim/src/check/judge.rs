@@ -4,13 +4,17 @@
 use raft_core::time::Timestamp;
 
 use super::step::Step;
-use super::watched::Watched;
+use super::watched::ProcessHistory;
 use super::{CheckResult, Checks, Cores, Nodes};
 use crate::node::SimNode;
 
 impl Step<'_> {
     /// The rules that a node keeps whatever the others tell it.
-    pub(crate) fn keeps_its_promises(&self, watched: &mut Watched, node: &SimNode) -> CheckResult {
+    pub(crate) fn keeps_its_promises(
+        &self,
+        watched: &mut ProcessHistory,
+        node: &SimNode,
+    ) -> CheckResult {
         self.feeds_its_machine(watched)?;
         self.only_appends_as_leader()?;
         self.knows_its_disk(node.disk.durable())?;
@@ -36,7 +40,7 @@ impl Checks {
         }
         if after.committed > before.committed {
             let has_led = after.is_leader || (leads && after.term == before.term);
-            if has_led && !step.lands() {
+            if has_led && !step.completes_jump() {
                 step.commits_what_a_quorum_has(nodes)?;
                 self.committed_in.insert(after.term, after.committed);
             }
@@ -49,7 +53,7 @@ impl Checks {
     pub(crate) fn follows_the_protocol(
         &self,
         step: &Step<'_>,
-        watched: &mut Watched,
+        watched: &mut ProcessHistory,
         nodes: Nodes<'_>,
         cores: Cores<'_>,
         now: Timestamp,

@@ -19,7 +19,7 @@ const FAR: u64 = 1 << 30;
 impl Step<'_> {
     /// Whether this step skipped log indexes: the node purged past its last entry without
     /// installing a snapshot.
-    pub(crate) fn lands(&self) -> bool {
+    pub(crate) fn completes_jump(&self) -> bool {
         self.moment.snapshot.is_none() && self.raft.purged() > self.moment.before.last.index
     }
 }
@@ -36,7 +36,10 @@ impl Checks {
             .jumps
             .iter()
             .filter(|(_, landing)| landing.id.index == index);
-        jumps.find_map(|(jump, _)| self.in_canon(jump.index).filter(|it| it.id == *jump))
+        jumps.find_map(|(jump, _)| {
+            self.in_committed_log(jump.index)
+                .filter(|link| link.id == *jump)
+        })
     }
 
     /// If this node is the first to complete a jump, checks its landing and adds that to the
@@ -44,19 +47,19 @@ impl Checks {
     pub(super) fn note_landing(&mut self, node: NodeId, raft: &Raft) -> CheckResult {
         let base = raft.purged();
         // A group that was created from a backup also begins at a high index, without a jump.
-        if self.canon.is_empty() || base.distance_from(self.committed()) < FAR {
+        if self.committed_log.is_empty() || base.distance_from(self.committed()) < FAR {
             return Ok(());
         }
         let landing = self.landing_at(base);
-        let jump = self.jump_to(base).map(|it| it.id);
-        let membership = self.canon_memberships.last().copied();
+        let jump = self.jump_to(base).map(|jump| jump.id);
+        let membership = self.committed_memberships.last().copied();
         if raft.link_at(base) != landing || membership > jump {
             let detail = format!(
                 "node {node} lands at {base}, after the jump {jump:?} and the membership {membership:?}"
             );
             return broken("a log skips only void entries", detail);
         }
-        self.canon.extend(landing);
+        self.committed_log.extend(landing);
         Ok(())
     }
 
@@ -65,7 +68,7 @@ impl Checks {
     pub(super) fn is_void(&self, index: LogIndex) -> bool {
         let skips = |landing: &ChainLink| {
             let jump = self
-                .in_canon(landing.id.index)
+                .in_committed_log(landing.id.index)
                 .and(self.jump_to(landing.id.index));
             jump.is_some_and(|jump| jump.id.index < index && index < landing.id.index)
         };
@@ -74,7 +77,7 @@ impl Checks {
 
     /// The number of indexes that jumps have skipped, or zero if there was no jump.
     pub(crate) fn jumped_indexes(&self) -> u64 {
-        let missing = self.committed().get() - self.canon.len() as u64;
+        let missing = self.committed().get() - self.committed_log.len() as u64;
         if missing < FAR { 0 } else { missing }
     }
 }

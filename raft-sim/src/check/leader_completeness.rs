@@ -24,7 +24,7 @@ impl Checks {
                 .map(|(_, index)| *index)
                 .max(),
         };
-        let Some(committed) = through.and_then(|index| self.canonical(index)) else {
+        let Some(committed) = through.and_then(|index| self.committed_entry(index)) else {
             return Ok(());
         };
 

@@ -23,7 +23,10 @@ impl Checks {
     }
 
     pub(crate) fn wrote(&mut self, id: LogId, floor: LogIndex) -> CheckResult {
-        if self.canonical(id.index).is_none_or(|link| link.id != id) {
+        if self
+            .committed_entry(id.index)
+            .is_none_or(|link| link.id != id)
+        {
             return broken(
                 PROPERTY,
                 format!("write {id} was acknowledged, and is not committed"),
@@ -56,7 +59,7 @@ impl Checks {
     ) -> CheckResult {
         let last = machine.last;
         let index = last.id.index;
-        let is_prefix = last == ChainLink::ORIGIN || self.canonical(index) == Some(last);
+        let is_prefix = last == ChainLink::ORIGIN || self.committed_entry(index) == Some(last);
         if !is_prefix {
             let detail =
                 format!("node {node} shows the state after {last}, which is not committed");

@@ -2,7 +2,7 @@
 //! property. Those of the thesis (§3.2, figure 3.2) have its names.
 //!
 //! [`Checks`] holds what is known about a whole group, such as its leaders and committed entries.
-//! `Watched` holds the history of one process, and `Step` the event at hand. `judge.rs` calls the
+//! `ProcessHistory` holds the history of one process, and `Step` the event at hand. `judge.rs` calls the
 //! checkers. They update their records step by step and never search the whole history, so a step
 //! is cheap.
 
@@ -50,8 +50,8 @@ pub(super) use group_time::{Clocks, GroupTime};
 pub(super) use healing::{Healings, SERVED, has_reported_copy, is_in_service};
 pub(super) use jumps::compare_logs;
 pub(super) use sends_once::SentOnce;
-pub(super) use step::{Moment, Step};
-pub(super) use watched::Watched;
+pub(super) use step::{BeforeStep, Step};
+pub(super) use watched::ProcessHistory;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -76,12 +76,12 @@ pub(super) struct Checks {
     records: BTreeMap<LogId, u32>,
     /// The committed history: all committed entries and the landings of jumps, in order. A group
     /// that was created from a backup lacks the first indexes.
-    canon: Vec<ChainLink>,
+    committed_log: Vec<ChainLink>,
     /// Every jump that was appended, with its landing.
     jumps: BTreeMap<LogId, ChainLink>,
     /// All memberships that were appended, and the committed ones.
     memberships: BTreeSet<LogId>,
-    canon_memberships: Vec<LogId>,
+    committed_memberships: Vec<LogId>,
     /// The bootstrap whose entries are committed.
     founding: Option<FoundingId>,
     /// The recent commit indexes, each with its time.
@@ -93,7 +93,7 @@ pub(super) struct Checks {
     /// The entry that wrote each value.
     written: BTreeMap<u64, LogIndex>,
     /// The values of writes that were rejected, and so must be in no log.
-    refused: BTreeSet<u64>,
+    rejected: BTreeSet<u64>,
     /// The greatest index that any client was told.
     completed: LogIndex,
     /// In the model check: the last committed index when each read began, and when each request for one was first sent.
@@ -124,7 +124,9 @@ pub(super) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
 impl Checks {
     /// The last committed index.
     pub(super) fn committed(&self) -> LogIndex {
-        self.canon.last().map_or(LogIndex::ZERO, |it| it.id.index)
+        self.committed_log
+            .last()
+            .map_or(LogIndex::ZERO, |link| link.id.index)
     }
 
     /// Whether the group has ever had a leader.
@@ -135,21 +137,24 @@ impl Checks {
     /// Whether a correct node may have sent this invalid message: it is a late message from the
     /// leader of a failed bootstrap.
     pub(super) fn excuses(&self, invalid: &InvalidMessage) -> bool {
-        matches!(invalid, InvalidMessage::OtherFounding { theirs, .. } if !self.is_founded_as(*theirs))
+        matches!(invalid, InvalidMessage::OtherFounding { theirs, .. } if !self.is_bootstrapped_as(*theirs))
     }
 
     /// Whether the committed entries belong to this bootstrap.
-    pub(super) fn is_founded_as(&self, founding: FoundingId) -> bool {
+    pub(super) fn is_bootstrapped_as(&self, founding: FoundingId) -> bool {
         self.founding == Some(founding)
     }
 
     /// The committed entry at this index, or the landing of a committed jump.
-    pub(super) fn canonical(&self, index: LogIndex) -> Option<ChainLink> {
-        self.in_canon(index).or_else(|| self.landing_at(index))
+    pub(super) fn committed_entry(&self, index: LogIndex) -> Option<ChainLink> {
+        self.in_committed_log(index)
+            .or_else(|| self.landing_at(index))
     }
 
-    fn in_canon(&self, index: LogIndex) -> Option<ChainLink> {
-        let found = self.canon.binary_search_by_key(&index, |it| it.id.index);
-        self.canon.get(found.ok()?).copied()
+    fn in_committed_log(&self, index: LogIndex) -> Option<ChainLink> {
+        let found = self
+            .committed_log
+            .binary_search_by_key(&index, |link| link.id.index);
+        self.committed_log.get(found.ok()?).copied()
     }
 }

@@ -1,7 +1,7 @@
 //! Checks that stale messages change nothing: those of an earlier term or a different group, and
 //! rejections that a later reply has overtaken.
 
-use super::step::{Says, Step, Took};
+use super::step::{MessageKind, Step, StepEvent};
 use super::{CheckResult, broken};
 
 impl Step<'_> {
@@ -9,12 +9,12 @@ impl Step<'_> {
     pub(crate) fn takes_nothing_from_the_past(&self) -> CheckResult {
         let (before, after) = (&self.moment.before, self.after);
         let sender = match self.moment.took {
-            Took::Message {
-                says: Says::PreVote { .. } | Says::PreVoteReply,
+            StepEvent::Message {
+                says: MessageKind::PreVote { .. } | MessageKind::PreVoteReply,
                 ..
             } => return Ok(()),
-            Took::Message { from, term, .. } if term < before.term => Some(from),
-            Took::Foreign => None,
+            StepEvent::Message { from, term, .. } if term < before.term => Some(from),
+            StepEvent::Foreign => None,
             _ => return Ok(()),
         };
         let belief = sender.and_then(|sender| self.raft.belief(sender));
@@ -33,13 +33,14 @@ impl Step<'_> {
     /// A rejection of entries that the follower is known to have is stale, and must not move its
     /// next index back.
     pub(crate) fn does_not_go_back_without_cause(&self) -> CheckResult {
-        let (Some(belief), Took::Message { from, says, .. }) =
+        let (Some(belief), StepEvent::Message { from, says, .. }) =
             (self.moment.belief, self.moment.took)
         else {
             return Ok(());
         };
         let now = self.raft.belief(from);
-        let is_late = matches!(says, Says::Rejects { previous } if previous <= belief.matched);
+        let is_late =
+            matches!(says, MessageKind::Rejects { previous } if previous <= belief.matched);
         if is_late && now.is_some_and(|now| now.next < belief.next) {
             let node = self.node;
             let detail = format!("{node}, of {from}: {says:?} leads from {belief:?} to {now:?}");

@@ -35,7 +35,10 @@ impl Checks {
         }
         // A commit can make the lease of any node stale, also that of a paused one.
         if step.config.lease_reads && step.after.committed > step.moment.before.committed {
-            for (node, raft) in nodes.values().filter_map(|it| Some((it, cores(it.id)?))) {
+            for (node, raft) in nodes
+                .values()
+                .filter_map(|node| Some((node, cores(node.id)?)))
+            {
                 self.is_fresh(node, raft, now, clocks_jump)?;
             }
         }
@@ -101,7 +104,10 @@ fn core_agrees(step: &Step<'_>) -> CheckResult {
             Effect::ReadFailed { reason, .. } => reason == Refusal::Overloaded,
             _ => false,
         });
-        let is_halted = step.effects.iter().any(|it| matches!(it, Effect::Halt(_)));
+        let is_halted = step
+            .effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::Halt(_)));
         if !is_answered && !is_halted {
             let node = step.node;
             let detail = format!("node {node} publishes {view:?}, and lets {asked} wait at {at}");

@@ -11,7 +11,7 @@ use raft_core::membership::Membership;
 use raft_core::message::{Body, ReadId, Round};
 use raft_core::time::Timestamp;
 
-use super::step::{Heard, Step};
+use super::step::{RoundEvent, Step};
 use super::tally::Tally;
 
 /// The rounds of one leadership.
@@ -43,15 +43,15 @@ impl Rounds {
         let newest = self.sent.last_key_value();
         let newest = newest.map_or(Round::default(), |(round, _)| *round);
         match step.moment.heard {
-            Some(Heard::Answer(from, round)) if step.moment.is_of(step.after.term) => {
+            Some(RoundEvent::Answer(from, round)) if step.moment.is_of(step.after.term) => {
                 if let Some(sender) = step.moment.sender {
                     self.answered.note(from, sender, round);
                 }
             }
-            Some(Heard::Read(from, read)) if step.is_asked_by_quorum(from) => {
+            Some(RoundEvent::Read(from, read)) if step.is_asked_by_quorum(from) => {
                 self.asked.insert((from, read), None);
             }
-            Some(Heard::Read(from, read)) => {
+            Some(RoundEvent::Read(from, read)) => {
                 self.asked.entry((from, read)).or_insert(Some(newest));
             }
             _ => {}

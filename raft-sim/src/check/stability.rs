@@ -1,15 +1,15 @@
 //! Checks that no node campaigns while there are no faults (thesis §3.4). A node that does has
 //! missed or ignored a message from its leader.
 
-use super::step::{Says, Step, Took};
+use super::step::{MessageKind, Step, StepEvent};
 use super::{CheckResult, broken};
 
 impl Step<'_> {
     pub(crate) fn is_calm(&self) -> CheckResult {
         // A leader may transfer its leadership to a node with a higher priority.
         let is_ordered = match self.moment.took {
-            Took::Message { from, says, .. } => {
-                says == Says::TimeoutNow && self.moment.leader == Some(from)
+            StepEvent::Message { from, says, .. } => {
+                says == MessageKind::TimeoutNow && self.moment.leader == Some(from)
             }
             _ => false,
         };

@@ -28,7 +28,7 @@ impl Checks {
                 continue;
             }; // Purged, because a snapshot contains it.
 
-            match self.canonical(index) {
+            match self.committed_entry(index) {
                 Some(known) if known != ours => {
                     let detail = format!("node {node} commits {ours}, but {known} is committed");
                     return broken(PROPERTY, detail);
@@ -41,10 +41,10 @@ impl Checks {
                     return broken(PROPERTY, detail);
                 }
                 None if index == self.committed().next() => {
-                    self.canon.push(ours);
+                    self.committed_log.push(ours);
                     self.founding = self.founding.or(raft.membership().founding());
                     if self.memberships.contains(&ours.id) {
-                        self.canon_memberships.push(ours.id);
+                        self.committed_memberships.push(ours.id);
                     }
                 }
                 None => {
@@ -61,7 +61,7 @@ impl Checks {
     /// Checks that the last entry which a state machine has applied is committed.
     pub(crate) fn applied_through(&self, node: NodeId, machine: &Machine) -> CheckResult {
         let last = machine.last;
-        if self.canonical(last.id.index) == Some(last) {
+        if self.committed_entry(last.id.index) == Some(last) {
             return Ok(());
         }
         let detail = format!("node {node} has applied {last}, which is not committed");

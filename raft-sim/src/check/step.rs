@@ -21,18 +21,18 @@ pub(crate) struct Step<'a> {
     /// The core after the step.
     pub(crate) raft: &'a Raft,
     pub(crate) config: &'a Config,
-    pub(crate) moment: &'a Moment,
+    pub(crate) moment: &'a BeforeStep,
     pub(crate) after: &'a Brief,
     pub(crate) effects: &'a [Effect],
 }
 
 /// The event of a step, and the core's state before it.
 #[derive(Clone, Debug)]
-pub(crate) struct Moment {
+pub(crate) struct BeforeStep {
     /// The time of the node's own clock.
     pub(crate) local: Timestamp,
     pub(crate) before: Brief,
-    pub(crate) took: Took,
+    pub(crate) took: StepEvent,
     /// The leader that it followed.
     pub(crate) leader: Option<NodeId>,
     /// On a leader, the replication progress of the message's sender.
@@ -45,7 +45,7 @@ pub(crate) struct Moment {
     /// The last index of the received append.
     pub(crate) covers: Option<LogIndex>,
     /// The event, if it concerns heartbeat rounds.
-    pub(crate) heard: Option<Heard>,
+    pub(crate) heard: Option<RoundEvent>,
     /// The incarnation that has sent the message.
     pub(crate) sender: Option<Incarnation>,
     /// The former incarnation that has ended, as the sender claims.
@@ -59,12 +59,12 @@ pub(crate) struct Moment {
 
 /// The event of a step, in the detail that the checkers need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Took {
+pub(crate) enum StepEvent {
     TimePassed,
     Message {
         from: NodeId,
         term: Term,
-        says: Says,
+        says: MessageKind,
     },
     /// A message of a different group.
     Foreign,
@@ -81,7 +81,7 @@ pub(crate) enum Took {
 
 /// The content of a message, in the detail that the checkers need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Says {
+pub(crate) enum MessageKind {
     PreVote {
         last: LogId,
         transfer: bool,
@@ -104,22 +104,24 @@ pub(crate) enum Says {
 
 /// An event that concerns heartbeat rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Heard {
+pub(crate) enum RoundEvent {
     /// A follower answers this round.
     Answer(NodeId, Round),
     /// A follower asks for a read without a lease.
     Read(NodeId, ReadId),
 }
 
-impl Moment {
+impl BeforeStep {
     pub(crate) fn new(raft: &Raft, group: GroupId, local: Timestamp, event: &Event) -> Self {
         let took = match event {
             // A snapshot that the node had already purges nothing.
-            Event::SnapshotTaken(meta) if raft.status().snapshot >= Some(meta.id()) => Took::Other,
-            _ => Took::of(group, event),
+            Event::SnapshotTaken(meta) if raft.status().snapshot >= Some(meta.id()) => {
+                StepEvent::Other
+            }
+            _ => StepEvent::of(group, event),
         };
         let from = match took {
-            Took::Message { from, .. } => Some(from),
+            StepEvent::Message { from, .. } => Some(from),
             _ => None,
         };
 
@@ -137,7 +139,7 @@ impl Moment {
                 Event::Received(message) => covered(&message.body),
                 _ => None,
             },
-            heard: Heard::of(event),
+            heard: RoundEvent::of(event),
             sender: match event {
                 Event::Received(message) => Some(message.incarnation),
                 _ => None,
@@ -160,11 +162,11 @@ impl Moment {
 
     /// Whether the step received a message of this term.
     pub(crate) fn is_of(&self, wanted: Term) -> bool {
-        matches!(self.took, Took::Message { term, .. } if term == wanted)
+        matches!(self.took, StepEvent::Message { term, .. } if term == wanted)
     }
 }
 
-impl Took {
+impl StepEvent {
     fn of(group: GroupId, event: &Event) -> Self {
         match event {
             Event::TimePassed => Self::TimePassed,
@@ -174,12 +176,12 @@ impl Took {
             }) => Self::Message {
                 from: *from,
                 term: *term,
-                says: Says::of(body),
+                says: MessageKind::of(body),
             },
             Event::SnapshotReceived { from, term, .. } => Self::Message {
                 from: *from,
                 term: *term,
-                says: Says::Leads,
+                says: MessageKind::Leads,
             },
             Event::SnapshotSent { to, .. } | Event::SnapshotProgressed { to, .. } => {
                 Self::Receives(*to)
@@ -193,7 +195,7 @@ impl Took {
     }
 }
 
-impl Says {
+impl MessageKind {
     fn of(body: &Body) -> Self {
         match body {
             Body::PreVote { last, transfer } => Self::PreVote {
@@ -235,7 +237,7 @@ impl Step<'_> {
     }
 }
 
-impl Heard {
+impl RoundEvent {
     pub(crate) fn of(event: &Event) -> Option<Self> {
         let Event::Received(message) = event else {
             return None;

@@ -9,8 +9,8 @@ use raft_core::internal::sim::stall_timeout;
 
 use raft_core::time::Timestamp;
 
-use super::step::{Step, Took};
-use super::watched::Watched;
+use super::step::{Step, StepEvent};
+use super::watched::ProcessHistory;
 use super::{CheckResult, broken};
 
 const PROPERTY: &str = "a leader that cannot lead gives up";
@@ -25,7 +25,7 @@ impl Step<'_> {
                 || self.replica.is_taking_snapshot()
                 || self.effects.iter().any(takes)
         };
-        if self.moment.took != Took::Unreadable || is_outdated || is_replaced() {
+        if self.moment.took != StepEvent::Unreadable || is_outdated || is_replaced() {
             return Ok(());
         }
         let node = self.node;
@@ -33,18 +33,18 @@ impl Step<'_> {
         broken("an unreadable snapshot is replaced", detail)
     }
 
-    pub(crate) fn leads_rightly(&self, watched: &Watched) -> CheckResult {
-        if !self.after.is_leader || self.moment.took != Took::TimePassed {
+    pub(crate) fn leads_rightly(&self, watched: &ProcessHistory) -> CheckResult {
+        if !self.after.is_leader || self.moment.took != StepEvent::TimePassed {
             return Ok(());
         }
 
         let (node, local) = (self.node, self.moment.local);
         let slack = 2 * (self.config.heartbeat_interval + watched.allowance);
-        let patience = 2 * self.config.election_timeout + slack;
+        let time_limit = 2 * self.config.election_timeout + slack;
         let alone = watched
             .silence(&self.raft.membership(), node, local)
             .length(local);
-        if alone > patience {
+        if alone > time_limit {
             let detail = format!("node {node} leads, and has heard no quorum for {alone:?}");
             return broken(PROPERTY, detail);
         }
@@ -63,7 +63,7 @@ impl Step<'_> {
         let voteless = watched
             .voteless
             .map_or(Duration::ZERO, |wait| wait.length(local));
-        if voteless > patience {
+        if voteless > time_limit {
             let detail = format!("node {node} leads, and has had no vote for {voteless:?}");
             return broken(PROPERTY, detail);
         }

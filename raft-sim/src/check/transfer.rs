@@ -4,14 +4,14 @@
 use raft_core::consensus::Effect;
 use raft_core::message::Body;
 
-use super::step::{Step, Took};
-use super::watched::Watched;
+use super::step::{Step, StepEvent};
+use super::watched::ProcessHistory;
 use super::{CheckResult, Nodes, broken};
 
 const PROPERTY: &str = "transfer of leadership";
 
 impl Step<'_> {
-    pub(crate) fn hands_over_rightly(&self, watched: &Watched) -> CheckResult {
+    pub(crate) fn hands_over_rightly(&self, watched: &ProcessHistory) -> CheckResult {
         let node = self.node;
         let is_under_way = self.moment.before.is_transferring && self.after.is_transferring;
         let accepts = |effect: &Effect| matches!(effect, Effect::Accepted { .. });
@@ -23,7 +23,7 @@ impl Step<'_> {
             return Ok(());
         };
         let lasts = wait.length(self.moment.local);
-        if self.moment.took == Took::TimePassed && lasts > 2 * self.config.election_timeout {
+        if self.moment.took == StepEvent::TimePassed && lasts > 2 * self.config.election_timeout {
             let detail = format!("node {node} has been transferring its leadership for {lasts:?}");
             return broken(PROPERTY, detail);
         }

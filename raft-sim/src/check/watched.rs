@@ -16,14 +16,14 @@ use raft_core::membership::Membership;
 use raft_core::time::Timestamp;
 
 use super::rounds::Rounds;
-use super::step::{Says, Step, Took, rejects};
+use super::step::{MessageKind, Step, StepEvent, rejects};
 use super::tally::Tally;
 use super::wait::Wait;
 use crate::node::SimNode;
 
 /// The recorded facts about one process of a node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Watched {
+pub(crate) struct ProcessHistory {
     /// The leader that sent the last message, and the time of that message.
     pub(crate) leader_heard: Option<(NodeId, Timestamp)>,
     /// For a leader, the time of the last answer of each node.
@@ -75,7 +75,7 @@ pub(crate) struct InUse {
     pub(crate) proposal_bytes: usize,
 }
 
-impl Watched {
+impl ProcessHistory {
     /// A process that starts `now`.
     pub(crate) fn new(node: &SimNode, raft: &Raft, now: Timestamp) -> Self {
         // A sole voter is exempt: no other node can have held a lease on its promise.
@@ -104,7 +104,7 @@ impl Watched {
             let members = membership.members().iter();
             let delegated = members.filter(|(peer, _)| raft.is_delegated(**peer));
             self.delegated
-                .extend(delegated.filter_map(|(peer, it)| Some((*peer, it.incarnation?))));
+                .extend(delegated.filter_map(|(peer, member)| Some((*peer, member.incarnation?))));
         }
     }
 
@@ -134,14 +134,14 @@ impl Watched {
             self.leader_heard = None;
         }
         match moment.took {
-            Took::Message {
+            StepEvent::Message {
                 from,
                 term,
-                says: Says::Leads,
+                says: MessageKind::Leads,
             } if term == after.term && step.raft.leadership().leader == Some(from) => {
                 self.leader_heard = Some((from, moment.local));
             }
-            Took::Unreachable(peer) => {
+            StepEvent::Unreachable(peer) => {
                 self.leader_heard = self.leader_heard.filter(|(leader, _)| *leader != peer);
             }
             _ => {}
@@ -171,17 +171,17 @@ impl Watched {
 
         let membership = step.raft.membership();
         match moment.took {
-            Took::Message {
+            StepEvent::Message {
                 from,
                 term,
-                says: Says::Follows | Says::Rejects { .. },
+                says: MessageKind::Follows | MessageKind::Rejects { .. },
             } if term == after.term => {
                 if let Some(sender) = moment.sender {
                     self.heard.note(from, sender, local);
                 }
             }
             // The stream of a snapshot does not name the incarnation of its receiver.
-            Took::Receives(to) => {
+            StepEvent::Receives(to) => {
                 if let Some(recorded) = membership.incarnation(to) {
                     self.heard.note(to, recorded, local);
                 }
@@ -217,7 +217,7 @@ impl Watched {
         if after.term != moment.before.term || after.role != RoleName::Follower {
             self.verified = LogIndex::ZERO;
         }
-        let Took::Message { from, .. } = moment.took else {
+        let StepEvent::Message { from, .. } = moment.took else {
             return;
         };
         if !moment.is_of(after.term) || rejects(step.effects, from) {
@@ -243,7 +243,7 @@ impl Watched {
         if step.is_elected() {
             let most = stall_timeout(step.config).saturating_mul(16);
             self.stall_allowance = most.min(4 * local.since(self.term_since));
-        } else if let (Took::Persisted(_), Some((_, since))) =
+        } else if let (StepEvent::Persisted(_), Some((_, since))) =
             (step.moment.took, self.writes.front())
         {
             self.stall_allowance = self.stall_allowance.min(16 * local.since(*since));
@@ -251,7 +251,7 @@ impl Watched {
     }
 
     fn note_writes(&mut self, step: &Step<'_>) {
-        if let Took::Persisted(through) = step.moment.took {
+        if let StepEvent::Persisted(through) = step.moment.took {
             self.writes.retain(|(sequence, _)| *sequence > through);
             self.persisted_at = step.moment.local;
         }
@@ -259,8 +259,9 @@ impl Watched {
             if let Effect::Persist(write) = effect {
                 self.writes.push_back((write.sequence, step.moment.local));
                 let payloads = write.append.iter().map(Entry::payload);
-                let proposed = payloads.filter(|it| !matches!(it, Payload::Membership { .. }));
-                let sizes = proposed.map(|it| it.bytes().len());
+                let proposed =
+                    payloads.filter(|payload| !matches!(payload, Payload::Membership { .. }));
+                let sizes = proposed.map(|payload| payload.bytes().len());
                 self.proposal_bytes_max = sizes.fold(self.proposal_bytes_max, usize::max);
             }
         }
@@ -296,7 +297,7 @@ impl InUse {
 
 /// A request may reach a paused node, so it does not prove that the node is running.
 fn proves_running(step: &Step<'_>) -> bool {
-    !matches!(step.moment.took, Took::Other | Took::OwnSnapshot)
+    !matches!(step.moment.took, StepEvent::Other | StepEvent::OwnSnapshot)
 }
 
 /// The number of append messages on their way to this node.

@@ -61,7 +61,7 @@ pub(super) fn on_hardware(cluster: &mut Cluster, id: NodeId, change: impl FnOnce
 ///
 /// It does nothing for a user's state machine, which only gets commands from its own clients.
 pub(super) fn burst_at(cluster: &mut Cluster, leader: NodeId) -> CheckResult {
-    if cluster.group.subject.is_some() {
+    if cluster.group.user_machines.is_some() {
         return Ok(());
     }
     for _ in 0..BURST {

@@ -8,7 +8,7 @@ use raft_core::wire::{Frame, FrameLimits, OutBuffer};
 
 use crate::check::{Broken, CheckResult, broken};
 use crate::rng::{Chance, SharedChance, Stream};
-use crate::world::{Cluster, Fault, OfServer, Work};
+use crate::world::{Cluster, Fault, ProcessEvent, Work};
 
 /// Corrupts frames, with random numbers of its own.
 pub(crate) struct CorruptMessages {
@@ -47,7 +47,7 @@ impl Fault for CorruptMessages {
         cluster.count("messages corrupted");
         cluster.mark(to, format_args!("rejects a corrupt frame from {from}"));
         let after = cluster.latency();
-        cluster.in_process(from, after, OfServer::PeerLost(to));
+        cluster.in_process(from, after, ProcessEvent::PeerLost(to));
         Ok(true)
     }
 }

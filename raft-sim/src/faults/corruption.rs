@@ -32,11 +32,14 @@ impl Corruption {
     /// Corrupts some or all groups of a host, but only those that keep a quorum without it.
     fn corrupt_store(&self, cluster: &mut Cluster, id: NodeId) {
         let hits_all = self.chance.coin();
-        let stored = cluster.groups().filter(|it| it.is_stored_on(id)).count();
-        let hit = cluster.groups_where(|it| {
-            it.group.is_stored_on(id)
+        let stored = cluster
+            .groups()
+            .filter(|group| group.is_stored_on(id))
+            .count();
+        let hit = cluster.groups_where(|cluster| {
+            cluster.group.is_stored_on(id)
                 && (hits_all || self.chance.coin())
-                && self.operator.can_spare_replica(it, id)
+                && self.operator.can_spare_replica(cluster, id)
         });
         match hit.len() {
             0 => return,
@@ -54,7 +57,12 @@ impl Corruption {
         // Keep the catalog record if there are lone nodes, which cannot tell a host the group's
         // label.
         let loses_record = !cluster.has_lone_nodes() && self.chance.coin();
-        let Some(node) = cluster.group.nodes.get_mut(&id).filter(|it| it.is_stored()) else {
+        let Some(node) = cluster
+            .group
+            .nodes
+            .get_mut(&id)
+            .filter(|node| node.is_stored())
+        else {
             return;
         };
         if self.chance.below(4) == 0 {
@@ -63,7 +71,7 @@ impl Corruption {
         }
         node.rebuild("simulated", self.chance.below(4) > 0, self.chance.coin());
         if loses_record {
-            node.disk.durable_mut().filing.record = Some(LOST_RECORD.into());
+            node.disk.durable_mut().owner_records.record = Some(LOST_RECORD.into());
             cluster.note(id, "records lost");
         }
         cluster.note(id, "stores rebuilt");
@@ -76,7 +84,7 @@ impl Corruption {
             return Ok(());
         }
         if let Some(node) = cluster.group.nodes.get_mut(&id) {
-            node.disk.durable_mut().damage.store = true;
+            node.disk.durable_mut().corrupt.store = true;
         }
         cluster.note(id, "replicas corrupt");
         if self.chance.below(4) == 0 {

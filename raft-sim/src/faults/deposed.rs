@@ -1,5 +1,5 @@
 //! A disk is lost near a deposed leader. The node restarts with an empty disk. The leader of an earlier
-//! term, which has entries that no other node has, reaches the node before the present leader does.
+//! term, which has entries that no other node has, reaches the node before the current leader does.
 //!
 //! ```text
 //! 1 leads, is cut off with entries that no other node has, and is paused
@@ -16,7 +16,7 @@ use raft_core::id::{NodeId, Term};
 use raft_core::time::Timestamp;
 
 use super::actions::{burst_at, hurry_succession, reach_only};
-use super::partitions::Healing;
+use super::partitions::PartitionTimer;
 use crate::check::CheckResult;
 use crate::operator::Operator;
 use crate::report::coverage::Situation;
@@ -27,7 +27,7 @@ use crate::world::{Cluster, Fault, Happening};
 pub(super) struct DeposedLeaders {
     chance: SharedChance,
     happens: bool,
-    healing: Rc<Healing>,
+    partitions: Rc<PartitionTimer>,
     operator: Rc<Operator>,
     /// The leader that is cut off, its term, and the time by which the others must have replaced it.
     cut_off: Cell<Option<(NodeId, Term, Timestamp)>>,
@@ -37,12 +37,12 @@ pub(super) struct DeposedLeaders {
 const RATE: u64 = 1_000;
 
 impl DeposedLeaders {
-    pub(super) fn new(seed: u64, healing: Rc<Healing>, operator: Rc<Operator>) -> Self {
+    pub(super) fn new(seed: u64, partitions: Rc<PartitionTimer>, operator: Rc<Operator>) -> Self {
         let chance = SharedChance::new(seed, Stream::DeposedLeaders);
         Self {
             happens: chance.below(3) == 0,
             chance,
-            healing,
+            partitions,
             operator,
             cut_off: Cell::new(None),
         }
@@ -50,7 +50,7 @@ impl DeposedLeaders {
 
     /// Cuts off and pauses the newest leader, which has entries that no other node has.
     fn begin_to_depose(&self, cluster: &mut Cluster) -> CheckResult {
-        let is_free = self.healing.holds(cluster.now).is_none();
+        let is_free = self.partitions.holds(cluster.now).is_none();
         if !self.chance.is_time_for(RATE) || !is_free {
             return Ok(());
         }
@@ -69,9 +69,9 @@ impl DeposedLeaders {
         burst_at(cluster, leader)?;
         cluster.pause(leader, length);
         let until = cluster.now + length;
-        self.healing.hold(until);
+        self.partitions.hold(until);
         self.cut_off.set(Some((leader, term, until)));
-        self.healing.heal_after(cluster, length);
+        self.partitions.heal_after(cluster, length);
         hurry_succession(cluster, leader, &ids);
         Ok(())
     }
@@ -119,8 +119,8 @@ impl DeposedLeaders {
 
         let (low, high) = (Duration::from_millis(10), Duration::from_millis(150));
         let heals = self.chance.duration(low, high);
-        self.healing.hold(cluster.now + heals);
-        self.healing.heal_after(cluster, heals);
+        self.partitions.hold(cluster.now + heals);
+        self.partitions.heal_after(cluster, heals);
         Ok(())
     }
 }

@@ -47,8 +47,8 @@ impl Fault for DirectoryFaults {
                     directories.aim_at_restore(id, kills);
                 }
                 // A machine that is killed may keep entries that it has not reported.
-                if let Some(subject) = &mut cluster.group.subject {
-                    subject.committed(entries)?;
+                if let Some(user_machines) = &mut cluster.group.user_machines {
+                    user_machines.committed(entries)?;
                 }
             }
             Occasion::Storing(id) if self.strikes(cluster, 32) => {

@@ -9,12 +9,12 @@ use raft_core::id::NodeId;
 
 use super::actions::on_hardware;
 use crate::check::{Broken, CheckResult};
-use crate::node::corrupt_parts::Rot;
+use crate::node::corrupt_parts::CorruptPart;
 use crate::operator::Operator;
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
 use crate::rng::SharedChance;
-use crate::world::{Cluster, Fault, Occasion, OfServer, Work};
+use crate::world::{Cluster, Fault, Occasion, ProcessEvent, Work};
 
 /// Active at the rates of the plan's [`Mishaps`](crate::Mishaps).
 pub(super) struct HardwareFaults {
@@ -66,13 +66,16 @@ impl HardwareFaults {
         flap_after(cluster, Duration::ZERO, self.chance.clone(), turns);
     }
 
-    fn rot(&self, cluster: &mut Cluster, id: NodeId) -> CheckResult {
+    fn corrupt_any_part(&self, cluster: &mut Cluster, id: NodeId) -> CheckResult {
         let node = cluster.group.nodes.get_mut(&id);
-        let rot = node.and_then(|node| self.chance.with(|chance| node.disk.rot(chance)));
-        let Some(rot) = rot else {
+        let part = node.and_then(|node| {
+            self.chance
+                .with(|chance| node.disk.corrupt_any_part(chance))
+        });
+        let Some(part) = part else {
             return Ok(());
         };
-        self.count_rot(cluster, id, rot);
+        self.count_corruption(cluster, id, part);
         match self.chance.coin() {
             true => self
                 .operator
@@ -83,12 +86,12 @@ impl HardwareFaults {
 
     /// Corrupts data that a running node is about to read. Without this, a restart would find
     /// nearly all random corruption first.
-    fn rot_before_read(&self, cluster: &mut Cluster, id: NodeId, rot: Rot) {
+    fn corrupt_before_read(&self, cluster: &mut Cluster, id: NodeId, part: CorruptPart) {
         let node = cluster.group.nodes.get(&id);
-        let is_hit = match rot {
-            Rot::Record(index) => {
+        let is_hit = match part {
+            CorruptPart::Record(index) => {
                 self.chance.below(64) == 0
-                    && node.is_some_and(|it| it.disk.durable().entry(index).is_some())
+                    && node.is_some_and(|node| node.disk.durable().entry(index).is_some())
             }
             _ => self.chance.below(4) == 0,
         };
@@ -96,20 +99,20 @@ impl HardwareFaults {
             && self.operator.may_lose_replica(cluster, id)
             && let Some(node) = cluster.group.nodes.get_mut(&id)
         {
-            node.disk.durable_mut().damage.note(rot);
-            self.count_rot(cluster, id, rot);
+            node.disk.durable_mut().corrupt.note(part);
+            self.count_corruption(cluster, id, part);
         }
     }
 
-    fn count_rot(&self, cluster: &mut Cluster, id: NodeId, rot: Rot) {
+    fn count_corruption(&self, cluster: &mut Cluster, id: NodeId, part: CorruptPart) {
         self.operator.count_harm();
-        cluster.count(match rot {
-            Rot::Record(_) => "rotten records",
-            Rot::HardState => "rotten votes",
-            Rot::Data(_) => "rotten snapshots",
-            Rot::Description(_) => "rotten descriptions",
+        cluster.count(match part {
+            CorruptPart::Record(_) => "rotten records",
+            CorruptPart::HardState => "rotten votes",
+            CorruptPart::Data(_) => "rotten snapshots",
+            CorruptPart::Description(_) => "rotten descriptions",
         });
-        cluster.mark(id, format_args!("its disk is corrupted: {rot:?}"));
+        cluster.mark(id, format_args!("its disk is corrupted: {part:?}"));
     }
 
     /// Returns whether a write fails. If so, the node stops, and some of this write and the waiting ones
@@ -148,7 +151,7 @@ impl HardwareFaults {
     /// The additional time of a sync on a slow disk, or on one that has stopped responding.
     fn slowness(&self, cluster: &Cluster, id: NodeId) -> Duration {
         let server = cluster.servers.get(&id).filter(|_| cluster.faults_go_on());
-        let Some(hardware) = server.map(|it| it.hardware) else {
+        let Some(hardware) = server.map(|server| server.hardware) else {
             return Duration::ZERO;
         };
         let stands = match hardware.gathers_until.since(cluster.now) {
@@ -198,7 +201,7 @@ impl Fault for HardwareFaults {
             self.begin_flapping(cluster, victim);
         }
         if self.chance.is_time_for(mishaps.rot) && self.operator.may_lose_replica(cluster, victim) {
-            self.rot(cluster, victim)?;
+            self.corrupt_any_part(cluster, victim)?;
         }
         if self.chance.is_time_for(mishaps.loss) && self.operator.may_lose(cluster, victim) {
             self.operator.lose_disk(cluster, victim);
@@ -208,11 +211,11 @@ impl Fault for HardwareFaults {
     }
 
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
-        if let Occasion::Reading(id, rot) = occasion
+        if let Occasion::Reading(id, part) = occasion
             && cluster.plan.mishaps.rot > 0
             && cluster.faults_go_on()
         {
-            self.rot_before_read(cluster, id, rot);
+            self.corrupt_before_read(cluster, id, part);
         }
         Ok(())
     }
@@ -251,7 +254,7 @@ fn fill_disk(cluster: &mut Cluster, id: NodeId, length: Duration) -> CheckResult
     }
     cluster.count("nearly full disks");
     cluster.meet_if_leads(id, Situation::LeaderWithFullDisk);
-    cluster.in_process(id, length, OfServer::DiskHasRoom);
+    cluster.in_process(id, length, ProcessEvent::DiskHasRoom);
     cluster.set_disk_full(id, true)
 }
 

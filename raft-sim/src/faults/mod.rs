@@ -28,7 +28,7 @@ use self::deposed::DeposedLeaders;
 use self::hardware::HardwareFaults;
 use self::moments::Moments;
 use self::overtaking::Overtaking;
-use self::partitions::Healing;
+use self::partitions::PartitionTimer;
 use self::random::RandomFaults;
 use self::readers::Readers;
 use self::servers::ServerFaults;
@@ -50,11 +50,19 @@ pub(crate) fn of_plan(plan: &Plan, hosting: &Hosting) -> Vec<Rc<dyn Fault>> {
     let seed = plan.seed;
     let moves = Moves::new(seed);
     let operator = Rc::new(Operator::new(plan, moves.is_some()));
-    let healing = Rc::new(Healing::default());
+    let partitions = Rc::new(PartitionTimer::default());
     let moments = Moments::new(seed);
-    let stalled_sync = Rc::new(StalledSync::new(&moments, healing.clone()));
-    let overtaking = Rc::new(Overtaking::new(seed, healing.clone(), stalled_sync.clone()));
-    let deposed = Rc::new(DeposedLeaders::new(seed, healing.clone(), operator.clone()));
+    let stalled_sync = Rc::new(StalledSync::new(&moments, partitions.clone()));
+    let overtaking = Rc::new(Overtaking::new(
+        seed,
+        partitions.clone(),
+        stalled_sync.clone(),
+    ));
+    let deposed = Rc::new(DeposedLeaders::new(
+        seed,
+        partitions.clone(),
+        operator.clone(),
+    ));
 
     let all = [
         active(Some(HardwareFaults::new(
@@ -62,13 +70,17 @@ pub(crate) fn of_plan(plan: &Plan, hosting: &Hosting) -> Vec<Rc<dyn Fault>> {
             vec![stalled_sync, deposed],
         ))),
         active(Some(RandomFaults {
-            healing: healing.clone(),
+            partitions: partitions.clone(),
         })),
         active(Some(Tampering {
             operator: operator.clone(),
         })),
         active(Settings::new(plan)),
-        active(Some(TargetedFaults::new(seed, healing, overtaking.clone()))),
+        active(Some(TargetedFaults::new(
+            seed,
+            partitions,
+            overtaking.clone(),
+        ))),
         Some(overtaking),
         active(Some(moments)),
         active(moves),
@@ -93,8 +105,8 @@ pub(crate) fn of_plan(plan: &Plan, hosting: &Hosting) -> Vec<Rc<dyn Fault>> {
 
 /// Only the faults that happen at the plan's rates, and that harm no disk.
 pub(crate) fn only_random() -> Vec<Rc<dyn Fault>> {
-    let healing = Rc::default();
-    vec![Rc::new(RandomFaults { healing })]
+    let partitions = Rc::default();
+    vec![Rc::new(RandomFaults { partitions })]
 }
 
 fn active(fault: Option<impl Fault + 'static>) -> Option<Rc<dyn Fault>> {

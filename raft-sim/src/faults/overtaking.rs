@@ -9,7 +9,7 @@ use raft_core::consensus::Effect;
 use raft_core::id::NodeId;
 
 use super::actions::{burst_at, on_hardware, reach_only};
-use super::partitions::Healing;
+use super::partitions::PartitionTimer;
 use super::stalled_sync::StalledSync;
 use crate::check::{Broken, CheckResult};
 use crate::rng::{SharedChance, Stream};
@@ -19,17 +19,21 @@ use crate::world::{Cluster, Fault, Occasion};
 pub(super) struct Overtaking {
     chance: SharedChance,
     happens: bool,
-    healing: Rc<Healing>,
+    partitions: Rc<PartitionTimer>,
     stalled_sync: Rc<StalledSync>,
 }
 
 impl Overtaking {
-    pub(super) fn new(seed: u64, healing: Rc<Healing>, stalled_sync: Rc<StalledSync>) -> Self {
+    pub(super) fn new(
+        seed: u64,
+        partitions: Rc<PartitionTimer>,
+        stalled_sync: Rc<StalledSync>,
+    ) -> Self {
         let chance = SharedChance::new(seed, Stream::Overtaking);
         Self {
             happens: chance.below(3) == 0,
             chance,
-            healing,
+            partitions,
             stalled_sync,
         }
     }
@@ -37,7 +41,7 @@ impl Overtaking {
     /// Sometimes cuts off a node together with the leader to which it has just forwarded a write.
     /// The node learns the write's index, but the majority commits a different entry there.
     fn strand_forward(&self, cluster: &mut Cluster, id: NodeId) {
-        let is_free = cluster.faults_go_on() && self.healing.holds(cluster.now).is_none();
+        let is_free = cluster.faults_go_on() && self.partitions.holds(cluster.now).is_none();
         if self.happens
             && is_free
             && cluster.plan.partition > 0
@@ -50,8 +54,8 @@ impl Overtaking {
             cluster.count("partitions");
             cluster.mark(id, "is cut off with its leader");
             reach_only(cluster, id, leader);
-            self.healing.hold(cluster.now + length);
-            self.healing.heal_after(cluster, length);
+            self.partitions.hold(cluster.now + length);
+            self.partitions.heal_after(cluster, length);
         }
     }
 
@@ -70,7 +74,7 @@ impl Overtaking {
         let heals = 6 * timeout;
         let gathers_until = cluster.now + self.chance.duration(Duration::ZERO, timeout / 2);
         let stands_until = cluster.now + heals + self.chance.duration(timeout, 8 * timeout);
-        self.healing
+        self.partitions
             .cut_off
             .set(Some((leader, cluster.now + heals)));
         cluster.count("disks stalled by aim");
@@ -93,14 +97,14 @@ impl Fault for Overtaking {
             self.strand_forward(cluster, id);
         }
         if let Occasion::SnapshotTaken(id) = occasion
-            && let Some((cut_off, _)) = self.healing.cut_off.get()
+            && let Some((cut_off, _)) = self.partitions.cut_off.get()
             && id != cut_off
             && cluster
                 .newest_leadership()
                 .is_some_and(|(_, leader)| leader == id)
         {
-            self.healing.cut_off.set(None);
-            self.healing.heal_after(cluster, Duration::ZERO);
+            self.partitions.cut_off.set(None);
+            self.partitions.heal_after(cluster, Duration::ZERO);
         }
         Ok(())
     }

@@ -14,13 +14,13 @@ use crate::world::Cluster;
 
 /// Decides when a partition ends. All faults that cut links share one.
 #[derive(Debug, Default)]
-pub(super) struct Healing {
+pub(super) struct PartitionTimer {
     /// The leader that is cut off until a snapshot overtakes its writes, and the time by which this ends.
     pub(super) cut_off: Cell<Option<(NodeId, Timestamp)>>,
     held_until: Cell<Timestamp>,
 }
 
-impl Healing {
+impl PartitionTimer {
     /// Keeps the network as it is until this time.
     pub(super) fn hold(&self, until: Timestamp) {
         self.held_until.set(until);
@@ -38,10 +38,10 @@ impl Healing {
     }
 
     pub(super) fn heal_after(self: &Rc<Self>, cluster: &mut Cluster, after: Duration) {
-        let healing = Rc::clone(self);
+        let partitions = Rc::clone(self);
         cluster.after(after, move |cluster| {
-            if let Some(until) = healing.holds(cluster.now) {
-                healing.heal_after(cluster, until.since(cluster.now));
+            if let Some(until) = partitions.holds(cluster.now) {
+                partitions.heal_after(cluster, until.since(cluster.now));
                 return Ok(());
             }
             let victims = cluster.network.heal();

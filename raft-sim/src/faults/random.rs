@@ -10,14 +10,14 @@ use raft_core::id::NodeId;
 use raft_core::membership::Priority;
 
 use super::actions::{burst_at, crash_and_restart};
-use super::partitions::Healing;
+use super::partitions::PartitionTimer;
 use crate::check::CheckResult;
 use crate::node::Condition;
 use crate::world::{Cluster, FIRST_GROUP, Fault, Occasion};
 
 /// Active in every run, at the rates of the plan.
 pub(super) struct RandomFaults {
-    pub(super) healing: Rc<Healing>,
+    pub(super) partitions: Rc<PartitionTimer>,
 }
 
 impl Fault for RandomFaults {
@@ -44,7 +44,7 @@ impl Fault for RandomFaults {
             let heals = cluster
                 .chance
                 .duration(Duration::ZERO, 10 * cluster.plan.config.election_timeout);
-            self.healing.heal_after(cluster, heals);
+            self.partitions.heal_after(cluster, heals);
         }
 
         if cluster.chance.is_time_for(cluster.plan.pause) {
@@ -104,7 +104,9 @@ fn change_membership(cluster: &mut Cluster) -> CheckResult {
             && membership.is_voter(id)
             && !cluster.group.is_recorded(id, &membership)
     };
-    if cluster.group.is_doomed() || members.any(|id| cluster.is_impaired(*id) || is_replaced(*id)) {
+    if cluster.group.is_to_be_destroyed()
+        || members.any(|id| cluster.is_impaired(*id) || is_replaced(*id))
+    {
         return Ok(()); // The operator first replaces that node.
     }
 
@@ -144,7 +146,7 @@ fn may_join(cluster: &Cluster, id: NodeId) -> bool {
         return cluster.group.id == FIRST_GROUP && !cluster.is_impaired(id);
     }
     let node = cluster.group.nodes.get(&id);
-    let is_empty = node.is_some_and(|it| !it.is_stored() && it.condition == Condition::Sound);
+    let is_empty = node.is_some_and(|node| !node.is_stored() && node.condition == Condition::Sound);
     !cluster.is_impaired(id) || (is_empty && cluster.process(id).is_some())
 }
 

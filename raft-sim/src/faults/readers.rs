@@ -47,7 +47,7 @@ impl Fault for Readers {
 
 fn read_at_followers(cluster: &mut Cluster) -> CheckResult {
     // The clients of a user's workload choose their reads themselves.
-    if !cluster.faults_go_on() || cluster.group.subject.is_some() {
+    if !cluster.faults_go_on() || cluster.group.user_machines.is_some() {
         return Ok(());
     }
 

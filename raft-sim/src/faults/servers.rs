@@ -50,7 +50,8 @@ impl Fault for ServerFaults {
 /// Starts a host again at a different address. An operator does that only when the earlier moves are recorded, because
 /// two hosts that have both moved cannot find each other.
 fn relocate(cluster: &mut Cluster, id: NodeId) {
-    let unready = cluster.groups_where(|it| !it.group.is_doomed() && it.flaw().is_some());
+    let unready = cluster
+        .groups_where(|cluster| !cluster.group.is_to_be_destroyed() && cluster.flaw().is_some());
     if unready.is_empty() {
         cluster.note(id, "hosts moved");
         cluster.crash_for_a_while(id);

@@ -12,7 +12,7 @@ use raft_core::time::Timestamp;
 
 use super::actions::{burst_at, hurry_succession, on_hardware, reach_only};
 use super::moments::Moments;
-use super::partitions::Healing;
+use super::partitions::PartitionTimer;
 use crate::check::CheckResult;
 use crate::rng::SharedChance;
 use crate::world::{Cluster, Fault, Happening};
@@ -21,7 +21,7 @@ use crate::world::{Cluster, Fault, Happening};
 pub(super) struct StalledSync {
     chance: SharedChance,
     happens: bool,
-    healing: Rc<Healing>,
+    partitions: Rc<PartitionTimer>,
     /// A leader that will soon lead again.
     returning: Cell<Option<Returning>>,
 }
@@ -42,11 +42,11 @@ const RETURNS: u64 = 500;
 const ASKS: Duration = Duration::from_millis(150);
 
 impl StalledSync {
-    pub(super) fn new(moments: &Moments, healing: Rc<Healing>) -> Self {
+    pub(super) fn new(moments: &Moments, partitions: Rc<PartitionTimer>) -> Self {
         Self {
             chance: moments.chance.clone(),
             happens: moments.happens,
-            healing,
+            partitions,
             returning: Cell::new(None),
         }
     }
@@ -97,7 +97,7 @@ impl Fault for StalledSync {
             return self.go_on_returning(cluster, returning);
         }
 
-        let is_free = self.healing.holds(cluster.now).is_none();
+        let is_free = self.partitions.holds(cluster.now).is_none();
         if !self.happens || !self.chance.is_time_for(RETURNS) || !is_free {
             return Ok(());
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use raft_core::id::NodeId;
 
 use crate::check::{Broken, CheckResult};
-use crate::node::corrupt_parts::Damaged;
+use crate::node::corrupt_parts::CorruptionError;
 use crate::operator::{Operator, lose};
 use crate::plan::Plan;
 use crate::report::coverage::Situation;
@@ -60,7 +60,7 @@ impl Fault for Tampering {
 
         let swaps = victim != other && cluster.asks.coin();
         let node = cluster.group.nodes.get(&victim);
-        if !swaps && node.is_some_and(|it| it.disk.apart.copy.is_none()) {
+        if !swaps && node.is_some_and(|node| node.disk.outside.copy.is_none()) {
             copy_again(cluster, victim);
             return Ok(());
         }
@@ -97,16 +97,16 @@ impl Fault for Tampering {
             return Ok(());
         };
         let tampered = if swaps {
-            disk.apart.replaced_by = theirs.map(Box::new);
+            disk.outside.replaced_by = theirs.map(Box::new);
             Tampered::Swapped(other)
         } else if restores_all {
             put_copy_back(cluster, victim);
             Tampered::Restored
         } else {
             // The snapshots are stored elsewhere.
-            let copy = disk.apart.copy.take();
+            let copy = disk.outside.copy.take();
             let copy = copy.map(|copy| Box::new(copy.with_snapshots_of(disk.durable())));
-            disk.apart.replaced_by = copy;
+            disk.outside.replaced_by = copy;
             Tampered::RolledBack
         };
 
@@ -124,7 +124,7 @@ impl Fault for Tampering {
         // next start.
         for disk in cluster.nodes_on(victim).map(|node| &mut node.disk) {
             let image = Box::new(disk.durable().clone());
-            disk.apart.replaced_by.get_or_insert(image);
+            disk.outside.replaced_by.get_or_insert(image);
         }
         Ok(())
     }
@@ -135,7 +135,7 @@ impl Fault for Tampering {
         id: NodeId,
         failure: Failure<'_>,
     ) -> Result<bool, Broken> {
-        let Failure::WrongDisk(Damaged(what)) = failure else {
+        let Failure::WrongDisk(CorruptionError(what)) = failure else {
             return Ok(false);
         };
         let was_replaced = cluster
@@ -206,9 +206,9 @@ impl Fault for Reverts {
 /// Replaces the whole disk by its copy at the next start. Nothing on the disk shows that there was more data.
 fn put_copy_back(cluster: &mut Cluster, id: NodeId) {
     for node in cluster.nodes_on(id).filter(|node| node.is_stored()) {
-        let copy = node.disk.apart.copy.take();
-        node.disk.apart.floor = copy.as_ref().map_or(0, |copy| copy.stamp.syncs);
-        node.disk.apart.replaced_by = copy;
+        let copy = node.disk.outside.copy.take();
+        node.disk.outside.watermark = copy.as_ref().map_or(0, |copy| copy.stamp.syncs);
+        node.disk.outside.replaced_by = copy;
         node.has_machine = false;
         let had = (node.incarnation, node.disk.durable().clone());
         node.overwritten.push(had);
@@ -218,8 +218,8 @@ fn put_copy_back(cluster: &mut Cluster, id: NodeId) {
 /// Whether there is a copy, and the replica was neither created nor deleted since.
 fn is_copy_of_same_replica(group: &Group, id: NodeId) -> bool {
     group.nodes.get(&id).is_some_and(|node| {
-        let copy = node.disk.apart.copy.as_ref();
-        copy.is_some_and(|copy| copy.filing == node.disk.durable().filing)
+        let copy = node.disk.outside.copy.as_ref();
+        copy.is_some_and(|copy| copy.owner_records == node.disk.durable().owner_records)
     })
 }
 
@@ -239,7 +239,7 @@ fn bears_copy(group: &Group, victim: NodeId) -> bool {
         return false;
     };
     let present = disk.durable();
-    let Some((last, copy)) = present.last_link().zip(disk.apart.copy.as_deref()) else {
+    let Some((last, copy)) = present.last_link().zip(disk.outside.copy.as_deref()) else {
         return false;
     };
     let has_all = |voter: &NodeId| {
@@ -253,17 +253,17 @@ fn bears_copy(group: &Group, victim: NodeId) -> bool {
     let memberships = group.appended.that_may_count_from(kept, &group.checks);
     let mut voters = memberships
         .iter()
-        .flat_map(|it| it.voters().union(it.outgoing()));
+        .flat_map(|membership| membership.voters().union(membership.outgoing()));
     let is_alone = |half: &BTreeSet<NodeId>| half.len() == 1 && half.contains(&victim);
     let mut halves = memberships
         .iter()
-        .flat_map(|it| [it.voters(), it.outgoing()]);
+        .flat_map(|membership| [membership.voters(), membership.outgoing()]);
     copy.hard_state == present.hard_state && voters.all(has_all) && !halves.any(is_alone)
 }
 
 /// Takes a new copy of a server's whole disk, except for corrupt replicas.
 fn copy_again(cluster: &mut Cluster, id: NodeId) {
     for disk in cluster.nodes_on(id).map(|node| &mut node.disk) {
-        disk.apart.copy = (!disk.is_damaged()).then(|| Box::new(disk.durable().clone()));
+        disk.outside.copy = (!disk.is_corrupt()).then(|| Box::new(disk.durable().clone()));
     }
 }

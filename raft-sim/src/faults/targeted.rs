@@ -11,25 +11,29 @@ use raft_core::message::{Body, Message, Round};
 
 use super::actions::{crash_and_restart, hurry_succession};
 use super::overtaking::Overtaking;
-use super::partitions::Healing;
+use super::partitions::PartitionTimer;
 use crate::check::{Broken, CheckResult};
 use crate::plan::adversary::Adversary;
 use crate::report::coverage::Situation;
 use crate::rng::{SharedChance, Stream};
-use crate::world::{Cluster, Failure, Fault, Happening, Occasion, Way, Work};
+use crate::world::{Cluster, Failure, Fault, Happening, Occasion, Route, Work};
 
 /// Active at the rates of the plan's [`Adversary`], with random numbers of its own.
 pub(super) struct TargetedFaults {
     chance: SharedChance,
-    healing: Rc<Healing>,
+    partitions: Rc<PartitionTimer>,
     overtaking: Rc<Overtaking>,
 }
 
 impl TargetedFaults {
-    pub(super) fn new(seed: u64, healing: Rc<Healing>, overtaking: Rc<Overtaking>) -> Self {
+    pub(super) fn new(
+        seed: u64,
+        partitions: Rc<PartitionTimer>,
+        overtaking: Rc<Overtaking>,
+    ) -> Self {
         Self {
             chance: SharedChance::new(seed, Stream::TargetedFaults),
-            healing,
+            partitions,
             overtaking,
         }
     }
@@ -69,7 +73,7 @@ impl TargetedFaults {
             None => None,
         };
         let heals = aimed.unwrap_or(heals);
-        self.healing.heal_after(cluster, heals);
+        self.partitions.heal_after(cluster, heals);
         hurry_succession(cluster, victim, &ids);
         Ok(())
     }
@@ -136,7 +140,7 @@ impl TargetedFaults {
 impl Fault for TargetedFaults {
     fn tick(&self, cluster: &mut Cluster) -> CheckResult {
         let plan = cluster.plan.adversary.clone();
-        if self.chance.is_time_for(plan.cut) && self.healing.holds(cluster.now).is_none() {
+        if self.chance.is_time_for(plan.cut) && self.partitions.holds(cluster.now).is_none() {
             self.cut_off(cluster)?;
         }
         if self.chance.is_time_for(plan.leader_pause)
@@ -181,7 +185,7 @@ impl Fault for TargetedFaults {
             Occasion::SendingSnapshot(from, to, term, snapshot) => {
                 if let Some(delay) = self.old_copy(cluster, 10) {
                     // No node waits for the result.
-                    let way = Way {
+                    let way = Route {
                         from,
                         process: 0,
                         to,
@@ -235,7 +239,10 @@ fn resume(cluster: &mut Cluster, id: NodeId) -> CheckResult {
         let step = Duration::from_micros(20);
         for ((group, happening), at) in held.into_iter().zip(1_u32..) {
             // The node's own events stay in order.
-            let is_own = matches!(happening, Happening::Own(..) | Happening::OfServer(..));
+            let is_own = matches!(
+                happening,
+                Happening::ReplicaEvent(..) | Happening::ProcessEvent(..)
+            );
             let after = if is_own { Duration::ZERO } else { step * at };
             cluster.focused(group, |cluster| cluster.schedule(after, happening));
             if is_own {
@@ -257,7 +264,7 @@ fn resume(cluster: &mut Cluster, id: NodeId) -> CheckResult {
 fn ask_at(cluster: &mut Cluster, client: u64, node: NodeId) -> CheckResult {
     // The clients of a user's workload choose their reads themselves.
     if cluster.group.clients.waiting.contains_key(&client)
-        || cluster.group.subject.is_some()
+        || cluster.group.user_machines.is_some()
         || !cluster.is_up(node)
     {
         return Ok(());

@@ -22,12 +22,12 @@ use super::table::Id;
 pub(super) struct Action {
     /// The position of the node, from 0 on.
     pub(super) actor: u8,
-    pub(super) what: What,
+    pub(super) what: ActionKind,
 }
 
 /// The kind of the action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum What {
+pub(super) enum ActionKind {
     Timeout,
     Heartbeat,
     Arrives(Id),
@@ -72,7 +72,7 @@ pub(super) const KINDS: [&str; 13] = [
     "reads",
 ];
 
-impl What {
+impl ActionKind {
     /// The position of this kind in [`KINDS`].
     pub(super) const fn kind(self) -> usize {
         match self {
@@ -176,9 +176,9 @@ pub(super) fn members(bounds: &Bounds) -> Membership {
 }
 
 /// Formats an action for a counterexample.
-pub(super) struct Told<'a>(pub(super) Action, pub(super) &'a Parcels);
+pub(super) struct ActionText<'a>(pub(super) Action, pub(super) &'a Parcels);
 
-impl fmt::Display for Told<'_> {
+impl fmt::Display for ActionText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(Action { actor, what }, parcels) = self;
         let node = node_at(*actor);
@@ -187,38 +187,42 @@ impl fmt::Display for Told<'_> {
         };
 
         match what {
-            What::Timeout => write!(f, "node {node}: the election timeout expires"),
-            What::Heartbeat => write!(f, "node {node} sends heartbeats"),
-            What::Arrives(parcel) => match parcels.get(*parcel) {
-                Some(parcel) => write!(f, "node {node} receives {}", Brief(parcel)),
+            ActionKind::Timeout => write!(f, "node {node}: the election timeout expires"),
+            ActionKind::Heartbeat => write!(f, "node {node} sends heartbeats"),
+            ActionKind::Arrives(parcel) => match parcels.get(*parcel) {
+                Some(parcel) => write!(f, "node {node} receives {}", ParcelText(parcel)),
                 None => write!(f, "node {node} receives something unknown"),
             },
-            What::SyncsAll => write!(f, "node {node} fsyncs all pending writes"),
-            What::SyncsFirst => write!(f, "node {node} fsyncs its oldest pending write"),
-            What::Crashes(Kept::Nothing) => write!(f, "node {node} crashes and restarts"),
-            What::Crashes(Kept::HardState) => write!(
+            ActionKind::SyncsAll => write!(f, "node {node} fsyncs all pending writes"),
+            ActionKind::SyncsFirst => write!(f, "node {node} fsyncs its oldest pending write"),
+            ActionKind::Crashes(Kept::Nothing) => write!(f, "node {node} crashes and restarts"),
+            ActionKind::Crashes(Kept::HardState) => write!(
                 f,
                 "node {node} crashes and restarts, with the newest term and vote but no entry \
                  written since"
             ),
-            What::Crashes(Kept::Torn) => write!(
+            ActionKind::Crashes(Kept::Torn) => write!(
                 f,
                 "node {node} crashes and restarts, with all but the last entry of its oldest write"
             ),
-            What::MachineWorks => write!(f, "node {node}: the state machine runs its next task"),
-            What::Proposes(number) => write!(f, "node {node} receives proposal {number}"),
-            What::Reads(number) => write!(f, "node {node} begins read {number}"),
-            What::Transfers(to) => asked(f, "transfer leadership to node", *to, ""),
-            What::Removes(place) => asked(f, "remove voter", *place, ""),
-            What::RemovesTwo(place) => asked(f, "remove voter", *place, " and the one before it"),
-            What::Readds(place) => asked(f, "remove voter", *place, " and add it again"),
-            What::LosesDisk => write!(f, "node {node} restarts on a new, empty disk"),
-            What::GetsOldCopy => write!(f, "node {node} restarts on an old copy of its disk"),
-            What::Adds(place) => asked(f, "add voter", *place, ""),
-            What::LearnsOfLoss(place) => {
+            ActionKind::MachineWorks => {
+                write!(f, "node {node}: the state machine runs its next task")
+            }
+            ActionKind::Proposes(number) => write!(f, "node {node} receives proposal {number}"),
+            ActionKind::Reads(number) => write!(f, "node {node} begins read {number}"),
+            ActionKind::Transfers(to) => asked(f, "transfer leadership to node", *to, ""),
+            ActionKind::Removes(place) => asked(f, "remove voter", *place, ""),
+            ActionKind::RemovesTwo(place) => {
+                asked(f, "remove voter", *place, " and the one before it")
+            }
+            ActionKind::Readds(place) => asked(f, "remove voter", *place, " and add it again"),
+            ActionKind::LosesDisk => write!(f, "node {node} restarts on a new, empty disk"),
+            ActionKind::GetsOldCopy => write!(f, "node {node} restarts on an old copy of its disk"),
+            ActionKind::Adds(place) => asked(f, "add voter", *place, ""),
+            ActionKind::LearnsOfLoss(place) => {
                 write!(f, "node {node} loses its connection to {}", node_at(*place))
             }
-            What::LearnsContact(place, contact) => {
+            ActionKind::LearnsContact(place, contact) => {
                 let peer = node_at(*place);
                 write!(
                     f,
@@ -230,9 +234,9 @@ impl fmt::Display for Told<'_> {
 }
 
 /// Formats a message briefly, for a counterexample.
-struct Brief<'a>(&'a Parcel);
+struct ParcelText<'a>(&'a Parcel);
 
-impl fmt::Display for Brief<'_> {
+impl fmt::Display for ParcelText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let message = match self.0 {
             Parcel::Message(message) => message,

@@ -3,7 +3,7 @@
 //! States that differ only in their absolute times must count as equal, or the search would never
 //! end. Every node's clock begins at [`CLOCK_START`], which is greater than every other number in
 //! the core. So the hash can distinguish times from other numbers, and uses the difference between
-//! a time and the node's present time. Two states that differ only in their absolute times are
+//! a time and the node's current time. Two states that differ only in their absolute times are
 //! equal.
 
 use std::hash::{Hash, Hasher};

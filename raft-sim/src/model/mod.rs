@@ -19,7 +19,7 @@ mod turns;
 mod world;
 
 pub use bounds::{Bounds, NODES_MAX, Start};
-pub use report::{End, Progress, Report, Violation};
+pub use report::{Progress, Report, SearchEnd, Violation};
 
 use search::Search;
 

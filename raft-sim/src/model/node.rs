@@ -394,8 +394,8 @@ impl Turn {
         if after.committed > before.committed {
             // A leader that commits its own removal may step down in the same step.
             let has_led = after.is_leader || (before.is_leader && before.term == after.term);
-            let lands = raft.purged() > before.last.index;
-            let decided = (has_led && !lands).then(|| [membership, raft.membership()]);
+            let completes_jump = raft.purged() > before.last.index;
+            let decided = (has_led && !completes_jump).then(|| [membership, raft.membership()]);
             self.facts.push(Fact::Committed {
                 from: before.committed,
                 through: after.committed,

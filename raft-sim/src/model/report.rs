@@ -17,7 +17,7 @@ pub struct Report {
     /// All states that can be reached in this many actions were visited.
     pub depth: u32,
     /// The reason why the search ended.
-    pub end: End,
+    pub end: SearchEnd,
     /// The number of distinct states of single nodes.
     pub node_states: usize,
     /// The number of computed steps of a core. A step that was computed before is not repeated.
@@ -36,7 +36,7 @@ pub struct Report {
 
 /// The reason why a search ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum SearchEnd {
     /// All states within the bounds were visited.
     Complete,
     /// The requested depth is reached.
@@ -65,7 +65,7 @@ pub struct Violation {
     pub trace: Vec<String>,
 }
 
-impl End {
+impl SearchEnd {
     /// The reason in words.
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -18,7 +18,7 @@ use crate::check::{Broken, Checks};
 use crate::node::disk::Image;
 
 /// What a node's disk holds when the search begins.
-struct Begun {
+struct InitialDisk {
     log: Vec<Entry>,
     hard_state: HardState,
 }
@@ -29,7 +29,7 @@ impl Start {
         let mut checks = Checks::default();
         let mut nodes = Vec::new();
         for place in 0..bounds.nodes {
-            let Begun { log, hard_state } = self.begun(place, bounds);
+            let InitialDisk { log, hard_state } = self.initial_disk(place, bounds);
             let id = node_at(place);
             checks.appended(&log)?;
             if let Some(candidate) = hard_state.vote {
@@ -68,11 +68,11 @@ impl Start {
         })
     }
 
-    fn begun(self, place: u8, bounds: &Bounds) -> Begun {
+    fn initial_disk(self, place: u8, bounds: &Bounds) -> InitialDisk {
         let mut log = first_log(bounds);
         let Some([_, (last_term, last)]) = self.rivals(bounds) else {
             let hard_state = HardState::default();
-            return Begun { log, hard_state };
+            return InitialDisk { log, hard_state };
         };
         // The first node has heard of the later term, but was not asked for its vote in it.
         let vote = (place > 0).then_some(last);
@@ -95,7 +95,7 @@ impl Start {
         );
         let term = last_term;
         let hard_state = HardState { term, vote };
-        Begun { log, hard_state }
+        InitialDisk { log, hard_state }
     }
 }
 

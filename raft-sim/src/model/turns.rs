@@ -3,7 +3,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::action::What;
+use super::action::ActionKind;
 use super::bounds::Bounds;
 use super::facts;
 use super::network::Parcels;
@@ -16,7 +16,7 @@ use crate::check::{Broken, panic_text};
 pub(super) struct Turns {
     fingerprints: Table<u128>,
     nodes: Vec<Node>,
-    known: Table<(Id, What)>,
+    known: Table<(Id, ActionKind)>,
     outcomes: Vec<Outcome>,
     facts: Vec<Vec<Fact>>,
 }
@@ -58,7 +58,7 @@ impl Turns {
     pub(super) fn take(
         &mut self,
         node: Id,
-        what: What,
+        what: ActionKind,
         bounds: &Bounds,
         parcels: &mut Parcels,
     ) -> Result<Outcome, Broken> {

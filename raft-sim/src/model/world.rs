@@ -4,7 +4,7 @@
 use raft_core::id::NodeId;
 use raft_core::internal::sim::Contact;
 
-use super::action::{Action, What, node_at, place_of};
+use super::action::{Action, ActionKind, node_at, place_of};
 use super::bounds::{Bounds, NODES_MAX, Spent};
 use super::network::Parcels;
 use super::node::{Kept, Node};
@@ -43,7 +43,7 @@ impl World {
         let is_counted_each = bounds.timeouts_each < bounds.timeouts;
         let spent = &mut self.spent;
         match action.what {
-            What::Timeout => {
+            ActionKind::Timeout => {
                 spent.timeouts += 1;
                 // Without a bound for each node, it does not matter which node has used up the timeouts.
                 if is_counted_each
@@ -52,22 +52,22 @@ impl World {
                     *own += 1;
                 }
             }
-            What::Heartbeat => spent.heartbeats += 1,
-            What::Crashes(_) => spent.crashes += 1,
-            What::Proposes(_) => spent.proposals += 1,
-            What::Reads(_) => spent.reads += 1,
-            What::Transfers(_) => spent.transfers += 1,
-            What::Removes(_) | What::Adds(_) => spent.changes += 1,
-            What::Readds(_) => spent.readditions += 1,
-            What::RemovesTwo(_) => spent.joint_changes += 1,
-            What::LosesDisk => spent.new_disks += 1,
-            What::GetsOldCopy => spent.old_copies += 1,
-            What::LearnsContact(..) => spent.contacts += 1,
-            What::Arrives(_)
-            | What::SyncsAll
-            | What::SyncsFirst
-            | What::MachineWorks
-            | What::LearnsOfLoss(_) => {}
+            ActionKind::Heartbeat => spent.heartbeats += 1,
+            ActionKind::Crashes(_) => spent.crashes += 1,
+            ActionKind::Proposes(_) => spent.proposals += 1,
+            ActionKind::Reads(_) => spent.reads += 1,
+            ActionKind::Transfers(_) => spent.transfers += 1,
+            ActionKind::Removes(_) | ActionKind::Adds(_) => spent.changes += 1,
+            ActionKind::Readds(_) => spent.readditions += 1,
+            ActionKind::RemovesTwo(_) => spent.joint_changes += 1,
+            ActionKind::LosesDisk => spent.new_disks += 1,
+            ActionKind::GetsOldCopy => spent.old_copies += 1,
+            ActionKind::LearnsContact(..) => spent.contacts += 1,
+            ActionKind::Arrives(_)
+            | ActionKind::SyncsAll
+            | ActionKind::SyncsFirst
+            | ActionKind::MachineWorks
+            | ActionKind::LearnsOfLoss(_) => {}
         }
 
         let named = action.what.names().unwrap_or(action.actor);
@@ -90,10 +90,10 @@ impl World {
             let mut may = |what| into.push(Action { actor, what });
             self.actions_of(actor, node, bounds, &mut may);
             if self.spent.new_disks < bounds.new_disks && may_lose_disk(node, &group, bounds) {
-                may(What::LosesDisk);
+                may(ActionKind::LosesDisk);
             }
             if self.spent.old_copies < bounds.old_copies && may_get_old_copy(node, &group) {
-                may(What::GetsOldCopy);
+                may(ActionKind::GetsOldCopy);
             }
         }
 
@@ -102,38 +102,38 @@ impl World {
             if let Some(actor) = to.and_then(|to: NodeId| place_of(to, bounds))
                 && actor < reachable
             {
-                let what = What::Arrives(parcel);
+                let what = ActionKind::Arrives(parcel);
                 into.push(Action { actor, what });
             }
         }
     }
 
-    fn actions_of(&self, actor: u8, node: &Node, bounds: &Bounds, mut may: impl FnMut(What)) {
+    fn actions_of(&self, actor: u8, node: &Node, bounds: &Bounds, mut may: impl FnMut(ActionKind)) {
         let spent = &self.spent;
         let own = spent.timeouts_of.get(usize::from(actor)).copied();
         if spent.timeouts < bounds.timeouts && own.unwrap_or(0) < bounds.timeouts_each {
-            may(What::Timeout);
+            may(ActionKind::Timeout);
         }
 
         match node.unsynced() {
             0 => {}
-            1 => may(What::SyncsAll),
+            1 => may(ActionKind::SyncsAll),
             _ => {
-                may(What::SyncsAll);
-                may(What::SyncsFirst);
+                may(ActionKind::SyncsAll);
+                may(ActionKind::SyncsFirst);
             }
         }
         if node.has_tasks() {
-            may(What::MachineWorks);
+            may(ActionKind::MachineWorks);
         }
         if spent.reads < bounds.reads {
-            may(What::Reads(spent.reads));
+            may(ActionKind::Reads(spent.reads));
         }
 
         if spent.crashes < bounds.crashes {
             for kept in [Kept::Nothing, Kept::HardState, Kept::Torn] {
                 if node.may_keep(kept) {
-                    may(What::Crashes(kept));
+                    may(ActionKind::Crashes(kept));
                 }
             }
         }
@@ -143,7 +143,7 @@ impl World {
         if spent.contacts < bounds.contacts {
             for place in named.clone().filter(|place| *place != actor) {
                 for contact in [Contact::Plain, Contact::Delegated, Contact::Down] {
-                    may(What::LearnsContact(place, contact));
+                    may(ActionKind::LearnsContact(place, contact));
                 }
             }
         }
@@ -152,28 +152,28 @@ impl World {
             return;
         }
         if spent.heartbeats < bounds.heartbeats {
-            may(What::Heartbeat);
+            may(ActionKind::Heartbeat);
         }
         if spent.proposals < bounds.proposals {
-            may(What::Proposes(spent.proposals));
+            may(ActionKind::Proposes(spent.proposals));
         }
 
         for place in named {
             if spent.transfers < bounds.transfers && place != actor {
-                may(What::Transfers(place));
+                may(ActionKind::Transfers(place));
             }
             let is_member = node.raft.membership().contains(node_at(place));
             if spent.readditions < bounds.readditions && is_member {
-                may(What::Readds(place));
+                may(ActionKind::Readds(place));
             }
             if spent.joint_changes < bounds.joint_changes && is_member && place > 0 {
-                may(What::RemovesTwo(place));
+                may(ActionKind::RemovesTwo(place));
             }
             if spent.changes < bounds.changes {
                 may(if is_member {
-                    What::Removes(place)
+                    ActionKind::Removes(place)
                 } else {
-                    What::Adds(place)
+                    ActionKind::Adds(place)
                 });
             }
         }

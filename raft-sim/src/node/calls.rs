@@ -11,16 +11,16 @@ use tokio::sync::oneshot;
 /// The callers of one process of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
-    pub(crate) proposals: Lines<Proposer, ProposeResult>,
-    pub(crate) reads: Lines<Reader, ReadResult>,
-    pub(crate) changes: Lines<u64, ChangeResult>,
-    pub(crate) transfers: Lines<u64, TransferResult>,
-    pub(crate) snapshots: Lines<Caller, SnapshotResult>,
+    pub(crate) proposals: Waiters<Proposer, ProposeResult>,
+    pub(crate) reads: Waiters<Reader, ReadResult>,
+    pub(crate) changes: Waiters<u64, ChangeResult>,
+    pub(crate) transfers: Waiters<u64, TransferResult>,
+    pub(crate) snapshots: Waiters<Caller, SnapshotResult>,
 }
 
 /// The callers that wait for one kind of answer, in the order of their calls.
 #[derive(Debug)]
-pub(crate) struct Lines<Caller, Answer>(Vec<(Caller, oneshot::Receiver<Answer>)>);
+pub(crate) struct Waiters<Caller, Answer>(Vec<(Caller, oneshot::Receiver<Answer>)>);
 
 /// The caller of a proposal.
 #[derive(Clone, Copy, Debug)]
@@ -65,7 +65,7 @@ pub(crate) struct Caller {
     pub(crate) applied: LogIndex,
 }
 
-impl<Caller: Copy, Answer> Lines<Caller, Answer> {
+impl<Caller: Copy, Answer> Waiters<Caller, Answer> {
     /// Opens a channel for the caller's answer.
     pub(crate) fn open(&mut self, caller: Caller) -> oneshot::Sender<Answer> {
         let (reply, answer) = oneshot::channel();
@@ -95,7 +95,7 @@ impl<Caller: Copy, Answer> Lines<Caller, Answer> {
     }
 }
 
-impl<Caller, Answer> Default for Lines<Caller, Answer> {
+impl<Caller, Answer> Default for Waiters<Caller, Answer> {
     fn default() -> Self {
         Self(Vec::new())
     }

@@ -8,7 +8,7 @@ use raft_core::id::{LogId, LogIndex};
 
 /// The corrupt parts of a disk.
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Damage {
+pub(crate) struct CorruptParts {
     /// Whether a host cannot even open the stores of the replica.
     pub(crate) store: bool,
     pub(crate) hard_state: bool,
@@ -21,7 +21,7 @@ pub(crate) struct Damage {
 
 /// One part of a disk that a fault corrupts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Rot {
+pub(crate) enum CorruptPart {
     Record(LogIndex),
     HardState,
     Data(LogId),
@@ -30,19 +30,19 @@ pub(crate) enum Rot {
 
 /// The error for corrupt data, with the name of the part.
 #[derive(Clone, Debug)]
-pub(crate) struct Damaged(pub(crate) String);
+pub(crate) struct CorruptionError(pub(crate) String);
 
-impl Damage {
-    pub(crate) fn note(&mut self, rot: Rot) {
-        match rot {
-            Rot::Record(index) => {
+impl CorruptParts {
+    pub(crate) fn note(&mut self, part: CorruptPart) {
+        match part {
+            CorruptPart::Record(index) => {
                 self.records.insert(index);
             }
-            Rot::HardState => self.hard_state = true,
-            Rot::Data(id) => {
+            CorruptPart::HardState => self.hard_state = true,
+            CorruptPart::Data(id) => {
                 self.data.insert(id);
             }
-            Rot::Description(id) => {
+            CorruptPart::Description(id) => {
                 self.descriptions.insert(id);
             }
         }

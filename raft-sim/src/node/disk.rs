@@ -16,7 +16,7 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::LogBounds;
 use raft_core::{FormerIncarnations, HardState, Identity};
 
-use super::corrupt_parts::{Damage, Damaged, Rot};
+use super::corrupt_parts::{CorruptPart, CorruptParts, CorruptionError};
 use super::machine::Machine;
 use crate::rng::Chance;
 
@@ -25,7 +25,7 @@ use crate::rng::Chance;
 pub(crate) struct Disk {
     durable: Image,
     queue: VecDeque<Write>,
-    pub(crate) apart: Apart,
+    pub(crate) outside: OutsideDatabase,
 }
 
 /// The durable contents of a disk, which survive a crash.
@@ -39,14 +39,14 @@ pub(crate) struct Image {
     /// The former incarnations, if the stores were rebuilt.
     pub(crate) former: Option<FormerIncarnations>,
     /// The corrupt parts.
-    pub(crate) damage: Damage,
+    pub(crate) corrupt: CorruptParts,
     pub(crate) stamp: Stamp,
-    pub(crate) filing: Box<Filing>,
+    pub(crate) owner_records: Box<OwnerRecords>,
 }
 
 /// The records that say whose data an image has. Like the stamp, they are not compared by the model check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Filing {
+pub(crate) struct OwnerRecords {
     /// `None` if there is no replica.
     pub(crate) identity: Option<Identity>,
     /// The group's record in the catalog of a host.
@@ -75,8 +75,8 @@ pub(crate) struct Stamp {
 /// What is stored outside the database, such as the watermark, and what faults have prepared for
 /// the disk.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Apart {
-    pub(crate) floor: u64,
+pub(crate) struct OutsideDatabase {
+    pub(crate) watermark: u64,
     /// A copy of the database.
     pub(crate) copy: Option<Box<Image>>,
     /// The image that replaces the database at the next start.
@@ -91,7 +91,7 @@ pub(crate) struct Apart {
 /// The most calls that the catalog jobs of one group make in a commit.
 const CATALOG_CALLS: usize = 4;
 
-impl Hash for Filing {
+impl Hash for OwnerRecords {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
@@ -164,7 +164,7 @@ impl Disk {
 
     /// Records that the stores have made the writes through this one durable.
     pub(crate) fn confirm(&mut self, through: Sequence) {
-        if self.apart.fuse.is_none() {
+        if self.outside.fuse.is_none() {
             self.queue.retain(|write| write.sequence > through);
             self.stamp();
         }
@@ -172,7 +172,7 @@ impl Disk {
 
     /// The image for one call of a store. `None` if the call takes no effect.
     pub(super) fn writable(&mut self) -> Option<&mut Image> {
-        if let Some(fuse) = &mut self.apart.fuse {
+        if let Some(fuse) = &mut self.outside.fuse {
             fuse.calls += 1;
             if fuse.calls > fuse.lasts {
                 return None;
@@ -185,9 +185,12 @@ impl Disk {
     pub(super) fn erase(&mut self) {
         if let Some(image) = self.writable() {
             let erased = std::mem::replace(image, Self::new().durable);
-            image.filing.record.clone_from(&erased.filing.record);
+            image
+                .owner_records
+                .record
+                .clone_from(&erased.owner_records.record);
             image.stamp = erased.stamp;
-            self.apart.erased.get_or_insert(Box::new(erased));
+            self.outside.erased.get_or_insert(Box::new(erased));
         }
     }
 
@@ -204,14 +207,14 @@ impl Disk {
         };
         let calls = match self.queue.iter().map(calls_of).sum() {
             0 => CATALOG_CALLS,
-            calls => calls + usize::from(self.durable.filing.record.is_some()),
+            calls => calls + usize::from(self.durable.owner_records.record.is_some()),
         };
         let lasts = random % (calls as u64 + 1);
-        self.apart.fuse.get_or_insert(Fuse { lasts, calls: 0 });
+        self.outside.fuse.get_or_insert(Fuse { lasts, calls: 0 });
     }
 
     pub(crate) fn is_failing(&self) -> bool {
-        self.apart.fuse.is_some()
+        self.outside.fuse.is_some()
     }
 
     /// The writes that are not durable, the oldest first.
@@ -238,56 +241,57 @@ impl Disk {
     }
 
     /// Applies a crash. Returns what has become of the unsynced writes.
-    pub(crate) fn crash(&mut self) -> Lost {
-        let Fuse { lasts, calls } = self.apart.fuse.take().unwrap_or_default();
+    pub(crate) fn crash(&mut self) -> CrashLoss {
+        let Fuse { lasts, calls } = self.outside.fuse.take().unwrap_or_default();
         let writes = self.lose_unsynced();
         let has_kept = lasts.min(calls) > 0;
         if has_kept {
             self.stamp_unsynced();
         }
         let image = &self.durable;
-        let holds = |entry: Option<&Entry>| entry.is_none_or(|it| image.holds(it.link()));
-        let has_vote = |write: &Write| write.hard_state.is_some_and(|it| it.vote.is_some());
-        let mut from_first_loss = writes.iter().skip_while(|it| holds(it.append.last()));
-        Lost {
+        let holds = |entry: Option<&Entry>| entry.is_none_or(|entry| image.holds(entry.link()));
+        let has_vote = |write: &Write| write.hard_state.is_some_and(|state| state.vote.is_some());
+        let mut from_first_loss = writes.iter().skip_while(|write| holds(write.append.last()));
+        CrashLoss {
             had_entries: writes.iter().any(|write| !write.append.is_empty()),
             had_replaced_tail: writes.iter().any(|write| write.truncate_from.is_some()),
             had_vote: writes.iter().any(has_vote),
             is_torn: from_first_loss
                 .next()
-                .is_some_and(|it| holds(it.append.first())),
-            has_early_hard_state: from_first_loss.any(|it| it.hard_state == Some(image.hard_state)),
+                .is_some_and(|write| holds(write.append.first())),
+            has_early_hard_state: from_first_loss
+                .any(|write| write.hard_state == Some(image.hard_state)),
             has_kept,
             has_lost: calls > lasts,
         }
     }
 
     /// Whether anything is corrupt, noticed or not.
-    pub(crate) fn is_damaged(&self) -> bool {
-        !self.durable().damage.is_empty() || self.is_replaced()
+    pub(crate) fn is_corrupt(&self) -> bool {
+        !self.durable().corrupt.is_empty() || self.is_replaced()
     }
 
     /// Corrupts a random part, if anything is stored.
-    pub(crate) fn rot(&mut self, chance: &mut Chance) -> Option<Rot> {
+    pub(crate) fn corrupt_any_part(&mut self, chance: &mut Chance) -> Option<CorruptPart> {
         let image = self.durable_mut();
         let records = image.indexes();
         let snapshots = image.snapshot_ids();
         // The newest snapshot is the most important one.
-        let rot = match (chance.below(6), snapshots.last()) {
-            (0 | 1, _) if !records.is_empty() => Rot::Record(*chance.pick(&records)?),
-            (2 | 3, Some(newest)) => Rot::Data(*newest),
-            (4, Some(newest)) => Rot::Description(*newest),
-            _ if image.hard_state != HardState::default() => Rot::HardState,
+        let part = match (chance.below(6), snapshots.last()) {
+            (0 | 1, _) if !records.is_empty() => CorruptPart::Record(*chance.pick(&records)?),
+            (2 | 3, Some(newest)) => CorruptPart::Data(*newest),
+            (4, Some(newest)) => CorruptPart::Description(*newest),
+            _ if image.hard_state != HardState::default() => CorruptPart::HardState,
             _ => return None,
         };
-        image.damage.note(rot);
-        Some(rot)
+        image.corrupt.note(part);
+        Some(part)
     }
 
     /// Counts a completed fsync, and raises the watermark.
     pub(crate) fn stamp(&mut self) {
         self.stamp_unsynced();
-        self.apart.floor = self.durable().stamp.syncs;
+        self.outside.watermark = self.durable().stamp.syncs;
     }
 
     /// Counts a write that reached the disk without an fsync. The watermark stays.
@@ -297,31 +301,31 @@ impl Disk {
 
     /// Whether another image replaces the database.
     pub(crate) fn is_replaced(&self) -> bool {
-        self.apart.replaced_by.is_some()
+        self.outside.replaced_by.is_some()
     }
 
     /// Checks, as a store does when it opens, that the database belongs to this node and is not
     /// below the watermark.
-    pub(crate) fn look(&mut self, id: NodeId) -> Result<(), Damaged> {
-        let found = self.apart.replaced_by.as_deref();
+    pub(crate) fn look(&mut self, id: NodeId) -> Result<(), CorruptionError> {
+        let found = self.outside.replaced_by.as_deref();
         let stamp = found.unwrap_or(self.durable()).stamp;
         let is_foreign = stamp.owner.is_some_and(|owner| owner != id);
         if is_foreign {
-            return Err(Damaged(format!(
+            return Err(CorruptionError(format!(
                 "a disk that is another node's ({stamp:?})"
             )));
         }
-        if !is_foreign && stamp.syncs < self.apart.floor {
-            let floor = self.apart.floor;
-            return Err(Damaged(format!(
-                "a database below its floor of {floor} ({stamp:?})"
+        if !is_foreign && stamp.syncs < self.outside.watermark {
+            let watermark = self.outside.watermark;
+            return Err(CorruptionError(format!(
+                "a database below its floor of {watermark} ({stamp:?})"
             )));
         }
-        if let Some(image) = self.apart.replaced_by.take() {
+        if let Some(image) = self.outside.replaced_by.take() {
             *self.durable_mut() = *image;
         }
         // From here on the node may use everything that it has found.
-        self.apart.floor = self.durable().stamp.syncs;
+        self.outside.watermark = self.durable().stamp.syncs;
         self.durable_mut().stamp.owner = Some(id);
         Ok(())
     }
@@ -345,11 +349,11 @@ impl Disk {
 
     /// Stores a snapshot durably.
     pub(crate) fn keep_snapshot(&mut self, meta: SnapshotMeta, machine: Machine) {
-        self.apart.spoilt.take_if(|spoilt| *spoilt == meta.id());
+        self.outside.spoilt.take_if(|spoilt| *spoilt == meta.id());
         let image = &mut self.durable;
         for id in image.snapshot_ids() {
             if id.index == meta.id().index {
-                image.damage.without(id);
+                image.corrupt.without(id);
             }
         }
         image
@@ -361,10 +365,10 @@ impl Disk {
     }
 
     /// The state in the snapshot that ends with `last`. `None` if there is no such snapshot.
-    pub(crate) fn snapshot(&self, last: LogId) -> Result<Option<Machine>, Damaged> {
-        let damage = &self.durable.damage;
-        if damage.data.contains(&last) || damage.descriptions.contains(&last) {
-            return Err(Damaged(format!("snapshot {last}")));
+    pub(crate) fn snapshot(&self, last: LogId) -> Result<Option<Machine>, CorruptionError> {
+        let corrupt = &self.durable.corrupt;
+        if corrupt.data.contains(&last) || corrupt.descriptions.contains(&last) {
+            return Err(CorruptionError(format!("snapshot {last}")));
         }
         let mut snapshots = self.durable.snapshots.iter();
         let found = snapshots.find(|(meta, _)| meta.id() == last);
@@ -381,7 +385,7 @@ impl Disk {
         let newest = self.durable.listed().next_back()?;
         let last = newest.0.id();
         let is_unreadable =
-            self.durable.damage.data.contains(&last) || self.apart.spoilt == Some(last);
+            self.durable.corrupt.data.contains(&last) || self.outside.spoilt == Some(last);
         (last.index >= reaches && !is_unreadable).then(|| newest.clone())
     }
 
@@ -391,7 +395,7 @@ impl Disk {
         reader: Reader,
         range: IndexRange,
         bytes_max: usize,
-    ) -> Result<Event, Damaged> {
+    ) -> Result<Event, CorruptionError> {
         let from = range.start;
         Ok(match self.read(range, bytes_max)? {
             Some(entries) => Event::Fetched {
@@ -409,13 +413,15 @@ impl Disk {
         &self,
         range: IndexRange,
         bytes_max: usize,
-    ) -> Result<Option<Vec<Entry>>, Damaged> {
+    ) -> Result<Option<Vec<Entry>>, CorruptionError> {
         let image = &self.durable;
         if range.start <= image.purged.id.index {
             return Ok(None);
         }
         let mut bytes = 0;
-        let before = image.entries.partition_point(|it| it.index() < range.start);
+        let before = image
+            .entries
+            .partition_point(|entry| entry.index() < range.start);
         let entries = image.entries.iter().skip(before);
         let entries = entries.take_while(|entry| entry.index() < range.end);
         let fits = entries.take_while(|entry| {
@@ -425,8 +431,8 @@ impl Disk {
         });
         let read: Vec<Entry> = fits.cloned().collect();
         for entry in &read {
-            if image.damage.records.contains(&entry.index()) {
-                return Err(Damaged(format!("entry {}", entry.id())));
+            if image.corrupt.records.contains(&entry.index()) {
+                return Err(CorruptionError(format!("entry {}", entry.id())));
             }
         }
         Ok(Some(read))
@@ -445,14 +451,14 @@ impl Image {
     /// Rebuilds the stores. If `keeps` is set, the new ones get the intact snapshots, except one
     /// from the bootstrap, which does not show whose votes count.
     pub(crate) fn rebuilt(&self, former: FormerIncarnations, keeps: bool) -> Disk {
-        let Damage {
+        let CorruptParts {
             data, descriptions, ..
-        } = &self.damage;
+        } = &self.corrupt;
         let mut disk = Disk::default();
         for (meta, machine) in self.snapshots() {
-            let is_damaged = data.contains(&meta.id()) || descriptions.contains(&meta.id());
+            let is_corrupt = data.contains(&meta.id()) || descriptions.contains(&meta.id());
             let is_founding = meta.header.membership.is_founding();
-            if keeps && !is_damaged && !is_founding {
+            if keeps && !is_corrupt && !is_founding {
                 disk.keep_snapshot(meta.clone(), machine.clone());
             }
         }
@@ -497,7 +503,7 @@ impl Image {
     /// The snapshots with intact descriptions, the newest last.
     fn listed(&self) -> impl DoubleEndedIterator<Item = &(SnapshotMeta, Machine)> {
         let listed =
-            |(meta, _): &&(SnapshotMeta, Machine)| !self.damage.descriptions.contains(&meta.id());
+            |(meta, _): &&(SnapshotMeta, Machine)| !self.corrupt.descriptions.contains(&meta.id());
         self.snapshots.iter().filter(listed)
     }
 
@@ -545,7 +551,7 @@ impl Image {
         let ends_before = |(meta, _): &(SnapshotMeta, Machine)| meta.id().index <= through;
         let old = self.snapshots.partition_point(ends_before);
         for (meta, _) in self.snapshots.drain(..old.saturating_sub(keep.max(1))) {
-            self.damage.without(meta.id());
+            self.corrupt.without(meta.id());
         }
     }
 
@@ -568,7 +574,7 @@ impl Image {
     pub(crate) fn perform(&mut self, write: &Write) {
         if let Some(hard_state) = write.hard_state {
             self.hard_state = hard_state;
-            self.damage.hard_state = false;
+            self.corrupt.hard_state = false;
         }
         if let Some(from) = write.truncate_from {
             self.truncate(from);
@@ -596,7 +602,7 @@ impl Image {
             from > purged.id.index,
             "truncation from {from} reaches into the purged part, which ends with {purged}"
         );
-        self.damage.truncated(from);
+        self.corrupt.truncated(from);
         self.entries.retain(|entry| entry.index() < from);
     }
 
@@ -610,10 +616,10 @@ impl Image {
         {
             self.entries
                 .retain(|entry| entry.index() > through.id.index);
-            self.damage.purged(through.id.index);
+            self.corrupt.purged(through.id.index);
         } else {
             self.entries.clear();
-            self.damage.records.clear();
+            self.corrupt.records.clear();
         }
         self.purged = through;
     }
@@ -621,7 +627,7 @@ impl Image {
 
 /// The effect of a crash on the unsynced writes.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Lost {
+pub(crate) struct CrashLoss {
     pub(crate) had_entries: bool,
     pub(crate) had_replaced_tail: bool,
     pub(crate) had_vote: bool,
@@ -667,13 +673,13 @@ mod tests {
     }
 
     #[test]
-    fn an_older_image_is_found_below_the_floor() {
+    fn an_older_image_is_found_below_the_watermark() {
         let mut disk = used_disk();
         let copy = disk.durable().clone();
-        disk.apart.replaced_by = Some(Box::new(copy.clone()));
+        disk.outside.replaced_by = Some(Box::new(copy.clone()));
         assert!(disk.look(OWNER).is_ok(), "nothing was synced since");
         synced(&mut disk, 2);
-        disk.apart.replaced_by = Some(Box::new(copy));
+        disk.outside.replaced_by = Some(Box::new(copy));
         assert!(disk.look(OWNER).is_err());
         assert_eq!(
             disk.durable().hard_state.term,
@@ -688,7 +694,7 @@ mod tests {
         let copy = disk.durable().clone();
         disk.stamp_unsynced();
         disk.look(OWNER).unwrap();
-        disk.apart.replaced_by = Some(Box::new(copy));
+        disk.outside.replaced_by = Some(Box::new(copy));
         assert!(disk.look(OWNER).is_err());
     }
 
@@ -699,7 +705,7 @@ mod tests {
         assert!(disk.look(NodeId::new(2)).is_err());
         let mut other = Disk::default();
         other.look(NodeId::new(2)).unwrap();
-        other.apart.replaced_by = Some(Box::new(theirs));
+        other.outside.replaced_by = Some(Box::new(theirs));
         assert!(other.look(NodeId::new(2)).is_err());
     }
 }

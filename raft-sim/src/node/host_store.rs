@@ -13,7 +13,7 @@ use super::stores::{LentDisk, corruption};
 
 /// A handle to the store of one process.
 #[derive(Clone, Default)]
-pub(crate) struct Store(Arc<Mutex<Contents>>);
+pub(crate) struct SimHostStore(Arc<Mutex<Contents>>);
 
 #[derive(Default)]
 struct Contents {
@@ -22,8 +22,8 @@ struct Contents {
     log_bytes: BTreeMap<GroupId, u64>,
 }
 
-impl Store {
-    /// Makes the disk of a group available, until [`Store::end_loans`].
+impl SimHostStore {
+    /// Makes the disk of a group available, until [`SimHostStore::end_loans`].
     pub(crate) fn add_loan(&self, group: GroupId, disk: LentDisk) {
         self.0.lock().lent.insert(group, disk);
     }
@@ -49,28 +49,28 @@ impl Contents {
     }
 }
 
-impl HostStore for Store {
+impl HostStore for SimHostStore {
     fn catalog(&self) -> Result<Vec<(GroupId, Bytes)>, StoreError> {
         let listed = |(group, lent): (&GroupId, &LentDisk)| {
             let disk = lent.disk();
-            let filing = &disk.durable().filing;
+            let owner_records = &disk.durable().owner_records;
             // The data of a lone node have no record.
-            let unrecorded = filing.identity.map(|_| Bytes::new());
-            Some((*group, filing.record.clone().or(unrecorded)?))
+            let unrecorded = owner_records.identity.map(|_| Bytes::new());
+            Some((*group, owner_records.record.clone().or(unrecorded)?))
         };
         Ok(self.0.lock().lent.iter().filter_map(listed).collect())
     }
 
     fn put(&mut self, group: GroupId, record: &[u8]) -> Result<(), StoreError> {
         if let Some(image) = self.of(group).disk().writable() {
-            image.filing.record = Some(Bytes::copy_from_slice(record));
+            image.owner_records.record = Some(Bytes::copy_from_slice(record));
         }
         Ok(())
     }
 
     fn open(&mut self, group: GroupId) -> Result<Stores, StoreError> {
         let lent = self.of(group);
-        if lent.disk().durable().damage.store {
+        if lent.disk().durable().corrupt.store {
             return Err(corruption("the store of a replica"));
         }
         Ok(lent.stores())

@@ -273,24 +273,24 @@ impl SimNode {
 
     /// Whether the disk has a replica.
     pub(crate) fn is_stored(&self) -> bool {
-        self.disk.durable().filing.identity.is_some()
+        self.disk.durable().owner_records.identity.is_some()
     }
 
     /// Whether corruption has destroyed the replica's record in the catalog.
     pub(crate) fn has_lost_record(&self) -> bool {
-        self.disk.durable().filing.record.as_deref() == Some(LOST_RECORD)
+        self.disk.durable().owner_records.record.as_deref() == Some(LOST_RECORD)
     }
 
     /// Ends a loan of the disk, during which a host may have erased or created the replica.
     pub(crate) fn take_disk_back(&mut self) {
         self.lent.exchange(&mut self.disk);
-        if let Some(erased) = self.disk.apart.erased.take() {
+        if let Some(erased) = self.disk.outside.erased.take() {
             self.end_incarnation(*erased);
             self.forget_parts();
         }
         let image = self.disk.durable_mut();
         image.stamp.owner = Some(self.id);
-        if let Some(identity) = image.filing.identity {
+        if let Some(identity) = image.owner_records.identity {
             self.incarnation = identity.incarnation;
             self.epoch = identity.epoch;
         }
@@ -331,7 +331,7 @@ impl SimNode {
 
     /// Runs an offline tool on the stores.
     pub(crate) fn on_stores<T>(&mut self, tool: impl FnOnce(&mut Stores) -> T) -> T {
-        self.disk.durable_mut().filing.identity = Some(self.identity());
+        self.disk.durable_mut().owner_records.identity = Some(self.identity());
         let mut stores = self.lent.stores();
         self.lent.during(&mut self.disk, || tool(&mut stores))
     }
@@ -382,12 +382,15 @@ impl SimNode {
     /// Whether a fault explains that the node finds corruption. An old copy of a disk comes without the directory
     /// to which its placeholders and checkpoints refer.
     pub(crate) fn may_be_corrupt(&self) -> bool {
-        self.disk.is_damaged() || (self.has_directory && !self.overwritten.is_empty())
+        self.disk.is_corrupt() || (self.has_directory && !self.overwritten.is_empty())
     }
 
     /// Records the position of the machine in the log, and its state if it is the simulator's own machine.
     pub(crate) fn look_at_machine(&mut self) {
-        let applier = self.applier.as_ref().filter(|it| !it.is_outdated());
+        let applier = self
+            .applier
+            .as_ref()
+            .filter(|applier| !applier.is_outdated());
         let Some(Applier { position, .. }) = applier else {
             return;
         };
@@ -438,10 +441,10 @@ impl SimNode {
         let identity = Some(self.identity()).filter(|_| is_readable);
         let before = image.former.clone().filter(|_| is_readable);
         let former = FormerIncarnations::new(identity, before, reason);
-        let record = image.filing.record.clone();
+        let record = image.owner_records.record.clone();
         self.renew(image.rebuilt(former, is_readable && keeps));
-        self.disk.durable_mut().filing.record = record;
-        self.disk.durable_mut().filing.identity = Some(self.identity());
+        self.disk.durable_mut().owner_records.record = record;
+        self.disk.durable_mut().owner_records.identity = Some(self.identity());
     }
 
     /// Begins the next incarnation on this disk.
@@ -452,7 +455,8 @@ impl SimNode {
 
     fn end_incarnation(&mut self, last: Image) {
         self.former_disks.push((self.incarnation, last));
-        self.incarnation = Incarnation::new(self.incarnation.get().wrapping_add(LIVES_APART));
+        self.incarnation =
+            Incarnation::new(self.incarnation.get().wrapping_add(INCARNATIONS_APART));
         self.is_given_up = false;
     }
 
@@ -478,7 +482,7 @@ impl SimNode {
         let lacks = |(_, had): &(_, Image)| self.machine.applied() < had.last();
         self.condition != Condition::Sound
             || self.is_given_up
-            || self.disk.is_damaged()
+            || self.disk.is_corrupt()
             || self.is_repairing()
             || self.overwritten.iter().any(lacks)
     }
@@ -498,4 +502,4 @@ pub(crate) enum Condition {
 }
 
 /// The difference between the numbers of two incarnations of a node.
-const LIVES_APART: u64 = 100;
+const INCARNATIONS_APART: u64 = 100;

@@ -21,7 +21,7 @@ use super::machine::{Machine, RELAXED_KEY};
 /// A handle to the state machine of one process of a node. The applier has another handle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OwnMachine {
-    told: Arc<Mutex<Told>>,
+    record: Arc<Mutex<MachineRecord>>,
     /// The latest version of commands that it knows.
     knows: u16,
     /// Whether it cannot decode a [relaxed key](RELAXED_KEY).
@@ -30,7 +30,7 @@ pub(crate) struct OwnMachine {
 
 /// The state behind the handles, with a record of the calls so far.
 #[derive(Debug, Default)]
-struct Told {
+struct MachineRecord {
     machine: Machine,
     executed: Vec<Executed>,
     local_value: Option<u64>,
@@ -52,9 +52,9 @@ pub(crate) struct Executed {
 
 impl OwnMachine {
     pub(crate) fn new(knows: u16) -> Self {
-        let told = Arc::default();
+        let record = Arc::default();
         Self {
-            told,
+            record,
             knows,
             is_strict: false,
         }
@@ -70,35 +70,35 @@ impl OwnMachine {
 
     /// The state at this position in the log.
     pub(crate) fn at(&self, position: &Position) -> Machine {
-        let mut machine = self.told.lock().machine.clone();
+        let mut machine = self.record.lock().machine.clone();
         machine.move_to(position);
         machine
     }
 
     /// The commands that were executed since the last call.
     pub(crate) fn take_executed(&self) -> Vec<Executed> {
-        std::mem::take(&mut self.told.lock().executed)
+        std::mem::take(&mut self.record.lock().executed)
     }
 
     /// Makes the next command also write this value, like an `apply` that reads a clock.
     pub(crate) fn set_stray_value(&self, value: Option<u64>) {
-        self.told.lock().stray_value = value;
+        self.record.lock().stray_value = value;
     }
 
     /// Makes the digest depend on a value that is in no snapshot, so that no healing removes the difference.
     pub(crate) fn set_local_value(&self, value: Option<u64>) {
-        self.told.lock().local_value = value;
+        self.record.lock().local_value = value;
     }
 
     /// The membership that it considers to be in force.
     pub(crate) fn membership(&self) -> Option<LogId> {
-        self.told.lock().membership
+        self.record.lock().membership
     }
 }
 
 impl StateMachine for OwnMachine {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        let told = &mut *self.told.lock();
+        let record = &mut *self.record.lock();
         let execute = |one: &Committed| {
             let is_relaxed = one
                 .command
@@ -108,16 +108,16 @@ impl StateMachine for OwnMachine {
                 return Err(not_understood(format!("entry {}: invalid key", one.id)));
             }
 
-            let written = told.machine.execute(one.id, one.time, &one.command);
-            if let Some(stray) = told.stray_value.take() {
-                told.machine.stray(stray);
+            let written = record.machine.execute(one.id, one.time, &one.command);
+            if let Some(stray) = record.stray_value.take() {
+                record.machine.stray(stray);
             }
 
             let value = written.unwrap_or_default();
-            told.executed.push(Executed {
+            record.executed.push(Executed {
                 index: one.id.index,
                 value,
-                hash: told.machine.hash,
+                hash: record.machine.hash,
             });
             Ok(Bytes::copy_from_slice(&value.to_le_bytes()))
         };
@@ -125,7 +125,7 @@ impl StateMachine for OwnMachine {
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        Ok(SnapshotView::of_bytes(self.told.lock().machine.encode()))
+        Ok(SnapshotView::of_bytes(self.record.lock().machine.encode()))
     }
 
     fn restore(
@@ -137,13 +137,13 @@ impl StateMachine for OwnMachine {
         from.read_to_end(&mut bytes)?;
         let machine = Machine::default().decoded(&bytes.into());
         let unreadable = || StateMachineError::new(format!("{meta} is no state of this machine"));
-        self.told.lock().machine = machine.ok_or_else(unreadable)?.restored();
+        self.record.lock().machine = machine.ok_or_else(unreadable)?.restored();
         Ok(())
     }
 
     fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
-        let state = self.told.lock().machine.encode();
-        let local = self.told.lock().local_value.unwrap_or(0).to_le_bytes();
+        let state = self.record.lock().machine.encode();
+        let local = self.record.lock().local_value.unwrap_or(0).to_le_bytes();
         Ok(Some(DigestView::new(move |hasher| {
             hasher.add(&[&state, &local])
         })))
@@ -154,7 +154,7 @@ impl StateMachine for OwnMachine {
     }
 
     fn membership_changed(&mut self, at: LogId, _: &Membership) {
-        self.told.lock().membership = Some(at);
+        self.record.lock().membership = Some(at);
     }
 
     fn may_block(&self) -> bool {

@@ -53,7 +53,7 @@ impl LentDisk {
 
         // Store the identity first. Otherwise the start would draw a random incarnation, which no
         // seed determines.
-        disk.durable_mut().filing.identity = Some(identity);
+        disk.durable_mut().owner_records.identity = Some(identity);
         let stores = self.stores();
         let (newest, purged) = (disk.newest_stored(), disk.durable().purged());
         let found = self.during(disk, || {
@@ -80,7 +80,7 @@ impl LentDisk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::corrupt_parts::Rot;
+    use crate::node::corrupt_parts::CorruptPart;
     use crate::node::disk::Image;
     use crate::node::own_machine::OwnMachine;
     use raft_core::HardState;
@@ -115,7 +115,9 @@ mod tests {
     #[test]
     fn a_damaged_record_is_neither_read_nor_taken_for_the_end_of_the_log() {
         let mut disk = disk();
-        disk.durable_mut().damage.note(Rot::Record(index(3)));
+        disk.durable_mut()
+            .corrupt
+            .note(CorruptPart::Record(index(3)));
         assert!(disk.read(index(1)..index(5), 1_000).is_err());
         let before = disk.read(index(1)..index(3), 1_000).unwrap();
         assert_eq!(before.map(|entries| entries.len()), Some(2));
@@ -124,10 +126,12 @@ mod tests {
     }
 
     #[test]
-    fn damage_goes_with_what_it_is_in() {
+    fn corruption_is_removed_with_its_data() {
         let mut disk = disk();
-        disk.durable_mut().damage.note(Rot::Record(index(3)));
-        disk.durable_mut().damage.note(Rot::HardState);
+        disk.durable_mut()
+            .corrupt
+            .note(CorruptPart::Record(index(3)));
+        disk.durable_mut().corrupt.note(CorruptPart::HardState);
         let write = Write {
             hard_state: Some(HardState::default()),
             truncate_from: Some(index(3)),
@@ -135,7 +139,7 @@ mod tests {
         };
         disk.write(write);
         disk.sync(1);
-        assert!(!disk.is_damaged());
+        assert!(!disk.is_corrupt());
         start(&mut disk).unwrap();
     }
 }

@@ -21,7 +21,7 @@ use raft_core::store::{
 };
 use raft_core::{HardState, Identity};
 
-use super::corrupt_parts::Damaged;
+use super::corrupt_parts::CorruptionError;
 use super::disk::Disk;
 use super::machine::Machine;
 use super::partial_snapshot::Parts;
@@ -69,7 +69,7 @@ pub(crate) fn corruption(what: &str) -> StoreError {
     StoreError::damaged(PLACE, what, &"it is not what was written")
 }
 
-fn damaged(Damaged(what): Damaged) -> StoreError {
+fn store_error(CorruptionError(what): CorruptionError) -> StoreError {
     corruption(&what)
 }
 
@@ -80,8 +80,9 @@ impl SnapshotStore for LentDisk {
 
     fn damaged(&self) -> Result<Vec<StoreError>, StoreError> {
         let disk = self.disk();
-        let descriptions = disk.durable().damage.descriptions.iter().rev();
-        let named = descriptions.map(|last| damaged(Damaged(format!("snapshot {last}"))));
+        let descriptions = disk.durable().corrupt.descriptions.iter().rev();
+        let named =
+            descriptions.map(|last| store_error(CorruptionError(format!("snapshot {last}"))));
         Ok(named.collect())
     }
 
@@ -98,7 +99,7 @@ impl SnapshotStore for LentDisk {
     }
 
     fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
-        let found = self.disk().snapshot(last).map_err(damaged)?;
+        let found = self.disk().snapshot(last).map_err(store_error)?;
         let found = found.and_then(|machine| Some((machine.meta()?, machine.saved?)));
         let (meta, bytes) = found.ok_or_else(|| StoreError::Misuse {
             place: PLACE.to_owned(),
@@ -165,17 +166,21 @@ impl StableStore for LentDisk {
         let disk = self.disk();
         let image = disk.durable();
         match key {
-            StableKey::HardState if image.damage.hard_state => {
-                Err(damaged(Damaged("term and vote".to_owned())))
+            StableKey::HardState if image.corrupt.hard_state => {
+                Err(store_error(CorruptionError("term and vote".to_owned())))
             }
             StableKey::HardState if image.hard_state == HardState::default() => Ok(None),
             StableKey::HardState => image.hard_state.to_record().map(Some),
-            StableKey::Identity => image.filing.identity.map(|it| it.to_record()).transpose(),
+            StableKey::Identity => image
+                .owner_records
+                .identity
+                .map(|identity| identity.to_record())
+                .transpose(),
             StableKey::FormerIncarnations => {
                 let former = image.former.as_ref();
                 former.map(StableRecord::to_record).transpose()
             }
-            _ => Ok(image.filing.others.get(key.name()).cloned()),
+            _ => Ok(image.owner_records.others.get(key.name()).cloned()),
         }
     }
 
@@ -192,13 +197,20 @@ impl StableStore for LentDisk {
         match key {
             StableKey::HardState => {
                 image.hard_state = HardState::from_record(value)?;
-                image.damage.hard_state = false;
+                image.corrupt.hard_state = false;
             }
             StableKey::FormerIncarnations => {
                 image.former = Some(FormerIncarnations::from_record(value)?);
             }
-            StableKey::Identity => image.filing.identity = Some(Identity::from_record(value)?),
-            _ => drop(image.filing.others.insert(key.name(), value.to_vec())),
+            StableKey::Identity => {
+                image.owner_records.identity = Some(Identity::from_record(value)?);
+            }
+            _ => drop(
+                image
+                    .owner_records
+                    .others
+                    .insert(key.name(), value.to_vec()),
+            ),
         }
         Ok(())
     }
@@ -208,7 +220,7 @@ impl LogReader for LentDisk {
     fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
         let requested = range.start;
         let disk = self.disk();
-        let read = disk.read(range, bytes_max).map_err(damaged)?;
+        let read = disk.read(range, bytes_max).map_err(store_error)?;
         read.ok_or_else(|| StoreError::Purged {
             requested,
             purged: disk.durable().purged().id.index,

@@ -64,7 +64,7 @@ fn plan_recovery(
             found
                 .membership
                 .founding()
-                .is_some_and(|founding| cluster.group.checks.is_founded_as(founding))
+                .is_some_and(|founding| cluster.group.checks.is_bootstrapped_as(founding))
         };
         survivors.extend(found.filter(is_of_group).map(|found| (found.last.id, id)));
     }
@@ -131,15 +131,15 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
 
     // The plan names no command for those hosts, so they must learn of the recovery from their group.
     let nodes = cluster.group.nodes.values_mut();
-    for node in nodes.filter(|it| !emptied.contains(&it.id)) {
+    for node in nodes.filter(|node| !emptied.contains(&node.id)) {
         node.epoch = plan.epoch;
-        if let Some(record) = &mut node.disk.durable_mut().filing.record
+        if let Some(record) = &mut node.disk.durable_mut().owner_records.record
             && let Ok(Some(recovered)) =
                 StoredGroup::record_in_epoch(node.group, record, plan.epoch)
         {
             *record = recovered;
         }
-        node.disk.apart.copy = None; // A copy of the former epoch could not connect.
+        node.disk.outside.copy = None; // A copy of the former epoch could not connect.
     }
 
     let disk = &cluster
@@ -162,8 +162,10 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
 /// Adds the hosts whose empty replicas have missed a recovery to the recovered group, as learners.
 pub(crate) fn take_emptied_back(cluster: &mut Cluster) {
     let nodes = cluster.group.nodes.values();
-    let latest = nodes.clone().map(|it| it.epoch).max();
-    let emptied = nodes.filter(|it| Some(it.epoch) < latest).map(|it| it.id);
+    let latest = nodes.clone().map(|node| node.epoch).max();
+    let emptied = nodes
+        .filter(|node| Some(node.epoch) < latest)
+        .map(|node| node.id);
     for id in Vec::from_iter(emptied) {
         add_learner(cluster, id, ADD_ATTEMPTS);
     }
@@ -175,7 +177,7 @@ fn add_learner(cluster: &mut Cluster, id: NodeId, attempts: u32) {
             cluster.note(id, "empty replicas taken back");
             return Ok(());
         }
-        if attempts == 0 || cluster.group.is_doomed() || cluster.is_to_be_replaced(id) {
+        if attempts == 0 || cluster.group.is_to_be_destroyed() || cluster.is_to_be_replaced(id) {
             return Ok(());
         }
         add_learner(cluster, id, attempts - 1);
@@ -236,7 +238,8 @@ pub(crate) fn restore_into_new_group(cluster: &mut Cluster, chance: &mut Chance)
 /// Otherwise it gets a new disk.
 fn stays_lost(cluster: &Cluster, id: NodeId) -> bool {
     let mut nodes = cluster.groups().filter_map(|group| group.nodes.get(&id));
-    cluster.hosting.has_hosts() && (cluster.is_lost(id) || nodes.any(|it| it.disk.is_replaced()))
+    cluster.hosting.has_hosts()
+        && (cluster.is_lost(id) || nodes.any(|node| node.disk.is_replaced()))
 }
 
 /// A host rebuilds its store, and keeps only the record of its replica. Returns whether it has such a replica.

@@ -45,15 +45,18 @@ impl GroupOperator {
     /// Plans a new group, if there are too few.
     fn plan_group(&self, cluster: &mut Cluster) -> CheckResult {
         let wanted = cluster.hosting.groups;
-        let living = cluster.groups().filter(|it| !it.is_doomed()).count() as u64;
+        let living = cluster
+            .groups()
+            .filter(|group| !group.is_to_be_destroyed())
+            .count() as u64;
         let used = cluster.groups().count() as u64;
         if living >= wanted || used >= wanted.saturating_add(REPLACEMENTS_MAX) {
             return Ok(());
         }
-        let Some((founder, membership)) = self.initial_membership(cluster) else {
+        let Some((creator, membership)) = self.initial_membership(cluster) else {
             return Ok(());
         };
-        let group = cluster.add_group(founder, membership);
+        let group = cluster.add_group(creator, membership);
         cluster.within(group, |cluster| self.create_rival(cluster))
     }
 
@@ -77,18 +80,18 @@ impl GroupOperator {
     fn initial_membership(&self, cluster: &Cluster) -> Option<(NodeId, Membership)> {
         let mut hosts = cluster.ids();
         hosts.retain(|id| !cluster.is_lone(*id) && !is_about_to_be_lost(cluster, *id));
-        let founder = *self.chance.pick(&hosts)?;
+        let creator = *self.chance.pick(&hosts)?;
         let mut voters = Vec::new();
         let mut learners = Vec::new();
         for id in hosts {
             let member = (id, cluster.address(id));
             match self.chance.below(8) {
-                kind if kind < 6 || id == founder => voters.push(member),
+                kind if kind < 6 || id == creator => voters.push(member),
                 6 => learners.push(member),
                 _ => {}
             }
         }
-        Some((founder, Membership::new(voters, learners).ok()?))
+        Some((creator, Membership::new(voters, learners).ok()?))
     }
 
     /// Calls `destroy` on a host whose removal every member knows. The group must survive that, and the host's return.
@@ -97,14 +100,15 @@ impl GroupOperator {
         let is_former =
             |id: &NodeId| !membership.contains(*id) && !cluster.is_lone(*id) && cluster.is_up(*id);
         let former = cluster.ids().into_iter().find(is_former);
-        let Some(id) = former.filter(|_| !cluster.group.is_doomed() && cluster.flaw().is_none())
+        let Some(id) =
+            former.filter(|_| !cluster.group.is_to_be_destroyed() && cluster.flaw().is_none())
         else {
             return Ok(());
         };
         give_up(cluster, id);
         cluster.note(id, "destructions by former members");
         let group = cluster.group.id;
-        let start = cluster.servers.get(&id).map_or(0, |it| it.starts);
+        let start = cluster.servers.get(&id).map_or(0, |server| server.starts);
         self.stale_destructions
             .borrow_mut()
             .insert((group, id, start));
@@ -112,7 +116,10 @@ impl GroupOperator {
     }
 
     fn hand_over(&self, cluster: &mut Cluster, id: NodeId) -> CheckResult {
-        if cluster.process(id).is_none_or(|it| it.leaving.is_some()) {
+        if cluster
+            .process(id)
+            .is_none_or(|process| process.leaving.is_some())
+        {
             return Ok(());
         }
         if self.chance.below(3) == 0 {
@@ -134,7 +141,7 @@ impl Fault for GroupOperator {
             }
             cluster.each_group(create_if_lacking)?;
             if cluster.hosting.has_stale_destructions {
-                cluster.each_group(|it| self.destroy_on_former_member(it))?;
+                cluster.each_group(|cluster| self.destroy_on_former_member(cluster))?;
             }
         }
 
@@ -215,10 +222,10 @@ pub(crate) fn create(cluster: &mut Cluster, id: NodeId, label: &str) -> CheckRes
 
 /// Creates a new group, or repeats a creation that a failure has undone.
 fn create_if_lacking(cluster: &mut Cluster) -> CheckResult {
-    let is_wanted = !cluster.group.is_doomed() && !cluster.group.checks.has_begun();
+    let is_wanted = !cluster.group.is_to_be_destroyed() && !cluster.group.checks.has_begun();
     let lacks = |id: &NodeId| is_wanted && cluster.is_awake(*id) && cluster.state_of(*id).is_none();
-    match cluster.group.founder.filter(lacks) {
-        Some(founder) => create(cluster, founder, "simulated"),
+    match cluster.group.creator.filter(lacks) {
+        Some(creator) => create(cluster, creator, "simulated"),
         None => Ok(()),
     }
 }

@@ -116,7 +116,7 @@ impl Operator {
     /// Checks the group, and repairs it if necessary.
     fn operate(&self, cluster: &mut Cluster) -> CheckResult {
         let led = cluster.led_membership();
-        let Some((leader, membership)) = led.filter(|_| !cluster.group.is_doomed()) else {
+        let Some((leader, membership)) = led.filter(|_| !cluster.group.is_to_be_destroyed()) else {
             return Ok(());
         };
 
@@ -211,10 +211,10 @@ impl Fault for Operator {
         id: NodeId,
         failure: Failure<'_>,
     ) -> Result<bool, Broken> {
-        let Failure::CorruptAtStart(damaged) = failure else {
+        let Failure::CorruptAtStart(corruption) = failure else {
             return Ok(false);
         };
-        self.on_damage_at_start(cluster, id, damaged)?;
+        self.on_corruption_at_start(cluster, id, corruption)?;
         Ok(true)
     }
 
@@ -222,7 +222,10 @@ impl Fault for Operator {
     /// operator then continues until every lost node is replaced.
     fn end(&self, cluster: &mut Cluster) -> CheckResult {
         for id in cluster.ids() {
-            if !cluster.groups_where(|it| needs_restart(it, id)).is_empty() {
+            if !cluster
+                .groups_where(|cluster| needs_restart(cluster, id))
+                .is_empty()
+            {
                 cluster.stop(id, "is restarted to verify its disk")?;
                 cluster.schedule(Duration::ZERO, Happening::Restart(id));
             }
@@ -240,7 +243,7 @@ fn needs_restart(cluster: &Cluster, id: NodeId) -> bool {
         .is_some_and(|node| match node.is_given_up {
             // A lone leader creates no replica.
             true => cluster.has_lone_nodes() || node.former_disks.len() >= REPAIRS_MAX,
-            false => node.disk.is_damaged(),
+            false => node.disk.is_corrupt(),
         })
 }
 

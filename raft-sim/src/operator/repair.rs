@@ -8,7 +8,7 @@ use raft_core::id::NodeId;
 use super::tidying::give_up;
 use super::{Operator, lose};
 use crate::check::CheckResult;
-use crate::node::corrupt_parts::Damaged;
+use crate::node::corrupt_parts::CorruptionError;
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
 use crate::world::{Cluster, FIRST_GROUP, Happening};
@@ -25,14 +25,14 @@ impl Operator {
 
     /// Handles corruption that a node has found at its start. Either its stores are rebuilt, or it
     /// waits for the operator.
-    pub(super) fn on_damage_at_start(
+    pub(super) fn on_corruption_at_start(
         &self,
         cluster: &mut Cluster,
         id: NodeId,
-        damaged: &Damaged,
+        corruption: &CorruptionError,
     ) -> CheckResult {
         cluster.meet(Situation::DamageFoundAtStart);
-        cluster.mark(id, format_args!("{} is corrupt", damaged.0));
+        cluster.mark(id, format_args!("{} is corrupt", corruption.0));
         if cluster.is_lone(id) {
             if !self.lets_rebuild(cluster) {
                 lose(cluster, id);
@@ -45,7 +45,7 @@ impl Operator {
             give_up(cluster, id);
             return Ok(()); // The host repairs it, with the help of its leader.
         }
-        self.rebuild(cluster, id, &damaged.0);
+        self.rebuild(cluster, id, &corruption.0);
         cluster.start(id)
     }
 

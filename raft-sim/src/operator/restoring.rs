@@ -1,7 +1,7 @@
 //! Restores backups into running groups, and checks the results. It plays the caller: it asks a
 //! leader to restore, and supplies the bytes, sometimes corrupt or not to the end.
 //!
-//! If the caller was told that a restore has failed for good, no replica may ever complete it.
+//! If the caller was told that a restore has definitely failed, no replica may ever complete it.
 //! Otherwise a completed restore must have exactly the backup's bytes.
 
 use std::cell::{Cell, RefCell};
@@ -28,9 +28,9 @@ pub(crate) struct Restorer {
     distances: SharedChance,
     call: Cell<Option<Call>>,
     /// The backup of each call, by the first entry that the call could append. `None` if it must never take effect.
-    allowed: RefCell<BTreeMap<Place, Option<SnapshotMeta>>>,
+    allowed: RefCell<BTreeMap<GroupEntry, Option<SnapshotMeta>>>,
     /// The keys in `allowed` of the calls that have taken effect.
-    completed: RefCell<BTreeSet<Place>>,
+    completed: RefCell<BTreeSet<GroupEntry>>,
     /// Whether it restores the backups that callers have taken of a user's machine.
     is_for_user: bool,
     /// The latest of those backups in each group.
@@ -38,12 +38,12 @@ pub(crate) struct Restorer {
 }
 
 /// A log position in one group.
-type Place = (GroupId, LogId);
+type GroupEntry = (GroupId, LogId);
 
 /// A restore in progress.
 struct Call {
     leader: NodeId,
-    first: Place,
+    first: GroupEntry,
     backup: SnapshotMeta,
     unread: Bytes,
     demands: mpsc::UnboundedReceiver<Demand>,
@@ -81,7 +81,7 @@ impl Restorer {
 
     /// Whether its backups are states of the cluster's machines.
     fn fits(&self, cluster: &Cluster) -> bool {
-        self.is_for_user == cluster.group.subject.is_some()
+        self.is_for_user == cluster.group.user_machines.is_some()
     }
 
     /// Continues the call, or begins the next one.
@@ -94,9 +94,13 @@ impl Restorer {
         let begins = chance.below(if self.is_for_user { 4 } else { 20 }) == 0;
         match self.call.take() {
             None if !cluster.faults_go_on() => return Ok(()),
-            None if begins => cluster.within(cluster.target, |it| self.begin_call(it, None))?,
+            None if begins => {
+                cluster.within(cluster.target, |cluster| self.begin_call(cluster, None))?;
+            }
             None => {}
-            Some(call) => cluster.within(call.first.0, |it| self.continue_call(it, call))?,
+            Some(call) => {
+                cluster.within(call.first.0, |cluster| self.continue_call(cluster, call))?;
+            }
         }
         cluster.after(pause, |cluster| self.restore_turn(cluster));
         Ok(())
@@ -168,7 +172,7 @@ impl Restorer {
         if !cluster.faults_go_on() || self.chance.below(200) == 0 {
             let replica = cluster.replica(leader);
             let status = replica.and_then(Replica::restore_status);
-            if status.is_some_and(|it| it.phase != RestorePhase::Switching) {
+            if status.is_some_and(|status| status.phase != RestorePhase::Switching) {
                 self.forbid(call.first)?;
             }
             drop(call);
@@ -265,7 +269,7 @@ impl Restorer {
     }
 
     /// Records that a call must never take effect.
-    fn forbid(&self, first: Place) -> CheckResult {
+    fn forbid(&self, first: GroupEntry) -> CheckResult {
         self.allowed.borrow_mut().insert(first, None);
         match self.completed.borrow().contains(&first) {
             true => broken(PROPERTY, format!("restore {first:?} fails after its end")),
@@ -276,12 +280,12 @@ impl Restorer {
     /// A backup has become the state. Checks that it is that of the latest call, which has not failed.
     fn judge_replaced(
         &self,
-        (group, end): Place,
+        (group, end): GroupEntry,
         node: NodeId,
         found: &SnapshotMeta,
     ) -> CheckResult {
         let allowed = self.allowed.borrow();
-        let of_term = |(of, first): &Place| *of == group && first.term == end.term;
+        let of_term = |(of, first): &GroupEntry| *of == group && first.term == end.term;
         let call = allowed
             .range(..=(group, end))
             .rfind(|(first, _)| of_term(first));
@@ -314,7 +318,7 @@ impl Fault for Restorer {
                     cluster.count("jumps of the log");
                 }
                 // The next call may begin between a jump and its landing.
-                let end = jump.map_or(meta.id(), |it| it.id);
+                let end = jump.map_or(meta.id(), |jump| jump.id);
                 self.judge_replaced((cluster.group.id, end), id, meta)
             }
             Occasion::WithoutClients if self.fits(cluster) => self.restore_without_clients(cluster),

@@ -90,10 +90,9 @@ fn restore_settings(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let Some(node) = cluster.group.nodes.get(&id) else {
         return Ok(());
     };
-    let paused_for = cluster
-        .servers
-        .get(&id)
-        .map_or(Duration::ZERO, |it| it.paused_until.since(cluster.now));
+    let paused_for = cluster.servers.get(&id).map_or(Duration::ZERO, |server| {
+        server.paused_until.since(cluster.now)
+    });
     if paused_for > Duration::ZERO {
         cluster.after(paused_for, move |cluster| restore_settings(cluster, id));
         return Ok(());

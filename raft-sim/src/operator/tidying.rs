@@ -24,7 +24,7 @@ pub(crate) fn tidy_up(cluster: &mut Cluster) -> CheckResult {
         }
         if !cluster.is_lone(id) {
             tidy_up_host(cluster, id)?;
-        } else if cluster.focused(FIRST_GROUP, |it| holds_up_its_group(it, id)) {
+        } else if cluster.focused(FIRST_GROUP, |cluster| holds_up_its_group(cluster, id)) {
             upgrade(cluster, id);
         }
     }
@@ -77,8 +77,14 @@ fn is_unreadable(cluster: &Cluster, id: NodeId) -> bool {
 /// Resumes a drained host, and deletes the replicas that cannot learn by themselves that they are
 /// unneeded.
 fn tidy_up_host(cluster: &mut Cluster, id: NodeId) -> CheckResult {
-    let stays = cluster.process(id).is_some_and(|it| it.leaving.is_none());
-    if stays && cluster.host(id).is_some_and(|it| it.status().is_draining) {
+    let stays = cluster
+        .process(id)
+        .is_some_and(|process| process.leaving.is_none());
+    if stays
+        && cluster
+            .host(id)
+            .is_some_and(|host| host.status().is_draining)
+    {
         cluster.take_turn(id, |groups| groups.set_draining(false))?;
     }
     cluster.each_group(|cluster| {
@@ -99,8 +105,10 @@ fn tidy_up_host(cluster: &mut Cluster, id: NodeId) -> CheckResult {
 /// cause, and advises to fix that or to erase the data.
 fn attend_to_stopped(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let group = cluster.group.id;
-    let problem = cluster.host(id).and_then(|it| it.summary(group)?.problem);
-    match problem.filter(|it| it.contains("--erase")) {
+    let problem = cluster
+        .host(id)
+        .and_then(|host| host.summary(group)?.problem);
+    match problem.filter(|problem| problem.contains("--erase")) {
         // The host rejects this if it repeats the deletion by itself.
         Some(cause) if cause.contains("a simulated failure") => {
             cluster.take_turn(id, |groups| drop(groups.restart(group)))
@@ -117,10 +125,10 @@ fn attend_to_stopped(cluster: &mut Cluster, id: NodeId) -> CheckResult {
 fn discard_if_forsaken(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let group = &cluster.group;
     let is_removed = || group.is_settled() && !group.membership().contains(id);
-    let is_given_up = group.nodes.get(&id).is_some_and(|it| it.is_given_up);
+    let is_given_up = group.nodes.get(&id).is_some_and(|node| node.is_given_up);
     let is_forsaken = cluster.state_of(id) == Some(GroupState::Stopped)
         && (is_given_up || is_unreadable(cluster, id))
-        && (is_removed() || group.is_doomed());
+        && (is_removed() || group.is_to_be_destroyed());
     match is_forsaken {
         true => discard(cluster, id, "corrupt replicas discarded"),
         false => Ok(()),
@@ -130,17 +138,18 @@ fn discard_if_forsaken(cluster: &mut Cluster, id: NodeId) -> CheckResult {
 /// Whether no member needs this replica, and it may know no host that can tell it so.
 fn is_orphan(cluster: &Cluster, id: NodeId) -> bool {
     let membership = cluster.group.membership();
-    let may_be = cluster.group.is_doomed()
+    let may_be = cluster.group.is_to_be_destroyed()
         || (!membership.contains(id) && cluster.state_of(id) == Some(GroupState::Leaderless));
     let Some(known) = cluster.raft(id).filter(|_| may_be).map(Raft::membership) else {
         return false;
     };
     let misplaced = cluster.misplaced(&known);
-    if cluster.group.is_doomed() {
+    if cluster.group.is_to_be_destroyed() {
         return known.members() != membership.members() || !misplaced.is_empty();
     }
-    let can_tell =
-        |it: &NodeId| membership.contains(*it) && !cluster.is_lone(*it) && !misplaced.contains(it);
+    let can_tell = |peer: &NodeId| {
+        membership.contains(*peer) && !cluster.is_lone(*peer) && !misplaced.contains(peer)
+    };
     let knows_a_member = known.members().keys().any(can_tell);
     cluster.group.is_settled() && !(known.contains(id) && knows_a_member)
 }
@@ -150,12 +159,12 @@ fn lacks(cluster: &Cluster, id: NodeId) -> bool {
     let names_it = |other: NodeId| {
         cluster
             .raft(other)
-            .is_some_and(|it| it.membership().contains(id))
+            .is_some_and(|raft| raft.membership().contains(id))
     };
     cluster.is_down(id)
         && cluster.is_awake(id)
         && cluster.state_of(id).is_none()
-        && !cluster.group.is_doomed()
+        && !cluster.group.is_to_be_destroyed()
         && match cluster.newest_leadership() {
             Some((_, leader)) => names_it(leader),
             None => cluster.ids().into_iter().any(names_it),
@@ -164,8 +173,12 @@ fn lacks(cluster: &Cluster, id: NodeId) -> bool {
 
 /// Restarts a host with a higher limit if its status advises that.
 fn raise_groups_max(cluster: &mut Cluster, id: NodeId) -> CheckResult {
-    let declined = cluster.host(id).and_then(|it| it.status().health.declined);
-    let stays = cluster.process(id).is_some_and(|it| it.leaving.is_none());
+    let declined = cluster
+        .host(id)
+        .and_then(|host| host.status().health.declined);
+    let stays = cluster
+        .process(id)
+        .is_some_and(|process| process.leaving.is_none());
     if !stays || !declined.is_some_and(|(_, reason)| reason.contains("raise groups_max")) {
         return Ok(());
     }
@@ -178,13 +191,14 @@ fn raise_groups_max(cluster: &mut Cluster, id: NodeId) -> CheckResult {
 /// on a host, and never deletes its own.
 fn holds_up_its_group(cluster: &Cluster, id: NodeId) -> bool {
     let group = &cluster.group;
-    let is_unwanted = group.is_doomed() || (group.is_settled() && !group.membership().contains(id));
+    let is_unwanted =
+        group.is_to_be_destroyed() || (group.is_settled() && !group.membership().contains(id));
     // Before the first election of a new or recovered group, any voter would invite the others.
     let would_invite = match cluster.newest_leadership() {
         Some((_, leader)) => leader == id,
         None => !group.is_settled(),
     };
-    is_unwanted || (would_invite && cluster.ids().iter().any(|it| lacks(cluster, *it)))
+    is_unwanted || (would_invite && cluster.ids().iter().any(|peer| lacks(cluster, *peer)))
 }
 
 /// Tells the leader the new address of a host that cannot announce it, because it knows no current
@@ -194,13 +208,13 @@ fn tell_addresses(cluster: &mut Cluster) -> CheckResult {
         return Ok(());
     };
     let knows_nobody = |id: &NodeId| {
-        let is_gone = |(it, member): (&NodeId, &Member)| {
-            it == id || !membership.contains(*it) || !cluster.is_at(*it, &member.address)
+        let is_gone = |(peer, member): (&NodeId, &Member)| {
+            peer == id || !membership.contains(*peer) || !cluster.is_at(*peer, &member.address)
         };
         let own = cluster.raft(*id).map(Raft::membership);
         *id != leader
             && cluster.is_awake(*id)
-            && own.is_none_or(|it| it.members().iter().all(is_gone))
+            && own.is_none_or(|known| known.members().iter().all(is_gone))
     };
     let Some(id) = cluster
         .misplaced(&membership)

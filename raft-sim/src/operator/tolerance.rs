@@ -12,7 +12,7 @@ impl Operator {
     /// Whether the whole disk of a server may be lost now.
     pub(crate) fn may_lose(&self, cluster: &Cluster, victim: NodeId) -> bool {
         let bears_it = |group: &Group| {
-            if group.is_doomed() {
+            if group.is_to_be_destroyed() {
                 // The disk may have the only tombstone.
                 return !has_remains(cluster, group);
             }
@@ -30,7 +30,7 @@ impl Operator {
     }
 
     pub(crate) fn can_spare_replica(&self, cluster: &Cluster, victim: NodeId) -> bool {
-        !cluster.group.is_doomed() && self.can_spare(cluster, &cluster.group, victim)
+        !cluster.group.is_to_be_destroyed() && self.can_spare(cluster, &cluster.group, victim)
     }
 
     /// Whether the group can continue without this node's disk. The nodes with intact disks must be a
@@ -38,7 +38,7 @@ impl Operator {
     /// a disk with each committed entry.
     fn can_spare(&self, cluster: &Cluster, group: &Group, victim: NodeId) -> bool {
         let node = group.nodes.get(&victim);
-        let is_again = node.is_some_and(|node| node.is_repairing() && !node.disk.is_damaged());
+        let is_again = node.is_some_and(|node| node.is_repairing() && !node.disk.is_corrupt());
         let may_be_harmed = !group.is_impaired(victim) || (is_again && !cluster.is_lost(victim));
         if !may_be_harmed {
             return false;
@@ -51,8 +51,9 @@ impl Operator {
         }
         let memberships = group.appended.that_may_count(&group.checks);
         let mut all = memberships.iter();
-        let is_founded = !memberships.is_empty();
-        is_founded && all.all(|membership| self.is_spared_by(cluster, group, membership, victim))
+        let is_bootstrapped = !memberships.is_empty();
+        is_bootstrapped
+            && all.all(|membership| self.is_spared_by(cluster, group, membership, victim))
     }
 
     /// Whether the group can continue with this membership and without the disk of `victim`.
@@ -86,7 +87,12 @@ impl Operator {
         // A leader completes a change whichever voters of the goal remain. One that the change removes and adds
         // again has no vote in the last step.
         let spares_goal = membership.goal().is_none_or(|goal| {
-            let is_recorded = |id| goal.members.get(id).and_then(|it| it.incarnation).is_some();
+            let is_recorded = |id| {
+                goal.members
+                    .get(id)
+                    .and_then(|member| member.incarnation)
+                    .is_some()
+            };
             let votes = |id| is_recorded(id) || !membership.is_voter(*id);
             let is_sound = |id: &&NodeId| **id != victim && !group.is_impaired(**id);
             let sound = goal.voters.iter().filter(is_sound).filter(|id| votes(*id));
@@ -106,28 +112,28 @@ impl Operator {
 fn is_remembered_without(cluster: &Cluster, group: &Group, victim: NodeId) -> bool {
     let founding = group.checks.first_index();
     let remembers = |id: NodeId, node: &SimNode| {
-        let is_sound = !node.disk.is_damaged() && node.disk.durable().last() > founding;
+        let is_sound = !node.disk.is_corrupt() && node.disk.durable().last() > founding;
         id != victim && is_sound
     };
-    let is_founder = |id: NodeId| group.initial.is_voter(id);
-    let mut founders = group.nodes.iter().filter(|(id, _)| is_founder(**id));
+    let is_initial_voter = |id: NodeId| group.initial.is_voter(id);
+    let mut initial_voters = group.nodes.iter().filter(|(id, _)| is_initial_voter(**id));
     // A host's catalog records the bootstrap, and a host with a new disk bootstraps nothing. But a
     // replica that has missed the bootstrap invites the other initial voters to one.
     let may_invite = |(id, node): (&NodeId, &SimNode)| {
         *id != victim && node.is_stored() && node.disk.durable().last() <= founding
     };
-    let is_recorded = group.founder.is_some() && !founders.clone().any(may_invite);
+    let is_recorded = group.creator.is_some() && !initial_voters.clone().any(may_invite);
     is_recorded
-        || !is_founder(victim)
+        || !is_initial_voter(victim)
         || !group.checks.has_begun()
-        || founders.any(|(id, node)| cluster.is_lost(*id) || remembers(*id, node))
+        || initial_voters.any(|(id, node)| cluster.is_lost(*id) || remembers(*id, node))
 }
 
 fn has_remains(cluster: &Cluster, group: &Group) -> bool {
     let is_listed = |id| {
         cluster
             .host(id)
-            .is_some_and(|it| it.summary(group.id).is_some())
+            .is_some_and(|host| host.summary(group.id).is_some())
     };
     let mut ids = group.nodes.keys().copied();
     ids.any(|id| group.is_stored_on(id) || is_listed(id))

@@ -76,7 +76,7 @@ impl Upgrades {
             upgrade(cluster, id);
         }
 
-        let has_own_machine = cluster.group.subject.is_none();
+        let has_own_machine = cluster.group.user_machines.is_none();
         if let Some(node) = cluster.group.nodes.get_mut(&id) {
             node.waits_for_upgrades = self.waits && has_own_machine;
         }
@@ -173,7 +173,7 @@ impl Fault for Upgrades {
         for id in cluster.ids() {
             let runs_old_program = |node: &SimNode| {
                 let machine = node.own_machine.as_ref();
-                machine.is_some_and(|it| it.command_versions().latest() < NEWER)
+                machine.is_some_and(|machine| machine.command_versions().latest() < NEWER)
             };
             let must_restart = cluster
                 .groups()

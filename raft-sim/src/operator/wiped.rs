@@ -27,14 +27,14 @@ impl Operator {
         let after = self.new_disk_takes();
         // An initial member that starts with its old configuration tries to bootstrap the group
         // again. A single one would succeed, because it needs no other vote.
-        let founds_again = self.wipes.coin() && cluster.plan.nodes > 1;
+        let bootstraps_again = self.wipes.coin() && cluster.plan.nodes > 1;
         let is_lone = cluster.is_lone(id);
         for node in cluster.nodes_on(id) {
             if node.is_stored() || (is_lone && node.group == FIRST_GROUP) {
                 node.condition = Condition::Wiped { is_added_again };
             }
 
-            node.forget_everything(founds_again);
+            node.forget_everything(bootstraps_again);
         }
         cluster.count("disks wiped");
         cluster.mark(id, "is set up again");
@@ -91,13 +91,14 @@ impl Operator {
     /// The order in which the machines are replaced by empty ones, until no disk remains with which the group
     /// began. That happens in one run in three in which disks are lost, and in each run beyond the contract.
     pub(super) fn rolling_order(plan: &Plan) -> VecDeque<NodeId> {
-        let (mut chance, founders) = (Chance::new(plan.seed, Stream::RollingOrder), plan.nodes);
+        let (mut chance, initial_voters) =
+            (Chance::new(plan.seed, Stream::RollingOrder), plan.nodes);
         let is_hasty = plan.mishaps.is_beyond_contract;
-        let happens = (chance.below(3) == 0 || is_hasty) && founders > 1;
-        let first = chance.below(founders);
-        let turns = 0..if happens { founders } else { 0 };
+        let happens = (chance.below(3) == 0 || is_hasty) && initial_voters > 1;
+        let first = chance.below(initial_voters);
+        let turns = 0..if happens { initial_voters } else { 0 };
         turns
-            .map(|turn| NodeId::new(1 + (first + turn) % founders))
+            .map(|turn| NodeId::new(1 + (first + turn) % initial_voters))
             .collect()
     }
 

@@ -16,11 +16,11 @@ use crate::world::Cluster;
 pub(super) struct LeaderTask {
     /// `None` when the node has stopped.
     call: Option<Task<()>>,
-    state: Rc<Cell<State>>,
+    state: Rc<Cell<TaskPhase>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum TaskPhase {
     Waiting,
     Called(Term),
     /// The task runs in this term, and has loaded the state at this index.
@@ -28,14 +28,14 @@ enum State {
 }
 
 /// Resets the phase when the task is dropped.
-struct Guard(Rc<Cell<State>>);
+struct Guard(Rc<Cell<TaskPhase>>);
 
 impl LeaderTask {
     pub(super) fn new(node: Node) -> Self {
-        let state = Rc::new(Cell::new(State::Waiting));
+        let state = Rc::new(Cell::new(TaskPhase::Waiting));
         let shared = Rc::clone(&state);
         let task = move |term| {
-            shared.set(State::Called(term));
+            shared.set(TaskPhase::Called(term));
             let guard = Guard(Rc::clone(&shared));
             async move {
                 let _guard = guard;
@@ -50,7 +50,7 @@ impl LeaderTask {
     }
 
     pub(super) fn runs(&self) -> bool {
-        self.state.get() != State::Waiting
+        self.state.get() != TaskPhase::Waiting
     }
 
     pub(super) fn advance(
@@ -66,19 +66,19 @@ impl LeaderTask {
         let applied = replica.applied();
         let current = replica.raft().leadership().term;
 
-        if let State::Called(term) = self.state.get() {
+        if let TaskPhase::Called(term) = self.state.get() {
             cluster.count("leader tasks");
-            self.state.set(State::Running(term, applied));
+            self.state.set(TaskPhase::Running(term, applied));
         }
-        let State::Running(term, loaded) = self.state.get() else {
+        let TaskPhase::Running(term, loaded) = self.state.get() else {
             return Ok(());
         };
 
-        let next = cluster.group.checks.canonical(loaded.next());
+        let next = cluster.group.checks.committed_entry(loaded.next());
         let mut restores = history.restores.range(loaded.next()..applied.next());
         let flaw = match () {
             () if !cluster.leads(id) || term != current => "which does not lead that term",
-            () if next.is_some_and(|it| it.id.term < term) => {
+            () if next.is_some_and(|entry| entry.id.term < term) => {
                 "and has missed entries of earlier terms"
             }
             () if restores.next().is_some() => "whose state a backup has replaced",
@@ -96,6 +96,6 @@ impl LeaderTask {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.0.set(State::Waiting);
+        self.0.set(TaskPhase::Waiting);
     }
 }

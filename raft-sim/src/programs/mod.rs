@@ -79,7 +79,7 @@ impl Programs {
             () if cluster.leads(id) && !program.leader_task.runs() => {
                 "the leader task does not run"
             }
-            () if subscriber.is_some_and(|it| it.next_index() <= applied) => {
+            () if subscriber.is_some_and(|subscriber| subscriber.next_index() <= applied) => {
                 "the subscription lags"
             }
             () if program.verification.is_some() => "a verification does not end",
@@ -127,7 +127,7 @@ impl Programs {
             running.remove(&key); // The group may have several histories.
         } else if let Some(program) = running
             .get_mut(&key)
-            .filter(|it| cluster.is_running(id, it.start))
+            .filter(|program| cluster.is_running(id, program.start))
         {
             self.advance(cluster, program)?;
         } else {
@@ -215,7 +215,7 @@ impl Fault for Programs {
         let mut histories = self.histories.borrow_mut();
         let history = histories.entry(cluster.group.id).or_default();
         match occasion {
-            Occasion::Working(_, entries) if cluster.group.subject.is_none() => {
+            Occasion::Working(_, entries) if cluster.group.user_machines.is_none() => {
                 for entry in entries {
                     if let Payload::Command(command) = entry.payload() {
                         history.commands.insert(entry.index(), command.clone());

@@ -33,7 +33,7 @@ impl Subscriber {
         };
         // Input that waits comes before the subscription, and may purge the log.
         let is_first = cluster.process(node.id())?.inputs.is_empty();
-        let is_kept = is_first && status.snapshot.is_none_or(|it| it.index < from);
+        let is_kept = is_first && status.snapshot.is_none_or(|snapshot| snapshot.index < from);
         Some(Self {
             subscription: node.subscribe(from, limit),
             kept_until: installs(cluster, node.id()).filter(|_| is_kept),
@@ -55,16 +55,22 @@ impl Subscriber {
             let from = self.next_index();
             let result = poll(self.subscription.next());
             let passed = from..self.next_index();
-            let command = result.as_ref().and_then(|it| it.as_ref().ok());
-            let command = command.map(|it| (&it.id.index, &it.command));
-            if let Some((index, command)) = command.filter(|_| cluster.group.subject.is_some()) {
+            let command = result.as_ref().and_then(|result| result.as_ref().ok());
+            let command = command.map(|committed| (&committed.id.index, &committed.command));
+            if let Some((index, command)) =
+                command.filter(|_| cluster.group.user_machines.is_some())
+            {
                 history
                     .commands
                     .entry(*index)
                     .or_insert_with(|| command.clone());
             }
 
-            let applied = cluster.group.nodes.get(&id).map(|it| it.machine.applied());
+            let applied = cluster
+                .group
+                .nodes
+                .get(&id)
+                .map(|node| node.machine.applied());
             if !history.commands.range(passed.clone()).eq(command)
                 || history.restores.range(passed.clone()).next().is_some()
                 || command.map(|(index, _)| *index) > applied

@@ -22,7 +22,7 @@ const ATTEMPTS: usize = 5;
 pub(super) fn find_divergence(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
     let Some((leader, membership)) = cluster
         .led_membership()
-        .filter(|(_, it)| it.voters().len() > 2)
+        .filter(|(_, membership)| membership.voters().len() > 2)
     else {
         return Ok(());
     };
@@ -35,7 +35,7 @@ pub(super) fn find_divergence(cluster: &mut Cluster, chance: &mut Chance) -> Che
         .group
         .nodes
         .get(&odd)
-        .and_then(|it| it.own_machine.clone())
+        .and_then(|node| node.own_machine.clone())
     else {
         return Ok(());
     };
@@ -61,7 +61,7 @@ pub(super) fn find_divergence(cluster: &mut Cluster, chance: &mut Chance) -> Che
     if found
         .members
         .iter()
-        .any(|it| it.agreement != expected(it.id))
+        .any(|member| member.agreement != expected(member.id))
     {
         return broken(
             PROPERTY,
@@ -101,7 +101,7 @@ fn fail_check_everywhere(cluster: &mut Cluster) -> CheckResult {
     let knows_leader = |id: &NodeId| {
         cluster
             .raft(*id)
-            .is_some_and(|it| it.leadership().leader.is_some())
+            .is_some_and(|raft| raft.leadership().leader.is_some())
     };
     if !members.iter().all(knows_leader) {
         return Ok(());
@@ -160,7 +160,7 @@ fn verify(cluster: &mut Cluster) -> Result<Verification, Broken> {
                 if found
                     .members
                     .iter()
-                    .all(|it| it.agreement != Agreement::Unknown) =>
+                    .all(|member| member.agreement != Agreement::Unknown) =>
             {
                 return Ok(found);
             }

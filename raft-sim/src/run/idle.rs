@@ -73,7 +73,7 @@ fn is_all_known(cluster: &Cluster) -> bool {
 
 /// Checks that every member answers a read.
 pub(super) fn read_everywhere(cluster: &mut Cluster) -> CheckResult {
-    if cluster.group.subject.is_some() {
+    if cluster.group.user_machines.is_some() {
         return Ok(()); // A user's clients choose their reads themselves.
     }
     // A leader may transfer its leadership to a node with a higher priority at this moment. In that

@@ -28,7 +28,7 @@ const WATCHED_TIMEOUTS: u32 = 150;
 /// Runs this phase in one in three of the runs with enough voters. Returns whether it did.
 pub(super) fn bear_a_lasting_fault(cluster: &mut Cluster) -> Result<bool, Broken> {
     let mut chance = Chance::new(cluster.plan.seed, Stream::LastingFault);
-    let is_apt = !cluster.plan.mishaps.is_beyond_contract && cluster.group.subject.is_none();
+    let is_apt = !cluster.plan.mishaps.is_beyond_contract && cluster.group.user_machines.is_none();
     if !is_apt || chance.below(3) > 0 {
         return Ok(false);
     }

@@ -70,15 +70,15 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
     let lost = u32::try_from(lost).unwrap_or(0);
     let timeouts = RECOVERY_TIMEOUTS * (1 + lost) * cluster.plan.config.election_timeout;
     let catching_up = time_to_catch_up(cluster);
-    let patience_for = |committed| timeouts + (1 + lost) * catching_up(committed);
-    let mut patience = patience_for(goal);
+    let time_limit_for = |committed| timeouts + (1 + lost) * catching_up(committed);
+    let mut time_limit = time_limit_for(goal);
 
     // The timeout grows with the progress. The padding of a restore can leave thousands of entries to commit.
     let first_ends = log_ends(cluster);
     let longest = first_ends.values().copied().fold(goal, LogIndex::max);
-    let most = 5 * patience_for(longest);
+    let most = 5 * time_limit_for(longest);
 
-    while cluster.now < began + patience {
+    while cluster.now < began + time_limit {
         cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
         let is_promised = !cluster.plan.mishaps.is_beyond_contract;
 
@@ -91,9 +91,9 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
                 reached = reached.max(end);
             }
         }
-        patience = patience_for(reached).min(most);
+        time_limit = time_limit_for(reached).min(most);
 
-        let end = began + patience;
+        let end = began + time_limit;
         let is_near_end =
             cluster.now + RECOVERY_TIMEOUTS * cluster.plan.config.election_timeout > end;
         if !is_promised && (is_near_end || cluster.now.since(began) > UNPROMISED_MAX) {
@@ -103,7 +103,7 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
         let owed = cluster
             .group
             .futures
-            .all_end(cluster.now, request_patience(cluster));
+            .all_end(cluster.now, request_timeout(cluster));
         if owed.is_ok() && have_all_applied(cluster, goal) && is_everyone_answered(cluster) {
             return Ok(());
         }
@@ -112,12 +112,12 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
     cluster
         .group
         .futures
-        .all_end(cluster.now, request_patience(cluster))?;
+        .all_end(cluster.now, request_timeout(cluster))?;
     // The only write may have come at the last moment, or may come during this wait.
     let was_idle = cluster.group.clients.asked == asked;
-    cluster.run_until(cluster.now + answer_patience(cluster))?;
+    cluster.run_until(cluster.now + answer_timeout(cluster))?;
     if was_idle && cluster.group.clients.asked > asked {
-        cluster.run_until(cluster.now + answer_patience(cluster))?;
+        cluster.run_until(cluster.now + answer_timeout(cluster))?;
     }
 
     if have_all_applied(cluster, goal) && is_everyone_answered(cluster) {
@@ -132,7 +132,7 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
     broken(
         "liveness",
         format!(
-            "{patience:?} after the last fault, entry {goal} is not applied everywhere, or a client \
+            "{time_limit:?} after the last fault, entry {goal} is not applied everywhere, or a client \
              waits: {:?}\n{}",
             cluster.group.clients.waiting,
             cluster.describe_replicas()
@@ -163,20 +163,20 @@ fn have_all_applied(cluster: &Cluster, goal: LogIndex) -> bool {
 }
 
 /// The longest time in which an answer must come if there are no faults.
-fn answer_patience(cluster: &Cluster) -> Duration {
+fn answer_timeout(cluster: &Cluster) -> Duration {
     10 * cluster.plan.config.election_timeout
 }
 
 /// The longest time in which a node must answer a request, if only to say that it waited too long: on a
 /// node that is no longer a member, a read may wait twenty election timeouts for its entry.
-pub(super) fn request_patience(cluster: &Cluster) -> Duration {
+pub(super) fn request_timeout(cluster: &Cluster) -> Duration {
     25 * cluster.plan.config.election_timeout
 }
 
 fn is_everyone_answered(cluster: &Cluster) -> bool {
-    let patience = answer_patience(cluster);
+    let time_limit = answer_timeout(cluster);
     let waiting = cluster.group.clients.waiting.values();
     waiting
         .into_iter()
-        .all(|operation| cluster.now.since(operation.since) < patience)
+        .all(|operation| cluster.now.since(operation.since) < time_limit)
 }

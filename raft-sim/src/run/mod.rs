@@ -48,7 +48,7 @@ use crate::programs::Programs;
 use crate::report::trace::Story;
 use crate::report::{Report, Violation};
 use crate::rng::{Chance, Stream};
-use crate::world::{Cluster, Subjects};
+use crate::world::{Cluster, MakeUserMachines};
 
 /// A cluster with the faults of its plan.
 pub(crate) struct Run {
@@ -103,8 +103,8 @@ impl Run {
     }
 
     /// The same run with a user's state machines.
-    pub(crate) fn with(mut self, subjects: Subjects) -> Self {
-        self.cluster.set_subjects(subjects);
+    pub(crate) fn with(mut self, user_machines: MakeUserMachines) -> Self {
+        self.cluster.set_user_machines(user_machines);
         self
     }
 
@@ -119,7 +119,7 @@ impl Run {
         let Err(found) = run.run_guarded() else {
             return Ok(*run.cluster.report);
         };
-        match build().run_told(TRACE_LINES).0 {
+        match build().run_traced(TRACE_LINES).0 {
             Err(told) => Err(told),
             Ok(_) => Err(Box::new(Violation {
                 property: "determinism",
@@ -134,14 +134,17 @@ impl Run {
     }
 
     /// Simulates the whole run, and keeps the last events.
-    pub(crate) fn run_told(mut self, lines_max: usize) -> (Result<Report, Box<Violation>>, Story) {
+    pub(crate) fn run_traced(
+        mut self,
+        lines_max: usize,
+    ) -> (Result<Report, Box<Violation>>, Story) {
         let mut nodes: Vec<NodeId> = self.cluster.ids();
         if self.cluster.plan.mishaps.do_harm() {
             nodes.extend(Operator::reserved_ids(&self.cluster.plan));
         }
-        self.cluster.story = Some(Box::new(Story::new(nodes.clone(), lines_max)));
+        self.cluster.trace = Some(Box::new(Story::new(nodes.clone(), lines_max)));
         let outcome = self.run_guarded();
-        let story = self.cluster.story.take();
+        let story = self.cluster.trace.take();
         let story = story.map_or_else(|| Story::new(nodes, lines_max), |story| *story);
         let outcome = match outcome {
             Ok(()) => Ok(*self.cluster.report),
@@ -198,7 +201,7 @@ fn run_phases(cluster: &mut Cluster) -> CheckResult {
     let had_crashes = cluster.report.counts.contains_key("crashes");
     let committed: BTreeMap<_, _> = cluster
         .groups()
-        .map(|it| (it.id, it.checks.committed()))
+        .map(|group| (group.id, group.checks.committed()))
         .collect();
     if !heal(
         cluster,
@@ -219,10 +222,12 @@ fn run_phases(cluster: &mut Cluster) -> CheckResult {
     } else if !bear_a_lasting_fault(cluster)? && !cluster.plan.mishaps.is_beyond_contract {
         let mut chance = Chance::new(cluster.plan.seed, Stream::LastPhase);
         match chance.below(4) {
-            0 if cluster.group.subject.is_none() => serve_during_a_fault(cluster, &mut chance)?,
+            0 if cluster.group.user_machines.is_none() => {
+                serve_during_a_fault(cluster, &mut chance)?;
+            }
             // A plan without crashes may be meant to be gentle.
             1 | 2 if had_crashes => repeat_faults(cluster, &mut chance, think)?,
-            3 if had_crashes && cluster.group.subject.is_none() => {
+            3 if had_crashes && cluster.group.user_machines.is_none() => {
                 make_mistakes(cluster, &mut chance, think)?;
             }
             _ => {}
@@ -245,11 +250,11 @@ fn complete_report(cluster: &mut Cluster) {
     cluster.report.time = cluster.now.since(Timestamp::ZERO);
     cluster.report.committed = cluster
         .groups()
-        .map(|it| it.checks.committed().get() - it.checks.jumped_indexes())
+        .map(|group| group.checks.committed().get() - group.checks.jumped_indexes())
         .sum();
     cluster.report.elections += cluster
         .groups()
-        .map(|it| it.checks.elections())
+        .map(|group| group.checks.elections())
         .sum::<u64>();
     let network = &cluster.network;
     for (what, count) in [
@@ -263,9 +268,11 @@ fn complete_report(cluster: &mut Cluster) {
     if cluster.report.faults() > 0 {
         cluster.report.faulty_time += cluster.plan.length.min(cluster.report.time);
     }
-    if cluster.group.subject.is_some() {
-        let subjects = cluster.groups().filter_map(|it| it.subject.as_ref());
-        let trips = subjects.map(|it| it.round_trips()).sum();
+    if cluster.group.user_machines.is_some() {
+        let user_machines = cluster
+            .groups()
+            .filter_map(|group| group.user_machines.as_ref());
+        let trips = user_machines.map(|machines| machines.round_trips()).sum();
         cluster.report.counts.insert("snapshot round trips", trips);
     }
 }

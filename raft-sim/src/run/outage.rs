@@ -4,7 +4,7 @@
 
 use raft_core::id::{GroupId, NodeId};
 
-use super::progress_timeout::{Patience, recovery_timeouts};
+use super::progress_timeout::{ProgressTimeout, recovery_timeouts};
 use super::serving::write_at_leader;
 use super::settling::{living_groups, settle};
 use crate::check::{CheckResult, broken};
@@ -24,7 +24,7 @@ pub(super) fn bear_an_outage(cluster: &mut Cluster, chance: &mut Chance) -> Chec
     match chance.below(6) {
         // A lone node can neither be drained, nor has it other groups.
         0 if !cluster.is_lone(victim) => drain(cluster, victim)?,
-        1 | 2 if cluster.hosting.has_hosts() && cluster.group.subject.is_none() => {
+        1 | 2 if cluster.hosting.has_hosts() && cluster.group.user_machines.is_none() => {
             hang(cluster, chance)?;
         }
         _ => lose_server(cluster, chance, victim)?,
@@ -35,9 +35,10 @@ pub(super) fn bear_an_outage(cluster: &mut Cluster, chance: &mut Chance) -> Chec
 
 /// Each group with a quorum without this server must be led, and then serve its clients.
 fn lose_server(cluster: &mut Cluster, chance: &mut Chance, victim: NodeId) -> CheckResult {
-    let groups = cluster.groups_where(|it| {
-        let membership = it.group.membership();
-        it.any_leader().is_some() && (!membership.is_voter(victim) || membership.voters().len() > 2)
+    let groups = cluster.groups_where(|cluster| {
+        let membership = cluster.group.membership();
+        cluster.any_leader().is_some()
+            && (!membership.is_voter(victim) || membership.voters().len() > 2)
     });
 
     let is_deaf = chance.coin();
@@ -75,8 +76,9 @@ fn lose_server(cluster: &mut Cluster, chance: &mut Chance, victim: NodeId) -> Ch
 
 /// A drained host gives up every leadership that a different voter can take.
 fn drain(cluster: &mut Cluster, victim: NodeId) -> CheckResult {
-    let groups = cluster
-        .groups_where(|it| it.any_leader().is_some() && it.group.membership().voters().len() > 1);
+    let groups = cluster.groups_where(|cluster| {
+        cluster.any_leader().is_some() && cluster.group.membership().voters().len() > 1
+    });
     cluster.note(victim, "drains");
     cluster.take_turn(victim, |groups| groups.set_draining(true))?;
     await_end(cluster, &groups, "a drain ends", |cluster| {
@@ -131,16 +133,16 @@ fn serve(
 ) -> CheckResult {
     let end = cluster.now + timeouts * cluster.plan.config.election_timeout;
     run_clients(cluster)?;
-    if cluster.group.subject.is_some() {
+    if cluster.group.user_machines.is_some() {
         return Ok(()); // A user's machine only gets commands from its own clients.
     }
 
     let applied = |cluster: &mut Cluster, group| {
-        cluster.focused(group, |it| it.group.checks.commands_applied())
+        cluster.focused(group, |cluster| cluster.group.checks.commands_applied())
     };
     let mut waiting: Vec<_> = groups
         .iter()
-        .map(|it| (*it, applied(cluster, *it)))
+        .map(|group| (*group, applied(cluster, *group)))
         .collect();
 
     while let Some((first, _)) = waiting.first() {
@@ -163,18 +165,21 @@ fn await_end(
     property: &'static str,
     flaw: impl Fn(&Cluster) -> Option<String>,
 ) -> CheckResult {
-    let mut patience = Patience::new(cluster);
+    let mut time_limit = ProgressTimeout::new(cluster);
     loop {
         cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
         let found = groups
             .iter()
-            .find_map(|group| Some((*group, cluster.focused(*group, |it| flaw(it))?)));
+            .find_map(|group| Some((*group, cluster.focused(*group, |cluster| flaw(cluster))?)));
         let Some((group, found)) = found else {
             return Ok(());
         };
-        if !patience.lasts(cluster, recovery_timeouts(cluster)) {
-            return cluster.within(group, |it| {
-                broken(property, format!("{found}\n{}", it.describe_replicas()))
+        if !time_limit.lasts(cluster, recovery_timeouts(cluster)) {
+            return cluster.within(group, |cluster| {
+                broken(
+                    property,
+                    format!("{found}\n{}", cluster.describe_replicas()),
+                )
             });
         }
     }

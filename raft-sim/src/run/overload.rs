@@ -73,10 +73,10 @@ fn create_groups(cluster: &mut Cluster) -> CheckResult {
         cluster.group.initial = voters.clone().into();
         // The other checks assume that input is handled when it arrives.
         cluster.group.rigor = Rigor::Safety;
-        let founder = cluster
+        let creator = cluster
             .any_node(cluster.group.id.get())
             .expect("there are servers");
-        create(cluster, founder, "simulated")
+        create(cluster, creator, "simulated")
     })
 }
 
@@ -94,7 +94,7 @@ fn disturb(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
             cluster.crash_for_a_while(victim);
             cluster
                 .nodes_on(victim)
-                .for_each(|it| it.forget_everything(false));
+                .for_each(|node| node.forget_everything(false));
         }
         4 => {
             cluster.crash_for_a_while(NodeId::new(2));
@@ -115,11 +115,14 @@ fn await_recovery(cluster: &mut Cluster, step_time: Duration) -> CheckResult {
 
     loop {
         cluster.run_until(cluster.now + 3 * timeout)?;
-        let left = cluster.groups_where(|it| it.flaw().is_some()).len();
+        let left = cluster
+            .groups_where(|cluster| cluster.flaw().is_some())
+            .len();
         let has_caught_up = |id: &NodeId| {
             let process = cluster.process(*id).filter(|_| cluster.is_awake(*id));
-            process
-                .is_some_and(|it| it.leaving.is_none() && it.inputs.len() < cluster.hosting.slice)
+            process.is_some_and(|process| {
+                process.leaving.is_none() && process.inputs.len() < cluster.hosting.slice
+            })
         };
         if left == 0 && cluster.ids().iter().all(has_caught_up) {
             return Ok(());

@@ -18,7 +18,7 @@ pub(super) fn recovery_timeouts(cluster: &Cluster) -> u32 {
     TIMEOUTS + TIMEOUTS_AT_ONE_RETRY_A_SECOND * groups / cluster.hosting.limits.retries_per_second
 }
 
-pub(super) struct Patience {
+pub(super) struct ProgressTimeout {
     /// The end of the longest log of each group when the wait began. Later entries are no progress: elections add them too.
     backlog: BTreeMap<GroupId, LogIndex>,
     /// How far each replica has come in it. This only grows, so the wait is bounded.
@@ -30,7 +30,7 @@ pub(super) struct Patience {
     for_snapshots: Duration,
 }
 
-impl Patience {
+impl ProgressTimeout {
     pub(super) fn new(cluster: &Cluster) -> Self {
         let mut backlog = BTreeMap::new();
         for ((group, _), last) in last_indexes(cluster) {
@@ -64,7 +64,7 @@ impl Patience {
             let before = self
                 .applied
                 .insert((node.group, node.id, node.process), applied);
-            has_progressed |= before.is_some_and(|it| it < applied);
+            has_progressed |= before.is_some_and(|before| before < applied);
         }
         // On a slow link a snapshot takes up to a minute. Each replica is allowed a few.
         if !has_progressed && !cluster.streams.open.is_empty() && !self.for_snapshots.is_zero() {

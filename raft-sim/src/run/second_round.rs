@@ -30,7 +30,7 @@ pub(super) fn repeat_faults(
 
     let mut forced = None;
     // The reference for a user's state machine cannot forget what it has applied.
-    if cluster.group.subject.is_none() && !cluster.group.is_doomed() {
+    if cluster.group.user_machines.is_none() && !cluster.group.is_to_be_destroyed() {
         match chance.below(4) {
             // Only a lone node has an initial state. A hosted group gets a backup through its log.
             2 if !cluster.hosting.has_hosts() => restore_into_new_group(cluster, chance)?,
@@ -46,7 +46,7 @@ pub(super) fn repeat_faults(
     let group = cluster.group.id;
     calm_down(cluster, chance)?;
     cluster.within(group, |cluster| {
-        match forced.filter(|_| !cluster.group.is_doomed()) {
+        match forced.filter(|_| !cluster.group.is_to_be_destroyed()) {
             Some(forced) => cluster.group.checks.has_recovered(forced),
             None => Ok(()),
         }

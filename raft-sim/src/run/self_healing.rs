@@ -83,7 +83,9 @@ fn become_equal(cluster: &mut Cluster) -> Result<bool, Broken> {
     wait(cluster, EQUAL, TIMEOUTS_MAX, |cluster| {
         waited += 1;
         tidy_up(cluster)?;
-        if cluster.group.is_doomed() || !cluster.group.checks.has_begun() || needs_recovery(cluster)
+        if cluster.group.is_to_be_destroyed()
+            || !cluster.group.checks.has_begun()
+            || needs_recovery(cluster)
         {
             return Ok(None);
         }

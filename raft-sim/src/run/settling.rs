@@ -9,7 +9,7 @@ use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::sim::comparison_due;
 use raft_core::node::ReadMode;
 
-use super::progress_timeout::{Patience, recovery_timeouts};
+use super::progress_timeout::{ProgressTimeout, recovery_timeouts};
 use crate::check::{CheckResult, broken};
 use crate::operator::tidying::tidy_up;
 use crate::world::{Cluster, FIRST_GROUP};
@@ -29,10 +29,10 @@ pub(super) fn settle(cluster: &mut Cluster) -> CheckResult {
     let mut idle_for = 0;
     let mut work = work_done(cluster);
     let mut last = (cluster.group.id, String::new());
-    let mut patience = Patience::new(cluster);
-    let mut recovery = Patience::new(cluster);
+    let mut time_limit = ProgressTimeout::new(cluster);
+    let mut recovery = ProgressTimeout::new(cluster);
 
-    while patience.lasts(cluster, BACKOFF_TIMEOUTS + preferred_timeouts(cluster)) {
+    while time_limit.lasts(cluster, BACKOFF_TIMEOUTS + preferred_timeouts(cluster)) {
         cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
         tidy_up(cluster)?;
         recovers_in_time(cluster, &mut recovery)?;
@@ -49,7 +49,9 @@ pub(super) fn settle(cluster: &mut Cluster) -> CheckResult {
             .or_else(of_hosts)
             .map(|found| (cluster.group.id, found));
         let of_group = cluster.group_ids().find_map(|group| {
-            let found = cluster.focused(group, |it| remains(it).or_else(|| work_of_group(it)));
+            let found = cluster.focused(group, |cluster| {
+                remains(cluster).or_else(|| work_of_group(cluster))
+            });
             Some((group, found?))
         });
 
@@ -71,18 +73,18 @@ pub(super) fn settle(cluster: &mut Cluster) -> CheckResult {
 }
 
 /// Counts an election timeout in which a group is not complete, unless a replica waits for its state machine.
-fn recovers_in_time(cluster: &mut Cluster, patience: &mut Patience) -> CheckResult {
-    let incomplete = cluster.groups_where(|it| {
+fn recovers_in_time(cluster: &mut Cluster, time_limit: &mut ProgressTimeout) -> CheckResult {
+    let incomplete = cluster.groups_where(|cluster| {
         let has_failed = |id: &NodeId| {
-            let problem = it
+            let problem = cluster
                 .host(*id)
-                .and_then(|host| host.summary(it.group.id)?.problem);
-            problem.is_some_and(|it| it.contains("a simulated failure"))
+                .and_then(|host| host.summary(cluster.group.id)?.problem);
+            problem.is_some_and(|problem| problem.contains("a simulated failure"))
         };
-        remains(it).is_some() && !it.servers.keys().any(has_failed)
+        remains(cluster).is_some() && !cluster.servers.keys().any(has_failed)
     });
     match incomplete.first() {
-        Some(group) if !patience.lasts(cluster, recovery_timeouts(cluster)) => {
+        Some(group) if !time_limit.lasts(cluster, recovery_timeouts(cluster)) => {
             cluster.within(*group, |cluster| {
                 let found = remains(cluster).unwrap_or_default();
                 broken(
@@ -97,7 +99,9 @@ fn recovers_in_time(cluster: &mut Cluster, patience: &mut Patience) -> CheckResu
 
 /// The groups that have a leader, and that nobody has asked to destroy.
 pub(super) fn living_groups(cluster: &mut Cluster) -> Vec<GroupId> {
-    cluster.groups_where(|it| it.any_leader().is_some() && !it.group.is_doomed())
+    cluster.groups_where(|cluster| {
+        cluster.any_leader().is_some() && !cluster.group.is_to_be_destroyed()
+    })
 }
 
 fn preferred_timeouts(cluster: &Cluster) -> u32 {
@@ -106,16 +110,16 @@ fn preferred_timeouts(cluster: &Cluster) -> u32 {
         let mut priorities = membership
             .voters()
             .iter()
-            .map(|it| membership.priority(*it));
+            .map(|voter| membership.priority(*voter));
         let first = priorities.next();
-        priorities.any(|it| Some(it) != first)
+        priorities.any(|priority| Some(priority) != first)
     });
     u32::from(has_preferred_voters) * PREFERRED_TIMEOUTS
 }
 
 /// The messages and the writes of each server. A group with a lone node never stops its heartbeats.
 fn work_done(cluster: &mut Cluster) -> Vec<(u64, u64)> {
-    let excused = u64::from(cluster.focused(FIRST_GROUP, |it| it.has_lone_nodes()));
+    let excused = u64::from(cluster.focused(FIRST_GROUP, |cluster| cluster.has_lone_nodes()));
     let done = cluster.servers.keys().filter_map(|id| {
         let counters = cluster.host(*id)?.status().counters;
         let routine = excused * cluster.process(*id)?.first_group_messages;
@@ -127,7 +131,7 @@ fn work_done(cluster: &mut Cluster) -> Vec<(u64, u64)> {
 /// An idle leader has withheld nothing: a round of heartbeats, which a read forces, changes no replica and no disk.
 fn force_heartbeats(cluster: &mut Cluster) -> CheckResult {
     // A group with a lone node has sent its heartbeats all the time.
-    let idle = cluster.groups_where(|it| !it.has_lone_nodes());
+    let idle = cluster.groups_where(|cluster| !cluster.has_lone_nodes());
     let before = facts(cluster, &idle);
     let compared = comparisons(cluster);
     for group in &idle {
@@ -170,7 +174,7 @@ fn facts(cluster: &Cluster, groups: &[GroupId]) -> Vec<String> {
             let status = replica.raft().status();
             let peers = status.peers.iter();
             let peers: Vec<_> = peers
-                .map(|it| (it.id, it.matched, it.incarnation, it.counts))
+                .map(|peer| (peer.id, peer.matched, peer.incarnation, peer.counts))
                 .collect();
             let own = (
                 status.leadership,
@@ -191,13 +195,16 @@ fn facts(cluster: &Cluster, groups: &[GroupId]) -> Vec<String> {
 fn remains(cluster: &Cluster) -> Option<String> {
     let group = &cluster.group;
     let membership = group.membership();
-    let nodes = group.nodes.values().filter(|it| !cluster.is_lost(it.id));
-    let holders =
-        nodes.filter(|it| it.is_stored() || it.has_machine || cluster.state_of(it.id).is_some());
-    let holders: Vec<NodeId> = holders.map(|it| it.id).collect();
+    let nodes = group
+        .nodes
+        .values()
+        .filter(|node| !cluster.is_lost(node.id));
+    let holders = nodes
+        .filter(|node| node.is_stored() || node.has_machine || cluster.state_of(node.id).is_some());
+    let holders: Vec<NodeId> = holders.map(|node| node.id).collect();
     let surplus = holders
         .iter()
-        .find(|id| group.is_doomed() || !membership.contains(**id));
+        .find(|id| group.is_to_be_destroyed() || !membership.contains(**id));
     // Where there are only lone nodes, nothing deletes a replica.
     if let Some(id) = surplus.filter(|_| cluster.hosting.has_hosts()) {
         let destroyed = group.destroy_state;
@@ -206,7 +213,7 @@ fn remains(cluster: &Cluster) -> Option<String> {
         ));
     }
     // A crash may undo a creation.
-    let exists = !group.is_doomed() && (group.checks.has_begun() || !holders.is_empty());
+    let exists = !group.is_to_be_destroyed() && (group.checks.has_begun() || !holders.is_empty());
     exists.then(|| cluster.flaw()).flatten()
 }
 
@@ -228,7 +235,7 @@ fn work_of_group(cluster: &Cluster) -> Option<String> {
         let has_work = match cluster.has_lone_nodes() {
             true => {
                 let members = replica.raft().membership();
-                let is_better = |it: &NodeId| members.priority(*it) > members.priority(*id);
+                let is_better = |voter: &NodeId| members.priority(*voter) > members.priority(*id);
                 cluster.leads(*id) && members.voters().iter().any(is_better)
             }
             // The pauses between comparisons grow to a day. `self_healing` waits for the last one.
@@ -255,9 +262,11 @@ fn work_of_server(cluster: &Cluster, id: NodeId) -> Option<String> {
 
 /// The permits, memory or log space that a calm host has not given back.
 fn kept_resources(cluster: &Cluster, id: NodeId, status: &HostStatus) -> Option<String> {
-    let nodes = cluster.groups().filter_map(|it| it.nodes.get(&id));
-    let entries = nodes.flat_map(|it| &it.disk.durable().entries);
-    let log_bytes = entries.map(|it| it.record_bytes() as u64).sum::<u64>();
+    let nodes = cluster.groups().filter_map(|group| group.nodes.get(&id));
+    let entries = nodes.flat_map(|node| &node.disk.durable().entries);
+    let log_bytes = entries
+        .map(|entry| entry.record_bytes() as u64)
+        .sum::<u64>();
     let keeps_any = status.campaigns + status.cached_bytes > 0
         || log_bytes > cluster.hosting.limits.log_bytes_max;
     (keeps_any && !cluster.is_lone(id)).then(|| {

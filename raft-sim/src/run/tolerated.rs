@@ -10,7 +10,7 @@ use raft_core::id::NodeId;
 
 use super::idle::{READERS, are_all_answered, know_all, read_everywhere};
 use super::lasting::{ELECTION_TIMEOUTS, PAUSE_TIMEOUTS};
-use super::liveness::request_patience;
+use super::liveness::request_timeout;
 use super::serving::{draw_majority, is_served, write_at_leader};
 use super::slow_quorum::elect_with_slow_disks;
 use crate::check::CheckResult;
@@ -123,10 +123,10 @@ fn keeps_working(cluster: &mut Cluster, pause_max: u32) -> CheckResult {
         .map(Raft::last_index)
         .unwrap_or_default();
     let queued = u32::try_from(last.distance_from(cluster.group.checks.committed())).unwrap_or(0);
-    let patience = request_patience(cluster);
+    let time_limit = request_timeout(cluster);
     cluster
-        .run_until(cluster.now + patience + 4 * queued * cluster.plan.config.election_timeout)?;
-    cluster.group.futures.all_end(cluster.now, patience)
+        .run_until(cluster.now + time_limit + 4 * queued * cluster.plan.config.election_timeout)?;
+    cluster.group.futures.all_end(cluster.now, time_limit)
 }
 
 #[cfg(test)]

@@ -60,7 +60,9 @@ fn check_delegations(
         for peer in ids().filter(|peer| raft.is_delegated(*peer)) {
             let is_linked = !cluster.network.is_cut(id, peer) && !cluster.network.is_cut(peer, id);
             let theirs = cluster.raft(peer).map(Raft::leadership);
-            if is_linked && theirs.is_some_and(|it| it.term == own.term && it.leader == own.leader)
+            if is_linked
+                && theirs
+                    .is_some_and(|theirs| theirs.term == own.term && theirs.leader == own.leader)
             {
                 continue;
             }
@@ -82,8 +84,8 @@ fn check_delegations(
 fn check_labels(cluster: &Cluster) -> CheckResult {
     let hosts = cluster.servers.keys().filter_map(|id| cluster.host(*id));
     let summaries = hosts.filter_map(|host| host.summary(cluster.group.id));
-    let members = summaries.filter(|it| it.committed.get() > 1);
-    let labels: BTreeSet<_> = members.map(|it| it.info.label).collect();
+    let members = summaries.filter(|summary| summary.committed.get() > 1);
+    let labels: BTreeSet<_> = members.map(|summary| summary.info.label).collect();
     match labels.len() {
         0 | 1 => Ok(()),
         _ => broken("a group has one label", format!("it has {labels:?}")),
@@ -103,14 +105,25 @@ fn check_sums(cluster: &Cluster, id: NodeId) -> CheckResult {
 
     let replicas = cluster.group_ids().filter_map(|group| host.replica(group));
     let replicas: Vec<_> = replicas.map(|(_, replica, _)| replica).collect();
-    let unapplied = replicas.iter().map(|it| it.unapplied_bytes()).sum();
-    let replicas: Vec<_> = replicas.iter().map(|it| it.raft().status()).collect();
-    let led_by = |leader| (replicas.iter().filter(|it| it.leadership.leader == leader)).count();
+    let unapplied = replicas
+        .iter()
+        .map(|replica| replica.unapplied_bytes())
+        .sum();
+    let replicas: Vec<_> = replicas
+        .iter()
+        .map(|replica| replica.raft().status())
+        .collect();
+    let led_by = |leader| {
+        (replicas
+            .iter()
+            .filter(|status| status.leadership.leader == leader))
+        .count()
+    };
     let slots = cluster
         .group_ids()
-        .filter_map(|it| host.summary(it))
+        .filter_map(|group| host.summary(group))
         .count();
-    let cached = replicas.iter().map(|it| it.cached_bytes).sum();
+    let cached = replicas.iter().map(|status| status.cached_bytes).sum();
 
     let listed = |leader| {
         let mut query = GroupQuery::default();
@@ -137,7 +150,7 @@ fn check_sums(cluster: &Cluster, id: NodeId) -> CheckResult {
         ("unapplied bytes", status.unapplied_bytes, unapplied),
     ];
     let peers = status.peers.iter();
-    sums.extend(peers.map(|it| ("groups of a peer", it.leaders, led_by(Some(it.id)))));
+    sums.extend(peers.map(|peer| ("groups of a peer", peer.leaders, led_by(Some(peer.id)))));
 
     match sums.iter().find(|(_, kept, counted)| kept != counted) {
         Some((what, kept, counted)) => broken(

@@ -17,7 +17,7 @@ use crate::node::SimNode;
 
 /// The time in which a group must recover, unless a scenario sets a different one. A snapshot that
 /// has failed repeatedly is tried again after 12.8 s.
-const PATIENCE_MS: u64 = 30_000;
+const TIMEOUT_MS: u64 = 30_000;
 /// The time in which every request is answered. A node that was removed waits for an entry for ten times
 /// two election timeouts.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -64,7 +64,7 @@ pub(crate) fn serves(script: &mut Script, command: &Command<'_>) {
     script.hide_routine = true;
     let has_majority = !script.has_faulty_peers() && has_majority(script);
     match has_majority {
-        true => wait_for_all(script, command.number("within").unwrap_or(PATIENCE_MS)),
+        true => wait_for_all(script, command.number("within").unwrap_or(TIMEOUT_MS)),
         // The remaining nodes must not bootstrap a second group.
         false => script.advance(Duration::from_secs(3), true),
     }
@@ -77,19 +77,19 @@ pub(crate) fn serves(script: &mut Script, command: &Command<'_>) {
 }
 
 fn wait_for_all(script: &mut Script, within: u64) {
-    let patience = Duration::from_millis(within);
+    let time_limit = Duration::from_millis(within);
     let began = script.cluster.now;
-    let mut end = began + patience;
+    let mut end = began + time_limit;
     let mut written = None;
     while !written.is_some_and(|at| is_everywhere(script, at)) {
         if let Some(campaign) = take_delayed_campaign(script) {
-            end = end.max(campaign + patience);
+            end = end.max(campaign + time_limit);
         }
         let waited = script.cluster.now.since(began);
         assert!(script.cluster.now < end, "{}", why_not(script, waited));
         script.seen.clear();
         script.advance(SLICE, true);
-        found_alone(script);
+        bootstrap_alone(script);
         written = write(script, written);
     }
     read_everywhere(script);
@@ -120,7 +120,7 @@ fn take_delayed_campaign(script: &mut Script) -> Option<Timestamp> {
 }
 
 /// Bootstraps a group of one, which needs an explicit request.
-fn found_alone(script: &mut Script) {
+fn bootstrap_alone(script: &mut Script) {
     let rafts = script.nodes().filter_map(|member| member.raft());
     let statuses = rafts.map(Raft::status);
     let waits = statuses.filter(|status| status.obstacle == Some(Obstacle::FoundsAlone));
@@ -142,7 +142,7 @@ pub(crate) fn has_majority(script: &Script) -> bool {
 /// The nodes of the latest recovery epoch. The others were given up.
 fn survivors(script: &Script) -> impl Iterator<Item = &SimNode> {
     let latest = script.latest_epoch();
-    script.nodes().filter(move |it| it.epoch == latest)
+    script.nodes().filter(move |node| node.epoch == latest)
 }
 
 fn has_majority_of(script: &Script, membership: &Membership) -> bool {
@@ -208,7 +208,7 @@ fn is_everywhere(script: &Script, at: LogId) -> bool {
     let members = members
         .iter()
         .flat_map(|membership| membership.members().keys());
-    let mut present = members.filter_map(|node| survivors(script).find(|it| it.id == *node));
+    let mut present = members.filter_map(|node| survivors(script).find(|found| found.id == *node));
     at.term == term && present.all(|member| member.machine.applied() >= at.index)
 }
 

@@ -39,7 +39,7 @@ pub(crate) struct Clients {
 struct Client {
     /// The node to which it sends requests.
     at: NodeId,
-    session: Option<Arc<SessionClient<Door>>>,
+    session: Option<Arc<SessionClient<RequestSender>>>,
     tasks: Vec<Task>,
 }
 
@@ -47,7 +47,7 @@ type Task = Pin<Box<dyn Future<Output = Ended>>>;
 
 /// The end of a client's request.
 enum Ended {
-    Opened(Result<SessionClient<Door>, SessionError>),
+    Opened(Result<SessionClient<RequestSender>, SessionError>),
     /// A command was applied, with this response.
     Answered(String, String),
     Told(String),
@@ -55,7 +55,7 @@ enum Ended {
 
 /// Sends a client's commands to a node.
 #[derive(Debug)]
-struct Door {
+struct RequestSender {
     client: String,
     asked: Arc<Mutex<VecDeque<Asked>>>,
 }
@@ -78,9 +78,9 @@ struct Waiting {
 type Reply = oneshot::Sender<ProposeResult>;
 
 /// How long clients wait for an answer, unless a scenario sets a different time.
-const PATIENCE_MS: u64 = 60_000;
+const TIMEOUT_MS: u64 = 60_000;
 
-impl Proposer for Door {
+impl Proposer for RequestSender {
     async fn propose(&self, command: Bytes, within: Duration) -> Result<Applied, ProposeError> {
         let (reply, answer) = oneshot::channel();
         self.asked.lock().push_back(Asked {
@@ -107,11 +107,11 @@ impl Clients {
             response_bytes_max: small("response", 64),
         };
         let name = command.word(0).to_owned();
-        let door = Door {
+        let sender = RequestSender {
             client: name.clone(),
             asked: Arc::clone(&self.asked),
         };
-        let opening = SessionClient::open(door, limits, patience(command));
+        let opening = SessionClient::open(sender, limits, time_limit(command));
         let task: Task = Box::pin(async { Ended::Opened(opening.await) });
         let client = Client {
             at: command.nodes(1).into_iter().next().expect("a node to ask"),
@@ -123,7 +123,7 @@ impl Clients {
 
     /// `ask a x y`: client `a` sends the commands `x` and `y` at the same time.
     pub(crate) fn ask(&mut self, command: &Command<'_>) {
-        let within = patience(command);
+        let within = time_limit(command);
         let client = self.client(command);
         for word in command.words.iter().skip(1) {
             let session = Arc::clone(client.session.as_ref().expect("it has a session"));
@@ -142,7 +142,7 @@ impl Clients {
 
     /// `keep a`: client `a` keeps its session alive.
     pub(crate) fn keep(&mut self, command: &Command<'_>) {
-        let within = patience(command);
+        let within = time_limit(command);
         let client = self.client(command);
         let session = Arc::clone(client.session.as_ref().expect("it has a session"));
         client.tasks.push(Box::pin(async move {
@@ -155,7 +155,7 @@ impl Clients {
 
     /// `close a`: client `a` ends its session.
     pub(crate) fn close(&mut self, command: &Command<'_>) {
-        let within = patience(command);
+        let within = time_limit(command);
         let client = self.client(command);
         let session = client.session.take().expect("it has a session");
         let session = Arc::try_unwrap(session).expect("nothing is under way");
@@ -187,7 +187,9 @@ impl Clients {
 
     /// Whether this client waits for no answer.
     pub(crate) fn is_idle(&self, name: &str) -> bool {
-        self.clients.get(name).is_some_and(|it| it.tasks.is_empty())
+        self.clients
+            .get(name)
+            .is_some_and(|client| client.tasks.is_empty())
     }
 
     /// The answered commands, each with its position among all applied commands.
@@ -310,6 +312,6 @@ impl Clients {
     }
 }
 
-fn patience(command: &Command<'_>) -> Duration {
-    Duration::from_millis(command.number("within").unwrap_or(PATIENCE_MS))
+fn time_limit(command: &Command<'_>) -> Duration {
+    Duration::from_millis(command.number("within").unwrap_or(TIMEOUT_MS))
 }

@@ -100,8 +100,8 @@ type Run = fn(&mut Harness, &Command<'_>);
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[(&str, Run)] = &[
     // Requests.
-    ("campaign", |it, command| it.step(command, &Event::CampaignRequested)),
-    ("elect", |it, command| it.each(command, elect)),
+    ("campaign", |harness, command| harness.step(command, &Event::CampaignRequested)),
+    ("elect", |harness, command| harness.each(command, elect)),
     ("propose", Harness::propose),
     ("read", Harness::each_read),
     ("change", Harness::change),
@@ -109,71 +109,71 @@ pub(crate) const COMMANDS: &[(&str, Run)] = &[
     ("configure", Harness::configure),
     ("told", Harness::told),
     // Time.
-    ("stabilize", |it, _| it.script.stabilize()),
-    ("advance", |it, command| it.script.advance(command.duration(), false)),
-    ("pause", |it, command| it.script.pause(command.duration())),
+    ("stabilize", |harness, _| harness.script.stabilize()),
+    ("advance", |harness, command| harness.script.advance(command.duration(), false)),
+    ("pause", |harness, command| harness.script.pause(command.duration())),
     ("run", Harness::run),
     // The network.
     ("deliver", Harness::deliver),
     ("drop", Harness::drop_parcels),
-    ("duplicate", |it, command| it.script.pool.extend(it.chosen(command))),
-    ("hold", |it, command| { let chosen = it.choose(command); it.script.held.extend(chosen); }),
-    ("delay", |it, command| it.script.delayed.extend(command.links())),
-    ("release", |it, _| it.script.release()),
-    ("block", |it, command| it.script.blocked.extend([command.word(0).to_owned()])),
-    ("unblock", |it, _| it.script.blocked.clear()),
-    ("partition", |it, command| it.script.groups = command.words.join("").split('|').map(list).collect()),
-    ("cut", |it, command| it.script.cuts.extend(command.links())),
-    ("heal", |it, _| it.script.heal()),
-    ("unreachable", |it, command| for (node, lost) in command.links() { it.script.step(node, Event::Unreachable(lost)); }),
-    ("inject", |it, command| inject::deliver(&mut it.script, command)),
+    ("duplicate", |harness, command| harness.script.pool.extend(harness.chosen(command))),
+    ("hold", |harness, command| { let chosen = harness.choose(command); harness.script.held.extend(chosen); }),
+    ("delay", |harness, command| harness.script.delayed.extend(command.links())),
+    ("release", |harness, _| harness.script.release()),
+    ("block", |harness, command| harness.script.blocked.extend([command.word(0).to_owned()])),
+    ("unblock", |harness, _| harness.script.blocked.clear()),
+    ("partition", |harness, command| harness.script.groups = command.words.join("").split('|').map(list).collect()),
+    ("cut", |harness, command| harness.script.cuts.extend(command.links())),
+    ("heal", |harness, _| harness.script.heal()),
+    ("unreachable", |harness, command| for (node, lost) in command.links() { harness.script.step(node, Event::Unreachable(lost)); }),
+    ("inject", |harness, command| inject::deliver(&mut harness.script, command)),
     // Processes.
     ("nodes", Harness::nodes),
     ("load", Harness::load),
     ("crash", Harness::crash),
-    ("restart", |it, command| it.each(command, |script, node| restart(script, node, command.number("program")))),
-    ("remember", |it, command| it.each(command, |script, node| remember(script, node, command))),
-    ("suspend", |it, command| it.script.suspended.extend(command.nodes(0))),
-    ("resume", |it, command| it.script.suspended.retain(|node| !command.nodes(0).contains(node))),
-    ("apply", |it, command| it.each(command, Script::let_apply)),
+    ("restart", |harness, command| harness.each(command, |script, node| restart(script, node, command.number("program")))),
+    ("remember", |harness, command| harness.each(command, |script, node| remember(script, node, command))),
+    ("suspend", |harness, command| harness.script.suspended.extend(command.nodes(0))),
+    ("resume", |harness, command| harness.script.suspended.retain(|node| !command.nodes(0).contains(node))),
+    ("apply", |harness, command| harness.each(command, Script::let_apply)),
     // Disks.
     ("persist", Harness::persist),
-    ("fetch", |it, command| it.each(command, fetch)),
-    ("stall", |it, command| it.script.stalled.extend(command.nodes(0))),
-    ("unstall", |it, command| it.script.stalled.retain(|node| !command.nodes(0).contains(node))),
-    ("full", |it, command| it.step(command, &Event::DiskSpaceChanged { is_full: true })),
-    ("room", |it, command| it.step(command, &Event::DiskSpaceChanged { is_full: false })),
-    ("wipe", |it, command| incarnations::wipe(&mut it.script, command)),
-    ("damage", |it, command| incarnations::damage(&mut it.script, command)),
-    ("copy", |it, command| incarnations::copy(&mut it.script, command)),
-    ("put-back", |it, command| incarnations::put_back(&mut it.script, command)),
+    ("fetch", |harness, command| harness.each(command, fetch)),
+    ("stall", |harness, command| harness.script.stalled.extend(command.nodes(0))),
+    ("unstall", |harness, command| harness.script.stalled.retain(|node| !command.nodes(0).contains(node))),
+    ("full", |harness, command| harness.step(command, &Event::DiskSpaceChanged { is_full: true })),
+    ("room", |harness, command| harness.step(command, &Event::DiskSpaceChanged { is_full: false })),
+    ("wipe", |harness, command| incarnations::wipe(&mut harness.script, command)),
+    ("damage", |harness, command| incarnations::damage(&mut harness.script, command)),
+    ("copy", |harness, command| incarnations::copy(&mut harness.script, command)),
+    ("put-back", |harness, command| incarnations::put_back(&mut harness.script, command)),
     // Snapshots, backups and recoveries.
-    ("snapshot", |it, command| it.each(command, Script::take_snapshot)),
-    ("spoil", |it, command| it.each(command, spoil)),
-    ("stream", |it, command| it.streams.go_on(&mut it.script, command)),
+    ("snapshot", |harness, command| harness.each(command, Script::take_snapshot)),
+    ("spoil", |harness, command| harness.each(command, spoil)),
+    ("stream", |harness, command| harness.streams.go_on(&mut harness.script, command)),
     ("outcome", Harness::outcome),
-    ("backup", |it, command| it.backups.keep(&mut it.script, command.node())),
-    ("restore", |it, command| it.backups.restore(&mut it.script, command)),
-    ("plan", |it, command| it.survivors.plan(&mut it.script, command)),
-    ("force", |it, command| it.survivors.force(&mut it.script, command)),
-    ("follow", |it, command| it.survivors.follow(&mut it.script, command)),
+    ("backup", |harness, command| harness.backups.keep(&mut harness.script, command.node())),
+    ("restore", |harness, command| harness.backups.restore(&mut harness.script, command)),
+    ("plan", |harness, command| harness.survivors.plan(&mut harness.script, command)),
+    ("force", |harness, command| harness.survivors.force(&mut harness.script, command)),
+    ("follow", |harness, command| harness.survivors.follow(&mut harness.script, command)),
     // Clients with sessions.
-    ("client", |it, command| it.clients.open(command)),
-    ("ask", |it, command| it.clients.ask(command)),
-    ("keep", |it, command| it.clients.keep(command)),
-    ("close", |it, command| it.clients.close(command)),
-    ("turn", |it, command| it.clients.turn(command)),
-    ("miss", |it, command| it.clients.miss(command)),
+    ("client", |harness, command| harness.clients.open(command)),
+    ("ask", |harness, command| harness.clients.ask(command)),
+    ("keep", |harness, command| harness.clients.keep(command)),
+    ("close", |harness, command| harness.clients.close(command)),
+    ("turn", |harness, command| harness.clients.turn(command)),
+    ("miss", |harness, command| harness.clients.miss(command)),
     // Checks and output.
-    ("serves", |it, command| { it.streams.break_all(&mut it.script); calm::serves(&mut it.script, command); }),
-    ("forget", |it, command| it.script.forget(command.node())),
-    ("status", |it, command| it.each(command, Script::show_status)),
-    ("log", |it, command| it.show(command, |node, _| Some(print::contents(&written(&node.disk).entries)))),
-    ("state", |it, command| it.show(command, |_, list| Some(list.commands().join(" ")))),
-    ("members", |it, command| it.show(command, |node, _| Some(print::members(&node.raft()?.status())))),
-    ("incarnations", |it, command| it.show(command, |node, _| Some(print::recorded(&node.raft()?.status())))),
-    ("sessions", |it, command| it.show(command, |_, list| Some(format!("{} open", list.sessions())))),
-    ("messages", |it, _| it.script.seen.extend(it.script.pool.iter().map(Parcel::line))),
+    ("serves", |harness, command| { harness.streams.break_all(&mut harness.script); calm::serves(&mut harness.script, command); }),
+    ("forget", |harness, command| harness.script.forget(command.node())),
+    ("status", |harness, command| harness.each(command, Script::show_status)),
+    ("log", |harness, command| harness.show(command, |node, _| Some(print::contents(&written(&node.disk).entries)))),
+    ("state", |harness, command| harness.show(command, |_, list| Some(list.commands().join(" ")))),
+    ("members", |harness, command| harness.show(command, |node, _| Some(print::members(&node.raft()?.status())))),
+    ("incarnations", |harness, command| harness.show(command, |node, _| Some(print::recorded(&node.raft()?.status())))),
+    ("sessions", |harness, command| harness.show(command, |_, list| Some(format!("{} open", list.sessions())))),
+    ("messages", |harness, _| harness.script.seen.extend(harness.script.pool.iter().map(Parcel::line))),
 ];
 
 impl Harness {
@@ -279,7 +279,7 @@ impl Harness {
         script.config.snapshots_retained = 1;
 
         let (mut wanted, mut learners) = (Vec::new(), BTreeSet::new());
-        let mut is_founded = true;
+        let mut is_bootstrapped = true;
         for (key, value) in &command.pairs {
             match (*key, *value) {
                 ("disk", "instant") => script.instant_disk = true,
@@ -296,7 +296,7 @@ impl Harness {
                 ("learners", nodes) => learners = list(nodes),
                 ("seeds", "fresh") => script.starts = Some(0),
                 ("peers", "faulty") => script.cluster.group.rigor = Rigor::Node,
-                ("incarnations", "unknown") => is_founded = false,
+                ("incarnations", "unknown") => is_bootstrapped = false,
                 (field, value) => configure(&mut script.config, field, value),
             }
         }
@@ -309,14 +309,14 @@ impl Harness {
         for (node, priority) in wanted {
             membership = membership.with_priority(node, priority).unwrap();
         }
-        if is_founded {
+        if is_bootstrapped {
             membership = membership.with_incarnations(nodes.iter().map(|id| (*id, id.get())));
         }
 
         for node in nodes {
             let mut member = SimNode::with_log(node, &[1], &membership);
             member.disk.durable_mut().former =
-                (!is_founded).then(FormerIncarnations::of_empty_stores);
+                (!is_bootstrapped).then(FormerIncarnations::of_empty_stores);
             script.put(member);
             script.check_loaded(node);
         }
@@ -498,7 +498,7 @@ fn fetch(script: &mut Script, node: NodeId) {
 
 fn spoil(script: &mut Script, node: NodeId) {
     let disk = &mut script.node(node).disk;
-    disk.apart.spoilt = Some(disk.newest_stored().expect("there is a snapshot"));
+    disk.outside.spoilt = Some(disk.newest_stored().expect("there is a snapshot"));
 }
 
 fn elect(script: &mut Script, node: NodeId) {

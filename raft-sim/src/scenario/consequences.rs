@@ -10,7 +10,7 @@ use raft_core::internal::sim::Completion;
 
 use super::print::{self, Parcel};
 use super::script::{Note, Script, due, sync};
-use crate::world::{Cluster, Happening, Own, Way};
+use crate::world::{Cluster, Happening, ReplicaEvent, Route};
 
 /// The delay of a log read. Its length does not matter: any delay makes the result a separate
 /// event.
@@ -28,7 +28,7 @@ impl Script {
             }
             Note::Due(Happening::Deliver(message)) => self.post(Parcel::Message(message)),
             Note::Due(Happening::Stream(number, _)) => self.post_snapshot(number),
-            Note::Due(Happening::Own(node, process, own)) => self.sort(node, process, own),
+            Note::Due(Happening::ReplicaEvent(node, process, own)) => self.sort(node, process, own),
             Note::Due(_) | Note::StreamEnded(_) => panic!("only runs and `stream` get such notes"),
         }
     }
@@ -59,40 +59,40 @@ impl Script {
     }
 
     /// Queues an event within a node: to happen at once, or to wait for a command.
-    fn sort(&mut self, node: NodeId, process: u64, mut own: Own) {
+    fn sort(&mut self, node: NodeId, process: u64, mut own: ReplicaEvent) {
         // The result of some work comes next or, if that is slow, by the command `fetch`.
         let mut is_slow = None;
         match &mut own {
             // A stream takes no time.
-            Own::SnapshotProgressed(..) => return,
-            Own::Work if self.slow_machine => return,
-            Own::Fetch(.., later) => *later = LATER,
-            Own::Read(read) => match &**read {
+            ReplicaEvent::SnapshotProgressed(..) => return,
+            ReplicaEvent::Work if self.slow_machine => return,
+            ReplicaEvent::Fetch(.., later) => *later = LATER,
+            ReplicaEvent::Read(read) => match &**read {
                 Completion::Fetched(reader, ..) | Completion::FetchPurged(reader) => {
                     is_slow = Some(self.is_slow(*reader));
                 }
                 _ => panic!("{node} reads entries that are not durable"),
             },
-            Own::SnapshotWritten(_) if self.no_snapshots => {
+            ReplicaEvent::SnapshotWritten(_) if self.no_snapshots => {
                 self.see(format!("{node}: takes no snapshot"));
                 let failed = Err("the scenario says so".to_owned());
                 let fails = move |cluster: &mut Cluster| cluster.snapshot_ended(node, failed);
                 return self.follow_ups.push_front((node, Box::new(fails)));
             }
-            Own::SnapshotWritten(snapshot) => {
+            ReplicaEvent::SnapshotWritten(snapshot) => {
                 // Only the report may be slow, so a crash or a send before it finds the snapshot.
                 let (meta, machine) = (**snapshot).clone();
                 self.see(format!("{node}: takes snapshot {}", meta.id()));
                 self.node(node).disk.keep_snapshot(meta, machine);
                 is_slow = Some(self.slow_snapshots);
             }
-            Own::SnapshotUnreadable(to, _) => {
+            ReplicaEvent::SnapshotUnreadable(to, _) => {
                 self.see(format!("{node}: cannot read its snapshot for {to}"));
             }
             _ => {}
         }
 
-        let is_outcome = matches!(own, Own::SnapshotOutcome(..));
+        let is_outcome = matches!(own, ReplicaEvent::SnapshotOutcome(..));
         let due = due(node, process, own);
         match is_slow {
             Some(true) => self.member(node).fetched.push_back(due.1),
@@ -108,7 +108,11 @@ impl Script {
         let stream = stream.expect("it has just begun");
         let (from, process, to, term) = (stream.from, stream.process, stream.to, stream.term);
         let snapshot = Box::new((stream.meta, stream.machine));
-        self.post(Parcel::Snapshot(Way { from, process, to }, term, snapshot));
+        self.post(Parcel::Snapshot(
+            Route { from, process, to },
+            term,
+            snapshot,
+        ));
     }
 
     fn is_slow(&self, reader: Reader) -> bool {

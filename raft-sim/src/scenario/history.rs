@@ -46,8 +46,13 @@ impl History {
     pub(crate) fn note_commits(&mut self, now: Timestamp) {
         let committed = self.checks.committed();
         // A recovery lowers the commit index.
-        let earlier = self.committed_at.partition_point(|it| it.0 < committed);
-        let since = self.committed_at.get(earlier).map_or(now, |it| it.1);
+        let earlier = self
+            .committed_at
+            .partition_point(|commit| commit.0 < committed);
+        let since = self
+            .committed_at
+            .get(earlier)
+            .map_or(now, |commit| commit.1);
         self.committed_at.truncate(earlier);
         self.committed_at.push((committed, since));
     }
@@ -68,10 +73,13 @@ impl History {
             at.index <= last.index
                 && self
                     .checks
-                    .canonical(at.index)
-                    .is_some_and(|it| it.id == *at)
+                    .committed_entry(at.index)
+                    .is_some_and(|link| link.id == *at)
         });
-        let found = machine.membership.as_ref().map(|(at, it)| (*at, it));
+        let found = machine
+            .membership
+            .as_ref()
+            .map(|(at, membership)| (*at, membership));
         assert_eq!(found, committed.last(), "the membership after {last}");
     }
 

@@ -30,7 +30,7 @@ pub(crate) fn copy(script: &mut Script, command: &Command<'_>) {
     let member = script.node(command.node());
     let copy = DiskCopy {
         image: member.disk.durable().clone(),
-        spoilt: member.disk.apart.spoilt,
+        spoilt: member.disk.outside.spoilt,
         incarnation: member.incarnation,
         epoch: member.epoch,
     };
@@ -45,7 +45,7 @@ pub(crate) fn put_back(script: &mut Script, command: &Command<'_>) {
     let membership = script.membership.as_ref().expect("nodes come first");
     let mut member = SimNode::with_log(node, &[], membership);
     member.disk = copy.image.into();
-    member.disk.apart.spoilt = copy.spoilt;
+    member.disk.outside.spoilt = copy.spoilt;
     (member.incarnation, member.epoch) = (copy.incarnation, copy.epoch);
     script.put(member);
     script.step(node, Event::TimePassed);

@@ -10,14 +10,14 @@ use super::command::Command;
 use super::member::{entry_after, written};
 use super::print::Parcel;
 use super::script::Script;
-use crate::world::{Rigor, Way};
+use crate::world::{Rigor, Route};
 
 /// Delivers the message that a command describes.
 pub(crate) fn deliver(script: &mut Script, command: &Command<'_>) {
     let parcel = parcel(command, script);
     let term = Term::new(command.number("term").unwrap_or_default());
     let receiver = script.cluster.group.nodes.get(&parcel.to());
-    let is_stale = receiver.is_some_and(|it| term < it.disk.durable().hard_state.term);
+    let is_stale = receiver.is_some_and(|node| term < node.disk.durable().hard_state.term);
     if !is_stale {
         script.cluster.group.rigor = script.cluster.group.rigor.min(Rigor::Safety);
     }
@@ -36,7 +36,7 @@ fn parcel(command: &Command<'_>, script: &Script) -> Parcel {
     let (from, process, to) = (sender.id, sender.process, node("to"));
     let term = Term::new(command.number("term").unwrap_or_default());
     let newest = sender.newest_snapshot().expect("the sender has a snapshot");
-    Parcel::Snapshot(Way { from, process, to }, term, Box::new(newest.clone()))
+    Parcel::Snapshot(Route { from, process, to }, term, Box::new(newest.clone()))
 }
 
 fn message(command: &Command<'_>, script: &Script) -> Message {

@@ -19,7 +19,7 @@ use raft_core::state_machine::{
 /// A handle to the state machine of a node. The node's applier has another handle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SharedList {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<ListState>>,
     /// The hash of the state after each command and restore that was not checked yet.
     states: Arc<Mutex<Vec<(LogIndex, u32)>>>,
     /// The latest version of commands that its program knows.
@@ -34,7 +34,7 @@ struct List(Vec<String>);
 
 /// The list. With sessions, `plain` stays empty.
 #[derive(Debug, Default)]
-struct State {
+struct ListState {
     plain: List,
     sessions: Option<Sessions<List>>,
 }
@@ -42,7 +42,7 @@ struct State {
 impl SharedList {
     /// Makes the machine empty.
     pub(crate) fn reset(&self, in_sessions: bool) {
-        *self.state.lock() = State {
+        *self.state.lock() = ListState {
             plain: List::default(),
             sessions: in_sessions.then(|| Sessions::new(List::default())),
         };
@@ -50,7 +50,7 @@ impl SharedList {
 
     /// The commands, in order.
     pub(crate) fn commands(&self) -> Vec<String> {
-        let State { plain, sessions } = &*self.state.lock();
+        let ListState { plain, sessions } = &*self.state.lock();
         sessions.as_ref().map_or(plain, Sessions::machine).0.clone()
     }
 
@@ -75,7 +75,7 @@ impl SharedList {
     }
 
     fn with<T>(&self, call: impl FnOnce(&mut dyn StateMachine) -> T) -> T {
-        let State { plain, sessions } = &mut *self.state.lock();
+        let ListState { plain, sessions } = &mut *self.state.lock();
         match sessions {
             Some(sessions) => call(sessions),
             None => call(plain),

@@ -67,7 +67,7 @@ impl SimNode {
 
     /// Whether the newest snapshot cannot be read for sending.
     pub(super) fn is_spoilt(&self) -> bool {
-        self.disk.apart.spoilt.is_some() && self.disk.apart.spoilt == self.disk.newest_stored()
+        self.disk.outside.spoilt.is_some() && self.disk.outside.spoilt == self.disk.newest_stored()
     }
 
     pub(super) fn newest_snapshot(&self) -> Option<&Snapshot> {

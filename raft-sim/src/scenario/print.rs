@@ -16,7 +16,7 @@ use super::machine::command_of;
 use super::member::{Snapshot, written};
 use crate::node::SimNode;
 use crate::node::disk::Disk;
-use crate::world::Way;
+use crate::world::Route;
 
 /// Longer logs are shown as ranges with one term.
 const SHOWN_ENTRIES_MAX: usize = 12;
@@ -27,7 +27,7 @@ pub(crate) enum Parcel {
     /// A message.
     Message(Message),
     /// A snapshot with its bytes, in its sender's term.
-    Snapshot(Way, Term, Box<Snapshot>),
+    Snapshot(Route, Term, Box<Snapshot>),
 }
 
 impl Parcel {
@@ -221,14 +221,16 @@ pub(crate) fn work(node: &SimNode, progress: &Progress) -> Vec<String> {
     let mut lines = Vec::new();
     for (id, response) in &progress.responses {
         let entry = node.disk.durable().entry(id.index);
-        if !response.is_empty() && entry.is_some_and(|it| it.payload().as_restoration().is_some()) {
+        if !response.is_empty()
+            && entry.is_some_and(|entry| entry.payload().as_restoration().is_some())
+        {
             lines.push(format!(
                 "{id} is void: {}",
                 String::from_utf8_lossy(response)
             ));
         }
     }
-    for last in progress.replaced.iter().map(|it| it.meta.id()) {
+    for last in progress.replaced.iter().map(|replaced| replaced.meta.id()) {
         lines.push(format!("from {last} on the backup is the state"));
     }
     if progress.is_delayed {

@@ -65,7 +65,9 @@ fn files(path: &Path) -> Vec<PathBuf> {
         return vec![path.to_owned()];
     }
     let entries = fs::read_dir(path).unwrap();
-    let mut found: Vec<_> = entries.flat_map(|it| files(&it.unwrap().path())).collect();
+    let mut found: Vec<_> = entries
+        .flat_map(|item| files(&item.unwrap().path()))
+        .collect();
     found.sort();
     found
 }
@@ -81,7 +83,9 @@ fn each_failure_names_its_file_and_regenerating_hides_no_failed_check() {
     write("new/passes.txt", "nodes 1\n----\n");
     let failing = |wanted, regenerates| {
         let (count, failures) = run_folder(root, wanted, regenerates);
-        let names = failures.iter().map(|it| it.split_once(':').unwrap().0);
+        let names = failures
+            .iter()
+            .map(|failure| failure.split_once(':').unwrap().0);
         (count, names.collect::<Vec<_>>().join(" "))
     };
     let both = "new/differs.txt new/panics.txt";

@@ -28,7 +28,7 @@ use crate::node::SimNode;
 use crate::node::disk::Image;
 use crate::node::machine::Machine;
 use crate::plan::Plan;
-use crate::world::{Action, Cluster, Happening, Own, Rigor, Scheduler, StreamEnd};
+use crate::world::{Action, Cluster, Happening, ReplicaEvent, Rigor, Scheduler, StreamEnd};
 
 /// A scenario that needs more steps than this will never end.
 const STEPS_MAX: usize = 10_000;
@@ -377,7 +377,7 @@ impl Script {
     /// Drops a message without showing it. The sender of a snapshot is told that it did not arrive.
     pub(crate) fn lose(&mut self, parcel: &Parcel) {
         if let Parcel::Snapshot(way, term, snapshot) = parcel {
-            let lost = Own::SnapshotOutcome(way.to, *term, Err(snapshot.0.id()));
+            let lost = ReplicaEvent::SnapshotOutcome(way.to, *term, Err(snapshot.0.id()));
             self.follow_ups.push_back(due(way.from, way.process, lost));
         }
     }
@@ -592,8 +592,8 @@ impl Script {
 }
 
 /// An event within a process of `node`, for one of the queues.
-pub(super) fn due(node: NodeId, process: u64, own: Own) -> (NodeId, Action) {
-    let happening = Happening::Own(node, process, own);
+pub(super) fn due(node: NodeId, process: u64, own: ReplicaEvent) -> (NodeId, Action) {
+    let happening = Happening::ReplicaEvent(node, process, own);
     (node, Box::new(|cluster| cluster.happen(happening)))
 }
 

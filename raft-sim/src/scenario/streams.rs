@@ -65,7 +65,8 @@ impl Streams {
 
 /// Opens a stream for the snapshot that is on its way, and returns its number.
 fn connect(script: &mut Script, ends: Ends) -> u64 {
-    let is_it = |it: &mut Parcel| it.kind() == "snapshot" && (it.from(), it.to()) == ends;
+    let is_it =
+        |parcel: &mut Parcel| parcel.kind() == "snapshot" && (parcel.from(), parcel.to()) == ends;
     let Some(Parcel::Snapshot(way, term, snapshot)) = script.pool.extract_if(.., is_it).next()
     else {
         panic!("no snapshot is on its way");

@@ -16,37 +16,37 @@ use raft_core::id::NodeId;
 use raft_core::internal::sim::make_scratch;
 use tempfile::TempDir;
 
-use super::probe::{Moment, Probe, copy};
+use super::probe::{KillPoint, Probe, copy};
 use crate::rng::{Chance, Stream};
 
 /// Contains all directories of a run. They are removed with it.
-pub(crate) struct Root {
+pub(crate) struct ScratchRoot {
     root: TempDir,
     made: Cell<u64>,
 }
 
 /// The directories of all nodes.
 pub(crate) struct Directories {
-    root: Rc<Root>,
+    root: Rc<ScratchRoot>,
     chance: Chance,
-    homes: BTreeMap<NodeId, Home>,
+    homes: BTreeMap<NodeId, NodeDirectory>,
     /// The last artificial modification time that was given to a file.
     dated: Duration,
 }
 
 /// The directory of one node.
 #[derive(Default)]
-struct Home {
+struct NodeDirectory {
     probe: Probe,
     /// The copy of the directory that was taken when the process ended.
-    left: Option<Left>,
+    left: Option<CrashCopy>,
     /// The path of the database within the directory, and the copy of it that a power failure leaves.
     synced: Option<(PathBuf, PathBuf)>,
     /// The number of fsyncs that the machine has reported.
     fsyncs: Option<u64>,
 }
 
-struct Left {
+struct CrashCopy {
     copy: PathBuf,
     /// The path of the database within it. `None` if the process was killed within a restore.
     database: Option<PathBuf>,
@@ -58,7 +58,7 @@ const SYNC_EVERY: u64 = 16;
 const REAL_TIME: Duration = Duration::from_secs(1_000_000_000);
 const WRITABLE: &str = "the temporary directory can be read and written";
 
-impl Root {
+impl ScratchRoot {
     pub(crate) fn new() -> Self {
         Self {
             root: make_scratch(TempDir::new_in).expect(WRITABLE),
@@ -86,7 +86,7 @@ impl Root {
 }
 
 impl Directories {
-    pub(crate) fn new(seed: u64, root: Rc<Root>) -> Self {
+    pub(crate) fn new(seed: u64, root: Rc<ScratchRoot>) -> Self {
         Self {
             root,
             chance: Chance::new(seed, Stream::MachineDirectories),
@@ -105,7 +105,7 @@ impl Directories {
             Some(copy) => (copy, None),
             None => (self.root.copy_of(&watch.directory), Some(watch.database())),
         };
-        home.left = Some(Left { copy, database });
+        home.left = Some(CrashCopy { copy, database });
     }
 
     /// Returns the directory of a node that starts. `close` drops its former machine.
@@ -114,7 +114,7 @@ impl Directories {
         close();
         let is_power_failure = self.chance.coin();
         let home = self.homes.entry(node).or_default();
-        let Some(Left {
+        let Some(CrashCopy {
             copy: left,
             database,
         }) = home.left.take()
@@ -176,8 +176,8 @@ impl Directories {
     pub(crate) fn aim_at_restore(&mut self, node: NodeId, kills: bool) {
         let kill = kills.then(|| {
             let moment = match self.chance.below(3) {
-                0 => Moment::Switching,
-                _ => Moment::Reading((1 << self.chance.below(14)) - 1),
+                0 => KillPoint::Switching,
+                _ => KillPoint::Reading((1 << self.chance.below(14)) - 1),
             };
             (moment, self.root.unused())
         });

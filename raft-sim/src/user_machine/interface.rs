@@ -14,7 +14,7 @@ use crate::check::{Broken, CheckResult};
 use crate::node::machine::Machine;
 
 /// All replicas of a user's state machine, and the user's workload.
-pub(crate) trait Subject: fmt::Debug {
+pub(crate) trait UserMachines: fmt::Debug {
     /// The next operation of a client.
     fn next(&mut self, client: u64) -> Asked;
 

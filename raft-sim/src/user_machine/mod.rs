@@ -19,8 +19,8 @@ mod reference;
 mod trial;
 mod workload;
 
-pub(super) use directories::{Directories, Root};
-pub(super) use interface::Subject;
+pub(super) use directories::{Directories, ScratchRoot};
+pub(super) use interface::UserMachines;
 pub(super) use trial::Trial;
 pub(super) use workload::Asked;
 pub use workload::{Ending, Observed, Operation, Workload};

@@ -13,24 +13,24 @@ use raft_core::state_machine::StateMachineError;
 
 /// The link between the state machine of one process and the simulator.
 #[derive(Clone, Default)]
-pub(super) struct Probe(Arc<Mutex<Watch>>);
+pub(super) struct Probe(Arc<Mutex<ProbeState>>);
 
 #[derive(Default)]
-pub(super) struct Watch {
+pub(super) struct ProbeState {
     /// The directory that the machine was opened in.
     pub(super) directory: PathBuf,
     pub(super) state: Option<StateDirectory>,
     /// Whether the machine has returned a placeholder snapshot since this flag was reset.
     pub(super) has_promised: bool,
     /// The moment at which the next restore is killed, and an unused path for the copy of the directory.
-    pub(super) kill: Option<(Moment, PathBuf)>,
+    pub(super) kill: Option<(KillPoint, PathBuf)>,
     /// The copy of the directory that a killed restore has left.
     pub(super) killed: Option<PathBuf>,
 }
 
 /// A moment within a restore.
 #[derive(Clone, Copy)]
-pub(super) enum Moment {
+pub(super) enum KillPoint {
     /// The machine asks for more than this many bytes of the snapshot, or else has ended its work.
     Reading(u64),
     /// The new database in a [`StateDirectory`] is complete, and is not the state yet.
@@ -38,7 +38,7 @@ pub(super) enum Moment {
 }
 
 impl Probe {
-    pub(super) fn watch(&self) -> MutexGuard<'_, Watch> {
+    pub(super) fn watch(&self) -> MutexGuard<'_, ProbeState> {
         self.0.lock()
     }
 
@@ -55,13 +55,13 @@ impl Probe {
 
         let directory = &watch.directory;
         match moment {
-            Moment::Reading(left) => restore(&mut Copying {
+            KillPoint::Reading(left) => restore(&mut Copying {
                 from,
                 left,
                 directory,
                 image: &image,
             })?,
-            Moment::Switching => {
+            KillPoint::Switching => {
                 copy(directory, &image)?;
                 restore(from)?;
                 let new = watch.database();
@@ -79,11 +79,12 @@ impl Probe {
     }
 }
 
-impl Watch {
+impl ProbeState {
     /// The machine's own files, relative to its directory. The library makes all others durable itself.
     pub(super) fn database(&self) -> PathBuf {
         let current = self.state.as_ref().map(StateDirectory::current);
-        let relative = current.and_then(|it| Some(it.strip_prefix(&self.directory).ok()?.into()));
+        let relative =
+            current.and_then(|path| Some(path.strip_prefix(&self.directory).ok()?.into()));
         relative.unwrap_or_default()
     }
 }

@@ -180,7 +180,7 @@ impl<M: StateMachine> Reference<M> {
     /// Checks the response of a replica.
     pub(super) fn judge_response<W: Workload<M>>(
         &self,
-        who: &Who,
+        who: &ReplicaName,
         (id, command): (LogId, &Bytes),
         response: &Bytes,
         workload: &W,
@@ -204,7 +204,7 @@ impl<M: StateMachine> Reference<M> {
     /// Checks the state of a replica.
     pub(super) fn judge_state<W: Workload<M>>(
         &self,
-        who: &Who,
+        who: &ReplicaName,
         at: LogIndex,
         machine: &mut M,
         workload: &W,
@@ -236,7 +236,7 @@ impl<M: StateMachine> Reference<M> {
     /// Checks the answer to a read of a replica that has applied everything through `at`.
     pub(super) fn judge_read<W: Workload<M>>(
         &self,
-        who: &Who,
+        who: &ReplicaName,
         at: LogIndex,
         (query, answer): (&Bytes, &Bytes),
         workload: &mut W,
@@ -270,12 +270,12 @@ impl<M: StateMachine> Reference<M> {
 }
 
 /// Names the checked replica in a violation: its node, and the snapshot that it was restored from.
-pub(super) struct Who {
+pub(super) struct ReplicaName {
     pub(super) node: NodeId,
     pub(super) since: Option<LogId>,
 }
 
-impl Who {
+impl ReplicaName {
     fn property(&self) -> &'static str {
         match self.since {
             Some(_) => "snapshot round trip",
@@ -284,7 +284,7 @@ impl Who {
     }
 }
 
-impl fmt::Display for Who {
+impl fmt::Display for ReplicaName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "node {}", self.node)?;
         match self.since {

@@ -19,9 +19,9 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 
 use super::directories::Directories;
-use super::interface::Subject;
+use super::interface::UserMachines;
 use super::probe::Probe;
-use super::reference::{Reference, Who, judged, restored};
+use super::reference::{Reference, ReplicaName, judged, restored};
 use super::workload::{Asked, Ending, Workload};
 use crate::check::{Broken, CheckResult, broken};
 use crate::node::machine::Machine;
@@ -117,7 +117,7 @@ where
     }
 }
 
-impl<M, F, W> Subject for Trial<M, F, W>
+impl<M, F, W> UserMachines for Trial<M, F, W>
 where
     M: StateMachine,
     F: Fn() -> M,
@@ -169,7 +169,7 @@ where
         let (mut machine, last) = (restored((self.make)(), backup)?, backup.last.id);
         let since = Some(last);
         self.reference.judge_state(
-            &Who { node, since },
+            &ReplicaName { node, since },
             last.index,
             &mut machine,
             &self.workload,
@@ -301,8 +301,8 @@ impl<M: StateMachine> Replica<M> {
         self.at = kept.map_or(applied, |kept| kept.index.max(applied));
     }
 
-    fn who(&self, node: NodeId) -> Who {
-        Who {
+    fn who(&self, node: NodeId) -> ReplicaName {
+        ReplicaName {
             node,
             since: self.since,
         }

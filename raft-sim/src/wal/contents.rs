@@ -36,8 +36,8 @@ const PLACE: &str = "a snapshot in the WAL";
 
 impl Contents {
     pub(super) fn of(image: &Image) -> Result<Self, StoreError> {
-        let record = image.filing.record.clone().unwrap_or_default();
-        let Some(identity) = image.filing.identity else {
+        let record = image.owner_records.record.clone().unwrap_or_default();
+        let Some(identity) = image.owner_records.identity else {
             return Ok(Self {
                 record,
                 ..Self::default()
@@ -76,7 +76,9 @@ impl Contents {
         let mut unread = bounds.range();
         while !unread.is_empty() {
             let entries = reader.read(unread.clone(), usize::MAX)?;
-            unread.start = entries.last().map_or(unread.end, |it| it.index().next());
+            unread.start = entries
+                .last()
+                .map_or(unread.end, |entry| entry.index().next());
             found.entries.extend(entries);
         }
         if let Some(newest) = stores.snapshots.list()?.first() {
@@ -96,23 +98,27 @@ impl Contents {
     /// Whether it is a replica as its creation leaves it: without a vote, and with at most the initial membership.
     pub(super) fn is_unused(&self) -> bool {
         let hard_state = self.stable.get(&StableKey::HardState);
-        let has_no_vote =
-            |record: &Vec<u8>| HardState::from_record(record).is_ok_and(|it| it.vote.is_none());
+        let has_no_vote = |record: &Vec<u8>| {
+            HardState::from_record(record).is_ok_and(|state| state.vote.is_none())
+        };
         hard_state.is_none_or(has_no_vote)
             && self.snapshot.is_none()
             && self.purged == ChainLink::default()
-            && self.entries.iter().all(|it| it.index() == LogIndex::FIRST)
+            && self
+                .entries
+                .iter()
+                .all(|entry| entry.index() == LogIndex::FIRST)
     }
 
     pub(super) fn is_tombstone(&self, group: GroupId) -> bool {
         let stored = StoredGroup::decode(group, &self.record);
-        !self.has_replica() && stored.is_ok_and(|it| it.state != StoredState::Replica)
+        !self.has_replica() && stored.is_ok_and(|stored| stored.state != StoredState::Replica)
     }
 
     /// Whether only the record of an unfinished deletion is left. The host's next start finishes that.
     pub(super) fn is_being_deleted(&self, group: GroupId) -> bool {
         let stored = StoredGroup::decode(group, &self.record);
-        !self.has_replica() && stored.is_ok_and(|it| it.state == StoredState::Deleting)
+        !self.has_replica() && stored.is_ok_and(|stored| stored.state == StoredState::Deleting)
     }
 
     /// Whether a rebuild has emptied the replica, and has recorded that.
@@ -128,7 +134,8 @@ impl Contents {
         if !self.has_replica() {
             return !former.has_replica() || !self.record.is_empty();
         }
-        let snapshot_end = |it: &Self| it.snapshot.as_ref().map(|(meta, _)| meta.id().index);
+        let snapshot_end =
+            |contents: &Self| contents.snapshot.as_ref().map(|(meta, _)| meta.id().index);
         former
             .stable
             .keys()
@@ -159,7 +166,7 @@ impl Contents {
 
         let purged = former
             .entries
-            .partition_point(|it| it.index() <= self.purged.id.index);
+            .partition_point(|entry| entry.index() <= self.purged.id.index);
         let (_, kept) = former.entries.split_at(purged);
         let pairs = kept.iter().zip(&self.entries);
         let common = pairs

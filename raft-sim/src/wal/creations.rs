@@ -18,8 +18,9 @@ impl Creations {
         if old == Some(new) {
             return;
         }
-        let old = old.filter(|it| **it != Contents::default());
-        let is_created = old.is_none_or(|it| it.is_tombstone(group)) && !new.is_tombstone(group);
+        let old = old.filter(|contents| **contents != Contents::default());
+        let is_created =
+            old.is_none_or(|contents| contents.is_tombstone(group)) && !new.is_tombstone(group);
         if is_created && new.is_unused() {
             self.0.insert(group, old.cloned());
         } else {

@@ -14,7 +14,7 @@ use crate::rng::Chance;
 pub(super) struct SimDevice {
     /// The directory of the segments.
     directory: PathBuf,
-    state: Mutex<State>,
+    state: Mutex<DeviceState>,
 }
 
 /// The faults that await the next writes.
@@ -29,7 +29,7 @@ pub(super) struct Hazards {
 }
 
 #[derive(Debug)]
-struct State {
+struct DeviceState {
     hazards: Hazards,
     has_power: bool,
     chance: Chance,
@@ -41,7 +41,7 @@ const BLOCK_BYTES: u64 = 4096;
 
 impl SimDevice {
     pub(super) fn new(directory: PathBuf, chance: Chance) -> Self {
-        let state = Mutex::new(State {
+        let state = Mutex::new(DeviceState {
             hazards: Hazards::default(),
             has_power: true,
             chance,

@@ -248,10 +248,12 @@ impl Wal {
             return Ok(());
         }
         let rebuilt = Opened::rebuild_host(&self.path, &self.config);
-        let mut found = rebuilt.and_then(|mut it| it.read()).map_err(failed)?;
+        let mut found = rebuilt
+            .and_then(|mut opened| opened.read())
+            .map_err(failed)?;
 
         let may_lack_groups = unnamed_loss(&self.path).is_some();
-        found.retain(|group, it| self.durable.contains_key(group) || !it.is_rebuilt());
+        found.retain(|group, contents| self.durable.contains_key(group) || !contents.is_rebuilt());
         for (group, expected) in &self.durable {
             let is_uncreated = self.creations.is_undone(*group, found.get(group));
             let is_reported = found
@@ -260,7 +262,7 @@ impl Wal {
             let is_deleted_again = expected.is_tombstone(*group)
                 && found
                     .get(group)
-                    .is_some_and(|it| it.is_being_deleted(*group));
+                    .is_some_and(|contents| contents.is_being_deleted(*group));
             if is_uncreated || is_reported || is_deleted_again {
                 found.insert(*group, expected.clone());
             }

@@ -22,7 +22,7 @@ pub(crate) struct Clients {
     pub(crate) chance: Chance,
     modes: Chance,
     /// The random numbers for write options, in the runs that have them.
-    wishes: Option<Chance>,
+    write_options: Option<Chance>,
     values: u64,
     /// The number of writes that leaders were asked for, without those that require a later term.
     pub(crate) asked: u64,
@@ -72,7 +72,7 @@ pub(crate) enum Mode {
 }
 
 /// Whether the clients of this run give their writes options.
-fn has_wishes(seed: u64) -> bool {
+fn has_write_options(seed: u64) -> bool {
     matches!(seed % 17, 2 | 15)
 }
 
@@ -82,7 +82,7 @@ const LAG: (Duration, Duration) = (Duration::from_millis(1), Duration::from_mill
 
 /// The options of a client's write.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Wishes {
+pub(crate) struct WriteOptions {
     /// The longest time that it waits.
     pub(crate) deadline: Option<Duration>,
     /// The number of other writes that are proposed together with it.
@@ -100,13 +100,13 @@ pub(crate) enum Kind {
 
 /// How an operation has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum OperationEnd {
     /// A write was applied.
     Write,
     /// A read was answered.
     Read,
     /// A write was rejected.
-    Refused,
+    Rejected,
     /// A different entry has replaced the write.
     Overwritten,
     /// The leader was deposed. The write may have been applied.
@@ -119,13 +119,13 @@ pub(crate) enum End {
     ReadFailed,
 }
 
-impl End {
+impl OperationEnd {
     /// The outcome's key in the report's counts.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Write => "writes",
             Self::Read => "reads",
-            Self::Refused => "writes refused",
+            Self::Rejected => "writes refused",
             Self::Overwritten => "writes overwritten",
             Self::Unknown => "writes unknown",
             Self::GivenUp => "writes given up",
@@ -140,7 +140,8 @@ impl Clients {
         Self {
             chance: Chance::new(seed, Stream::Workload),
             modes: Chance::new(seed, Stream::WorkloadModes),
-            wishes: has_wishes(seed).then(|| Chance::new(seed, Stream::WorkloadWishes)),
+            write_options: has_write_options(seed)
+                .then(|| Chance::new(seed, Stream::WorkloadWishes)),
             values: 0,
 
             asked: 0,
@@ -210,12 +211,12 @@ impl Clients {
     }
 
     /// Chooses the options of a write. Some deadlines pass before anything can be done.
-    pub(crate) fn wishes(&mut self) -> Wishes {
-        let Some(chance) = &mut self.wishes else {
-            return Wishes::default();
+    pub(crate) fn write_options(&mut self) -> WriteOptions {
+        let Some(chance) = &mut self.write_options else {
+            return WriteOptions::default();
         };
         let deadline = chance.duration(Duration::from_millis(1), Duration::from_millis(400));
-        Wishes {
+        WriteOptions {
             deadline: chance.coin().then_some(deadline),
             beside: chance.below(4),
             term: (chance.below(4) == 0).then(|| chance.below(2)),

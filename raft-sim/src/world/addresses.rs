@@ -28,20 +28,20 @@ impl Cluster {
     pub(crate) fn is_at(&self, id: NodeId, address: &str) -> bool {
         self.servers
             .get(&id)
-            .is_some_and(|it| it.address == address)
+            .is_some_and(|server| server.address == address)
     }
 
     /// The members that are no longer at their address in this membership.
     pub(crate) fn misplaced(&self, membership: &Membership) -> Vec<NodeId> {
         let members = membership.members().iter();
-        let moved = members.filter(|(id, it)| !self.is_at(**id, &it.address));
+        let moved = members.filter(|(id, member)| !self.is_at(**id, &member.address));
         moved.map(|(id, _)| *id).collect()
     }
 
     /// Whether the replica of `from` reaches `to`, if it runs.
     pub(crate) fn finds(&self, from: NodeId, to: NodeId) -> bool {
         let replica = self.replica(from);
-        replica.is_none_or(|it| it.with_peer(to, |peer| self.finds_peer(from, peer)))
+        replica.is_none_or(|replica| replica.with_peer(to, |peer| self.finds_peer(from, peer)))
     }
 
     pub(super) fn finds_peer(&self, from: NodeId, to: &Peer) -> bool {
@@ -50,7 +50,9 @@ impl Cluster {
 
     /// Whether the process on `to` has had a connection from the current address of `from`.
     fn has_called(&self, from: NodeId, to: NodeId) -> bool {
-        let stated = self.process(to).and_then(|it| it.callers.get(&from));
+        let stated = self
+            .process(to)
+            .and_then(|process| process.callers.get(&from));
         stated.is_some_and(|address| self.is_at(from, address))
     }
 
@@ -74,7 +76,7 @@ impl Cluster {
         }
         let is_for_one_group = self.is_lone(node);
         // A host refuses a lone node's connection until the replica runs, and the node dials again.
-        if is_for_one_group && self.focused(FIRST_GROUP, |it| it.is_down(to)) {
+        if is_for_one_group && self.focused(FIRST_GROUP, |cluster| cluster.is_down(to)) {
             return Ok(());
         }
         let address = self.address(node);
@@ -83,7 +85,7 @@ impl Cluster {
         }
         let stated = Inbound::AddressStated { node, address };
         match is_for_one_group {
-            true => self.within(FIRST_GROUP, |it| it.receive(to, stated)),
+            true => self.within(FIRST_GROUP, |cluster| cluster.receive(to, stated)),
             false => self.give(to, Input::Inbound(stated)),
         }
     }

@@ -10,7 +10,7 @@ use raft_core::id::{LogId, NodeId};
 use raft_core::internal::sim::{Completion, Job, Progress};
 use raft_core::node::StopReason;
 
-use super::{Cluster, Happening, Occasion, Own, Rigor, Work};
+use super::{Cluster, Happening, Occasion, ReplicaEvent, Rigor, Work};
 use crate::check::{Asked, Broken, CheckResult};
 use crate::node::SimNode;
 use crate::node::own_machine::OwnMachine;
@@ -50,7 +50,7 @@ impl Cluster {
             return;
         }
         node.busy_until = node.busy_until.max(self.now) + after;
-        let work = Happening::Own(id, node.process, Own::Work);
+        let work = Happening::ReplicaEvent(id, node.process, ReplicaEvent::Work);
         let at = node.busy_until;
         self.schedule_at(at, work);
     }
@@ -61,7 +61,7 @@ impl Cluster {
             .group
             .nodes
             .get_mut(&id)
-            .filter(|it| it.jobs_in_place > 0)
+            .filter(|node| node.jobs_in_place > 0)
         else {
             return Ok(None);
         };
@@ -96,7 +96,7 @@ impl Cluster {
     }
 
     fn do_jobs(&mut self, id: NodeId, jobs: Vec<Job>) -> Result<Worked, Broken> {
-        let todo = Todo::of(&jobs);
+        let todo = JobSummary::of(&jobs);
         if todo.restored.is_some() && self.group.nodes.get(&id).is_some_and(SimNode::is_gathering) {
             self.meet(Situation::RestorationLeftToSnapshot);
         }
@@ -115,23 +115,28 @@ impl Cluster {
         Ok(Some(Ok(progress)))
     }
 
-    fn judge_work(&mut self, id: NodeId, todo: &Todo, progress: &Progress) -> CheckResult {
+    fn judge_work(&mut self, id: NodeId, todo: &JobSummary, progress: &Progress) -> CheckResult {
         let through = progress.through.map(|through| through.index);
         let is_applied = |entry: &&Entry| Some(entry.index()) <= through;
         let applied = todo.entries.iter().take_while(is_applied).count();
         let (applied, _) = todo.entries.split_at(applied);
-        if let Some(node) = self.group.nodes.get_mut(&id).filter(|it| it.is_outdated()) {
+        if let Some(node) = self
+            .group
+            .nodes
+            .get_mut(&id)
+            .filter(|node| node.is_outdated())
+        {
             // The applier's position may be ahead of what it reports.
             applied.iter().for_each(|entry| node.machine.apply(entry));
         }
 
-        match (&mut self.group.subject, todo.restored) {
-            (Some(subject), Some(from)) => subject.restored(id, Some(from)),
-            (Some(subject), None) => {
+        match (&mut self.group.user_machines, todo.restored) {
+            (Some(user_machines), Some(from)) => user_machines.restored(id, Some(from)),
+            (Some(user_machines), None) => {
                 if let Some(replaced) = progress.replaced.last() {
-                    subject.restored(id, Some(replaced.meta.id()));
+                    user_machines.restored(id, Some(replaced.meta.id()));
                 }
-                subject.applied(id, applied, &progress.responses)?;
+                user_machines.applied(id, applied, &progress.responses)?;
             }
             (None, _) => self.judge_commands(id)?,
         }
@@ -189,7 +194,7 @@ impl Cluster {
         }
         self.meet_if(progress.is_delayed, Situation::SnapshotDelayed);
         let has_no_state = progress.frozen.iter().any(Option::is_none);
-        let ends_delay = progress.replaced.iter().any(|it| it.ends_delay);
+        let ends_delay = progress.replaced.iter().any(|replaced| replaced.ends_delay);
         if has_no_state || ends_delay {
             self.group.futures.answer(id, Asked::SnapshotEnd);
         }
@@ -217,13 +222,13 @@ impl Cluster {
 
 /// What a batch of jobs is about to apply or restore. It is copied beforehand for the checks,
 /// because the applier consumes the jobs.
-struct Todo {
+struct JobSummary {
     entries: Vec<Entry>,
     /// The snapshot from which the machine was restored.
     restored: Option<LogId>,
 }
 
-impl Todo {
+impl JobSummary {
     fn of(jobs: &[Job]) -> Self {
         let mut todo = Self {
             entries: Vec::new(),

@@ -15,7 +15,7 @@ use crate::check::{Asked, CheckResult, broken};
 use crate::node::SimNode;
 use crate::node::calls::{Proposer, Reader, SentProposal};
 use crate::report::coverage::Situation;
-use crate::workload::End;
+use crate::workload::OperationEnd;
 
 impl Cluster {
     /// Proposes these commands together. Each has its own responder.
@@ -99,7 +99,7 @@ impl Cluster {
     pub(super) fn is_about_to_fail(&self, id: NodeId) -> bool {
         let is_failure = |input: &Input| matches!(input, Input::Report(Report::Failed(_)));
         self.process(id)
-            .is_some_and(|it| it.inputs.iter().any(is_failure))
+            .is_some_and(|process| process.inputs.iter().any(is_failure))
     }
 
     /// Passes the answers of a node to its callers.
@@ -174,14 +174,14 @@ impl Cluster {
         if error.outcome() == Outcome::NeverApplied
             && let Some(value) = value
         {
-            self.group.checks.refused(value)?;
+            self.group.checks.rejected(value)?;
         }
-        self.observe_refusal(&error);
+        self.observe_rejection(&error);
 
         let end = match (&error, error.outcome()) {
-            (ProposeError::Overwritten { .. }, _) => End::Overwritten,
-            (_, Outcome::NeverApplied) => End::Refused,
-            (_, Outcome::Unknown) => End::Unknown,
+            (ProposeError::Overwritten { .. }, _) => OperationEnd::Overwritten,
+            (_, Outcome::NeverApplied) => OperationEnd::Rejected,
+            (_, Outcome::Unknown) => OperationEnd::Unknown,
         };
         if let Some(client) = client {
             self.finish(client, end);
@@ -195,6 +195,6 @@ impl Cluster {
         if is_awaited && matches!(error, ReadError::TimedOut) {
             self.meet(Situation::AwaitedEntryMissed);
         }
-        self.finish(client, End::ReadFailed);
+        self.finish(client, OperationEnd::ReadFailed);
     }
 }

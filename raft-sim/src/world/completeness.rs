@@ -15,7 +15,7 @@ impl Cluster {
         };
         let last = self.raft(leader)?.last_index();
         let membership = self.raft(leader)?.membership();
-        let mut members = membership.members().keys().filter(|it| is_meant(**it));
+        let mut members = membership.members().keys().filter(|id| is_meant(**id));
         members.find_map(|id| {
             let Some(replica) = self.replica(*id) else {
                 return Some(format!(

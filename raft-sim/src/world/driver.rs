@@ -19,10 +19,10 @@ use raft_core::time::Timestamp;
 use raft_core::transport::Envelope;
 
 use super::outputs::is_report;
-use super::{Cluster, Deferred, Io, Task};
+use super::{Cluster, Deferred, ServerDriver, Task};
 use crate::check::{Broken, CheckResult, broken};
 
-impl Io {
+impl ServerDriver {
     /// The driver of the process that is about to start on this server.
     pub(super) fn new(id: NodeId, start: u64, cluster: &Cluster) -> Self {
         Self {
@@ -69,7 +69,7 @@ impl Io {
     }
 }
 
-impl Driver for Io {
+impl Driver for ServerDriver {
     type Workers = GroupId;
 
     fn attach(&mut self, key: ReplicaKey, replica: &Replica, parts: Parts) -> GroupId {
@@ -91,7 +91,7 @@ impl Driver for Io {
         self.check(*group, |cluster, id| {
             cluster.check_step(id, replica, local, event, effects)
         });
-        for effect in effects.as_slice().iter().filter(|it| is_report(it)) {
+        for effect in effects.as_slice().iter().filter(|effect| is_report(effect)) {
             self.defer(*group, Task::Report(Box::new(effect.clone())));
         }
     }

@@ -8,9 +8,9 @@ use raft_core::internal::sim::{Completion, Report};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::transport::Inbound;
 
-use super::{Cluster, Happening, Input, Occasion, OfServer, Own, Way};
+use super::{Cluster, Happening, Input, Occasion, ProcessEvent, ReplicaEvent, Route};
 use crate::check::CheckResult;
-use crate::node::corrupt_parts::Rot;
+use crate::node::corrupt_parts::CorruptPart;
 use crate::node::machine::Machine;
 use crate::report::coverage::Situation;
 
@@ -28,14 +28,14 @@ impl Cluster {
             Happening::Deliver(message) => self.deliver(message, None),
             Happening::Envelope(epoch, message) => self.deliver(message, Some(epoch)),
             Happening::Heartbeat { from, to, data } => self.deliver_heartbeat(from, to, data),
-            Happening::OfServer(id, start, event) if self.is_in_process(id, start) => {
+            Happening::ProcessEvent(id, start, event) if self.is_in_process(id, start) => {
                 self.of_server(id, start, event)
             }
-            Happening::Own(id, process, own) if self.is_running(id, process) => {
+            Happening::ReplicaEvent(id, process, own) if self.is_running(id, process) => {
                 self.own(id, process, own)
             }
             // The process or the replica of this event has ended.
-            Happening::OfServer(..) | Happening::Own(..) => Ok(()),
+            Happening::ProcessEvent(..) | Happening::ReplicaEvent(..) => Ok(()),
             Happening::SnapshotArrives(way, term, snapshot) => {
                 self.snapshot_arrives(way, term, *snapshot)
             }
@@ -55,31 +55,36 @@ impl Cluster {
         }
     }
 
-    fn of_server(&mut self, id: NodeId, start: u64, event: OfServer) -> CheckResult {
+    fn of_server(&mut self, id: NodeId, start: u64, event: ProcessEvent) -> CheckResult {
         match event {
-            OfServer::Turn => self.take_planned_turn(id),
-            OfServer::Synced => self.end_commit(id),
-            OfServer::PeerLost(peer) => self.give(id, Input::Inbound(Inbound::Unreachable(peer))),
-            OfServer::DiskHasRoom => self.set_disk_full(id, false),
-            OfServer::LifecycleJob(number) => self.do_lifecycle_job(id, start, number),
-            OfServer::Released(key) => self.give(id, Input::Report(Report::Released(key))),
+            ProcessEvent::Turn => self.take_planned_turn(id),
+            ProcessEvent::Synced => self.end_commit(id),
+            ProcessEvent::PeerLost(peer) => {
+                self.give(id, Input::Inbound(Inbound::Unreachable(peer)))
+            }
+            ProcessEvent::DiskHasRoom => self.set_disk_full(id, false),
+            ProcessEvent::LifecycleJob(number) => self.do_lifecycle_job(id, start, number),
+            ProcessEvent::Released(key) => self.give(id, Input::Report(Report::Released(key))),
         }
     }
 
     /// Executes an event that a replica has caused since this start.
-    fn own(&mut self, id: NodeId, process: u64, own: Own) -> CheckResult {
+    fn own(&mut self, id: NodeId, process: u64, own: ReplicaEvent) -> CheckResult {
         match own {
-            Own::Work => self.work(id),
-            Own::SnapshotWritten(snapshot) => {
+            ReplicaEvent::Work => self.work(id),
+            ReplicaEvent::SnapshotWritten(snapshot) => {
                 let (meta, machine) = *snapshot;
                 if let Some(node) = self.group.nodes.get_mut(&id) {
                     node.disk.keep_snapshot(meta.clone(), machine);
                 }
                 self.snapshot_ended(id, Ok(meta))
             }
-            Own::StoreView => self.store_view(id),
-            Own::Fetch(fetch, later) => {
-                self.announce(Occasion::Reading(id, Rot::Record(fetch.range.start)))?;
+            ReplicaEvent::StoreView => self.store_view(id),
+            ReplicaEvent::Fetch(fetch, later) => {
+                self.announce(Occasion::Reading(
+                    id,
+                    CorruptPart::Record(fetch.range.start),
+                ))?;
                 let node = self.group.nodes.get_mut(&id);
                 match node.and_then(|node| node.fetch(fetch)) {
                     Some(Completion::Failed(reason)) => self.work_failed(id, reason),
@@ -87,15 +92,19 @@ impl Cluster {
                     Some(read) => {
                         self.schedule(
                             later,
-                            Happening::Own(id, process, Own::Read(Box::new(read))),
+                            Happening::ReplicaEvent(
+                                id,
+                                process,
+                                ReplicaEvent::Read(Box::new(read)),
+                            ),
                         );
                         Ok(())
                     }
                     None => Ok(()),
                 }
             }
-            Own::Read(read) => self.complete(id, *read),
-            Own::SnapshotProgressed(to, term, confirmed) => {
+            ReplicaEvent::Read(read) => self.complete(id, *read),
+            ReplicaEvent::SnapshotProgressed(to, term, confirmed) => {
                 let progressed = Inbound::SnapshotProgressed {
                     to,
                     term,
@@ -103,7 +112,7 @@ impl Cluster {
                 };
                 self.receive(id, progressed)
             }
-            Own::SnapshotOutcome(to, term, outcome) => {
+            ReplicaEvent::SnapshotOutcome(to, term, outcome) => {
                 let (Ok(last) | Err(last)) = outcome;
                 let outcome = outcome.map(drop).map_err(|_| "it was lost".to_owned());
                 let sent = Inbound::SnapshotSent {
@@ -114,8 +123,10 @@ impl Cluster {
                 };
                 self.receive(id, sent)
             }
-            Own::StateWanted(delivery) => self.complete(id, Completion::StateWanted(delivery)),
-            Own::SnapshotUnreadable(to, term) => {
+            ReplicaEvent::StateWanted(delivery) => {
+                self.complete(id, Completion::StateWanted(delivery))
+            }
+            ReplicaEvent::SnapshotUnreadable(to, term) => {
                 self.meet_if_leads(id, Situation::SnapshotUnreadable);
                 let detail = "it is corrupt".to_owned();
                 self.complete(id, Completion::SnapshotUnreadable { to, term, detail })
@@ -125,19 +136,19 @@ impl Cluster {
 
     fn snapshot_arrives(
         &mut self,
-        way: Way,
+        way: Route,
         term: Term,
         (meta, machine): (SnapshotMeta, Machine),
     ) -> CheckResult {
-        let Way { from, process, to } = way;
+        let Route { from, process, to } = way;
         self.meet_if(self.is_down(to), Situation::SnapshotToTheDead);
         // This copy does not pass the inbox of a host, which compares the bootstrap ids.
         let own = self.raft(to).and_then(|raft| raft.membership().founding());
         let is_admitted =
             self.is_lone(to) || (own.is_some() && own == meta.header.membership.founding());
         if self.is_down(to) || !is_admitted || self.has_no_room(to) {
-            let lost = Own::SnapshotOutcome(to, term, Err(meta.id()));
-            self.schedule(Duration::ZERO, Happening::Own(from, process, lost));
+            let lost = ReplicaEvent::SnapshotOutcome(to, term, Err(meta.id()));
+            self.schedule(Duration::ZERO, Happening::ReplicaEvent(from, process, lost));
             return Ok(());
         }
         if let Some(node) = self.group.nodes.get_mut(&to) {
@@ -148,7 +159,7 @@ impl Cluster {
         let after = self.latency();
         self.schedule(
             after,
-            Happening::Own(from, process, Own::SnapshotOutcome(to, term, last)),
+            Happening::ReplicaEvent(from, process, ReplicaEvent::SnapshotOutcome(to, term, last)),
         );
         Ok(())
     }
@@ -161,7 +172,7 @@ impl Cluster {
             Happening::Heartbeat { to, .. } => *to,
             Happening::SnapshotArrives(way, ..) => way.to,
             Happening::Stream(number, stage) => self.streams.at_whom(*number, stage)?,
-            Happening::OfServer(id, ..) | Happening::Own(id, ..) => *id,
+            Happening::ProcessEvent(id, ..) | Happening::ReplicaEvent(id, ..) => *id,
             Happening::Action(id, _) => (*id)?,
             Happening::Restart(_)
             | Happening::Resume(_)
@@ -174,7 +185,7 @@ impl Cluster {
     pub(crate) fn is_paused(&self, id: NodeId) -> bool {
         self.servers
             .get(&id)
-            .is_some_and(|it| it.paused_until > self.now)
+            .is_some_and(|server| server.paused_until > self.now)
     }
 
     pub(crate) fn pause(&mut self, victim: NodeId, length: Duration) {

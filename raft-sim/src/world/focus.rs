@@ -11,7 +11,7 @@ use raft_core::membership::Membership;
 
 use super::group::{FIRST_GROUP, Group, seed_of};
 use super::server::Server;
-use super::{Cluster, Happening, Subjects};
+use super::{Cluster, Happening, MakeUserMachines};
 use crate::check::{Broken, CheckResult};
 use crate::node::{Condition, SimNode};
 use crate::plan::hosting::Layout;
@@ -74,7 +74,7 @@ impl Cluster {
     /// The groups for which the predicate holds. Each is in focus while it is tested.
     pub(crate) fn groups_where(&mut self, mut is_meant: impl FnMut(&Self) -> bool) -> Vec<GroupId> {
         let all = self.group_ids();
-        all.filter(|group| self.focused(*group, |it| is_meant(it)))
+        all.filter(|group| self.focused(*group, |cluster| is_meant(cluster)))
             .collect()
     }
 
@@ -95,18 +95,21 @@ impl Cluster {
     }
 
     /// Gives the first group and all later ones a user's state machines.
-    pub(crate) fn set_subjects(&mut self, subjects: Subjects) {
-        self.group.subject = Some(subjects(self.plan.seed));
-        self.subjects = Some(subjects);
+    pub(crate) fn set_user_machines(&mut self, make_user_machines: MakeUserMachines) {
+        self.group.user_machines = Some(make_user_machines(self.plan.seed));
+        self.make_user_machines = Some(make_user_machines);
     }
 
-    /// Registers a group that is still to be created on the host `founder`.
-    pub(crate) fn add_group(&mut self, founder: NodeId, initial: Membership) -> GroupId {
+    /// Registers a group that is still to be created on the host `creator`.
+    pub(crate) fn add_group(&mut self, creator: NodeId, initial: Membership) -> GroupId {
         let id = GroupId::new(self.unfocused.len() as u64);
         let mut group = Group::new(id, self.plan.seed, initial);
-        group.founder = Some(founder);
+        group.creator = Some(creator);
         let seed = seed_of(id, self.plan.seed);
-        group.subject = self.subjects.as_ref().map(|subjects| subjects(seed));
+        group.user_machines = self
+            .make_user_machines
+            .as_ref()
+            .map(|make_user_machines| make_user_machines(seed));
         self.unfocused.push(Some(Box::new(group)));
         for server in self.ids() {
             self.focused(id, |cluster| cluster.add_node(server));

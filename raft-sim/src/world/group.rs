@@ -8,10 +8,10 @@ use raft_core::id::{GroupId, LogId, NodeId, Term};
 use raft_core::membership::{Membership, Priority};
 
 use super::in_force::Appended;
-use crate::check::{Checks, Futures, GroupTime, Healings, SentOnce, Watched};
+use crate::check::{Checks, Futures, GroupTime, Healings, ProcessHistory, SentOnce};
 use crate::node::SimNode;
 use crate::rng::{Chance, Stream};
-use crate::user_machine::Subject;
+use crate::user_machine::UserMachines;
 use crate::workload::Clients;
 
 /// The group that every run has, and the only one that lone nodes run.
@@ -23,7 +23,7 @@ pub(crate) struct Group {
     pub(crate) nodes: BTreeMap<NodeId, SimNode>,
     pub(crate) initial: Arc<Membership>,
     /// The host on which the operator creates the group. `None` if lone nodes bootstrap it.
-    pub(crate) founder: Option<NodeId>,
+    pub(crate) creator: Option<NodeId>,
     pub(crate) destroy_state: Option<DestroyState>,
     pub(crate) clients: Clients,
     pub(crate) checks: Checks,
@@ -31,7 +31,7 @@ pub(crate) struct Group {
     /// What the nodes whose old disks were put back have promised, and no longer know.
     pub(super) forgotten: BTreeMap<NodeId, Forgotten>,
     /// The checkers' information about the latest start of each replica.
-    pub(crate) watched: BTreeMap<NodeId, Watched>,
+    pub(crate) watched: BTreeMap<NodeId, ProcessHistory>,
     /// The memberships that leaders have appended.
     pub(crate) appended: Appended,
     /// The checker of the times in entries.
@@ -49,7 +49,7 @@ pub(crate) struct Group {
     /// The requests that replicas must answer.
     pub(crate) futures: Futures,
     /// A user's state machines, or machines with sessions. `None` for the simulator's own machines.
-    pub(crate) subject: Option<Box<dyn Subject>>,
+    pub(crate) user_machines: Option<Box<dyn UserMachines>>,
     /// After the last fault, the nodes that have no reason to campaign.
     pub(crate) calm: BTreeSet<NodeId>,
 }
@@ -95,7 +95,7 @@ impl Group {
             id,
             nodes: BTreeMap::new(),
             initial: Arc::new(prioritised(initial, seed)),
-            founder: None,
+            creator: None,
             destroy_state: None,
             clients: Clients::new(seed),
             checks: Checks::default(),
@@ -110,13 +110,13 @@ impl Group {
             copies_fail: false,
             changed_by: None,
             futures: Futures::default(),
-            subject: None,
+            user_machines: None,
             calm: BTreeSet::new(),
         }
     }
 
     /// Whether the operator has asked to destroy the group.
-    pub(crate) fn is_doomed(&self) -> bool {
+    pub(crate) fn is_to_be_destroyed(&self) -> bool {
         self.destroy_state.is_some()
     }
 
@@ -136,7 +136,7 @@ impl Group {
 
     /// Whether the group has begun, and no other membership than the committed one can come into force by itself.
     pub(crate) fn is_settled(&self) -> bool {
-        let Some(last) = self.checks.canonical(self.checks.committed()) else {
+        let Some(last) = self.checks.committed_entry(self.checks.committed()) else {
             return false;
         };
         let membership = self.membership();

@@ -65,7 +65,7 @@ impl Cluster {
         let run = move |cluster: &mut Self| {
             let node = cluster.group.nodes.get_mut(&id);
             match node
-                .filter(|it| it.runs() && Some(it.process) == start)
+                .filter(|node| node.runs() && Some(node.process) == start)
                 .and_then(work)
             {
                 Some(Completion::Failed(reason)) => cluster.work_failed(id, reason),

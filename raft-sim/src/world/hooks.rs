@@ -24,7 +24,7 @@ impl Cluster {
         }
         self.schedule(TICK, Happening::Tick);
         if self.chance.is_time_for(TARGET_CHANGES) {
-            let living = self.groups_where(|it| !it.group.is_doomed());
+            let living = self.groups_where(|cluster| !cluster.group.is_to_be_destroyed());
             self.target = self.chance.pick(&living).copied().unwrap_or(self.target);
         }
         self.within(self.target, |cluster| {

@@ -10,7 +10,9 @@ use raft_core::time::Timestamp;
 
 use super::queries::replica_on;
 use super::{Cluster, Failure, Rigor};
-use crate::check::{Broken, CheckResult, Clocks, Cores, Moment, Nodes, Step, Watched, broken};
+use crate::check::{
+    BeforeStep, Broken, CheckResult, Clocks, Cores, Nodes, ProcessHistory, Step, broken,
+};
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
 
@@ -18,7 +20,9 @@ impl Cluster {
     pub(super) fn judge_start(&mut self, id: NodeId, raft: &Raft) -> CheckResult {
         let group = &mut *self.group;
         let node = group.nodes.get(&id).expect("it has started");
-        group.watched.insert(id, Watched::new(node, raft, self.now));
+        group
+            .watched
+            .insert(id, ProcessHistory::new(node, raft, self.now));
         group.checks.started(node, raft)
     }
 
@@ -33,7 +37,7 @@ impl Cluster {
     ) -> CheckResult {
         self.tell(Some(id), Mark::Event, || describe(&event));
         self.note_contacts(id, replica.raft(), local);
-        let moment = Moment::new(replica.raft(), self.group.id, local, &event);
+        let moment = BeforeStep::new(replica.raft(), self.group.id, local, &event);
         match &event {
             Event::Received(message) if self.has_lanes() => self.group.sent_once.arrives(message),
             Event::Unreachable(peer) => self.group.sent_once.is_disturbed(id, *peer),
@@ -59,7 +63,10 @@ impl Cluster {
             .sent_once
             .meets_members(id, &moment.membership, effects);
         self.observe_step(id, raft, seen, (&moment.before, &after), effects);
-        if self.group.rigor == Rigor::Run && effects.iter().any(|it| matches!(it, Effect::Rebuilt))
+        if self.group.rigor == Rigor::Run
+            && effects
+                .iter()
+                .any(|effect| matches!(effect, Effect::Rebuilt))
         {
             self.on_repaired(id, raft)?;
         }
@@ -70,7 +77,7 @@ impl Cluster {
         &mut self,
         id: NodeId,
         replica: &Replica,
-        (moment, after): (&Moment, &Brief),
+        (moment, after): (&BeforeStep, &Brief),
         effects: &[Effect],
     ) -> CheckResult {
         let group = &mut *self.group;

@@ -138,7 +138,9 @@ impl Cluster {
         let (snapshot, data) = match node.on_snapshots(|all| keeper(all).newest(reaches)) {
             None => {
                 let snapshot = node.disk.snapshot_to_send(reaches);
-                let bytes = snapshot.as_ref().and_then(|(_, it)| it.saved.clone());
+                let bytes = snapshot
+                    .as_ref()
+                    .and_then(|(_, machine)| machine.saved.clone());
                 let data: Box<dyn SnapshotRead> = Box::new(Cursor::new(bytes.unwrap_or_default()));
                 (snapshot, data)
             }
@@ -153,7 +155,9 @@ impl Cluster {
                 return Ok(Newest::Unreadable);
             }
         };
-        Ok(snapshot.map_or(Newest::Unreadable, |it| Newest::Whole(Box::new(it), data)))
+        Ok(snapshot.map_or(Newest::Unreadable, |snapshot| {
+            Newest::Whole(Box::new(snapshot), data)
+        }))
     }
 
     /// Lets the receiver skip the files that it has already. The sender may have sent more of them
@@ -190,19 +194,24 @@ impl Cluster {
                 Some(Err(_)) | None => {}
             }
         }
-        let (Some((meta, bytes)), Some(subject)) =
-            (self.read_snapshot(id, last)?, &mut self.group.subject)
+        let (Some((meta, bytes)), Some(user_machines)) =
+            (self.read_snapshot(id, last)?, &mut self.group.user_machines)
         else {
             return Ok(());
         };
-        subject.judge_backup(id, &Machine::saved(meta.header, bytes.clone()).1)?;
+        user_machines.judge_backup(id, &Machine::saved(meta.header, bytes.clone()).1)?;
         self.count("backups taken");
         self.announce(Occasion::BackupTaken(&bytes))
     }
 
     /// Counts a start with a purged log that only the state machine's directory can continue.
     pub(super) fn observe_base(&mut self, id: NodeId) {
-        let Some(node) = self.group.nodes.get_mut(&id).filter(|it| it.has_directory) else {
+        let Some(node) = self
+            .group
+            .nodes
+            .get_mut(&id)
+            .filter(|node| node.has_directory)
+        else {
             return;
         };
         let purged = node.disk.durable().purged().id;

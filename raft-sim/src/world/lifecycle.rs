@@ -19,7 +19,7 @@ use raft_core::transport::Inbox;
 
 use super::group::DestroyState;
 use super::server::Input;
-use super::{Cluster, Failure, Occasion, OfServer, Rigor};
+use super::{Cluster, Failure, Occasion, ProcessEvent, Rigor};
 use crate::check::{Broken, CheckResult, broken};
 use crate::node::calls::Calls;
 use crate::node::own_machine::OwnMachine;
@@ -39,14 +39,18 @@ impl Cluster {
     pub(super) fn open_machine(&mut self, id: NodeId) -> Result<Box<dyn StateMachine>, Broken> {
         self.announce(Occasion::Starting(id))?;
         let has_directory = self.directories().is_some();
-        let is_new = self.group.nodes.get(&id).is_some_and(|it| !it.has_machine);
+        let is_new = self
+            .group
+            .nodes
+            .get(&id)
+            .is_some_and(|node| !node.has_machine);
         if let Some(directories) = self.directories().filter(|_| is_new) {
             directories.lose(id);
         }
         let node = self.group.nodes.get_mut(&id).expect("every server has one");
         node.has_directory = has_directory;
-        match &mut self.group.subject {
-            Some(subject) => subject.machine(id),
+        match &mut self.group.user_machines {
+            Some(user_machines) => user_machines.machine(id),
             None => {
                 let own = if node.waits_for_upgrades {
                     OwnMachine::of_service(node.command_version)
@@ -91,8 +95,8 @@ impl Cluster {
         node.snapshots = Some(parts.snapshots);
         node.gate = parts.gate;
 
-        if let Some(subject) = &mut self.group.subject {
-            subject.restored(id, replica.raft().status().snapshot);
+        if let Some(user_machines) = &mut self.group.user_machines {
+            user_machines.restored(id, replica.raft().status().snapshot);
         }
         self.judge_start(id, replica.raft())
     }
@@ -102,7 +106,7 @@ impl Cluster {
         self.observe_base(id);
         self.announce(Occasion::Started(id))?;
         self.observe_return(id);
-        if self.group.founder.is_none() && self.plan.nodes == 1 {
+        if self.group.creator.is_none() && self.plan.nodes == 1 {
             // A lone node that is the only initial voter needs a request to bootstrap, also after it has become a host.
             self.turn(id, |replica| replica.push_event(Event::CampaignRequested))?;
         }
@@ -121,7 +125,7 @@ impl Cluster {
         }
         if let Some(key) = node.key {
             let after = self.time_of_lifecycle_job();
-            self.in_process(id, after, OfServer::Released(key));
+            self.in_process(id, after, ProcessEvent::Released(key));
         }
         self.end_replica(id);
         Ok(())
@@ -176,7 +180,7 @@ impl Cluster {
             process.lifecycle_jobs.insert(number, job);
         }
         let after = self.time_of_lifecycle_job();
-        self.in_process(id, after, OfServer::LifecycleJob(number));
+        self.in_process(id, after, ProcessEvent::LifecycleJob(number));
     }
 
     pub(super) fn do_lifecycle_job(&mut self, id: NodeId, start: u64, number: u64) -> CheckResult {
@@ -224,7 +228,7 @@ impl Cluster {
             HostEvent::Failed { error, .. } => self.judge_failure(id, error)?,
             HostEvent::LeadershipChanged { leadership, .. }
                 if leadership.leader == Some(id)
-                    && self.process(id).is_some_and(|it| it.shuts_down) =>
+                    && self.process(id).is_some_and(|process| process.shuts_down) =>
             {
                 return broken(
                     "a stopping host wins no election",
@@ -246,10 +250,14 @@ impl Cluster {
 
     fn judge_stop(&self, id: NodeId, reason: &StopReason) -> CheckResult {
         let membership = self.group.membership();
-        let is_given_up = self.group.nodes.get(&id).is_some_and(|it| it.is_given_up);
+        let is_given_up = self
+            .group
+            .nodes
+            .get(&id)
+            .is_some_and(|node| node.is_given_up);
         let is_needed = membership.is_voter(id)
             && self.group.is_recorded(id, &membership)
-            && !self.group.is_doomed()
+            && !self.group.is_to_be_destroyed()
             && !is_given_up;
         match reason {
             StopReason::Shutdown => Ok(()),

@@ -75,7 +75,7 @@ pub(crate) use self::server::{Hardware, Input};
 use self::server::{Server, first_address};
 use self::timeline::Timeline;
 use crate::check::{Broken, CheckResult, Checks, GroupTime, SentOnce, broken};
-use crate::node::corrupt_parts::{Damaged, Rot};
+use crate::node::corrupt_parts::{CorruptPart, CorruptionError};
 use crate::node::disk::Image;
 use crate::node::machine::Machine;
 use crate::plan::Plan;
@@ -83,7 +83,7 @@ use crate::plan::hosting::{Hosting, Layout};
 use crate::report::Report;
 use crate::report::trace::{Line, Mark, Story};
 use crate::rng::{Chance, Stream, TICK};
-use crate::user_machine::{Directories, Subject};
+use crate::user_machine::{Directories, UserMachines};
 use crate::workload::Write;
 
 /// A simulated cluster. Its large parts are boxed, because it moves to the driver and back in each turn.
@@ -94,7 +94,7 @@ pub(crate) struct Cluster {
     timeline: Box<Timeline<(GroupId, Happening)>>,
     /// Set in a scenario test. The timeline then stays empty, and there are no servers.
     pub(crate) scheduler: Option<Rc<dyn Scheduler>>,
-    pub(crate) servers: BTreeMap<NodeId, Server<Io>>,
+    pub(crate) servers: BTreeMap<NodeId, Server<ServerDriver>>,
     /// Whether servers may change their addresses.
     pub(crate) servers_move: bool,
     /// The group in focus.
@@ -103,7 +103,7 @@ pub(crate) struct Cluster {
     unfocused: Vec<Option<Box<Group>>>,
     /// The group at which the faults, and half of the clients' requests, are aimed for now.
     pub(crate) target: GroupId,
-    subjects: Option<Subjects>,
+    make_user_machines: Option<MakeUserMachines>,
     pub(crate) network: Box<Network>,
     /// The events that have arrived at paused servers.
     pub(crate) held: BTreeMap<NodeId, Vec<(GroupId, Happening)>>,
@@ -124,16 +124,16 @@ pub(crate) struct Cluster {
     /// The number of requests and jobs so far.
     pub(crate) calls: u64,
     /// The trace. `None` unless the run is replayed.
-    pub(crate) story: Option<Box<Story>>,
+    pub(crate) trace: Option<Box<Story>>,
     /// The number of events so far.
     happenings: u64,
 }
 
 /// Makes a user's state machines and workload for the group with this seed.
-pub(crate) type Subjects = Box<dyn Fn(u64) -> Box<dyn Subject>>;
+pub(crate) type MakeUserMachines = Box<dyn Fn(u64) -> Box<dyn UserMachines>>;
 
 /// The driver of one process.
-pub(crate) struct Io {
+pub(crate) struct ServerDriver {
     id: NodeId,
     /// The number of the process on its server.
     start: u64,
@@ -241,7 +241,7 @@ pub(crate) enum Occasion<'a> {
     ReplacingTail(NodeId),
     Sent(&'a Message),
     /// The node is about to read this part of its disk.
-    Reading(NodeId, Rot),
+    Reading(NodeId, CorruptPart),
     /// The first node begins to send this snapshot to the second.
     SendingSnapshot(NodeId, NodeId, Term, &'a (SnapshotMeta, Machine)),
     /// The node has stored a part of a snapshot that it receives.
@@ -292,8 +292,8 @@ pub(crate) struct MachinePace {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Failure<'a> {
     /// The disk belongs to a different node, or is below its watermark.
-    WrongDisk(&'a Damaged),
-    CorruptAtStart(&'a Damaged),
+    WrongDisk(&'a CorruptionError),
+    CorruptAtStart(&'a CorruptionError),
 
     /// The state machine cannot continue.
     Stopped(&'a StopReason),
@@ -313,11 +313,11 @@ pub(crate) enum Happening {
         data: Bytes,
     },
     /// An event within one process of a server. It is ignored if the process has ended.
-    OfServer(NodeId, u64, OfServer),
+    ProcessEvent(NodeId, u64, ProcessEvent),
     /// An event within one start of a replica. It is ignored if the replica has stopped.
-    Own(NodeId, u64, Own),
+    ReplicaEvent(NodeId, u64, ReplicaEvent),
     /// A copy of a whole snapshot arrives much later.
-    SnapshotArrives(Way, Term, Box<(SnapshotMeta, Machine)>),
+    SnapshotArrives(Route, Term, Box<(SnapshotMeta, Machine)>),
     /// A snapshot continues on its way.
     Stream(u64, Stage),
     Restart(NodeId),
@@ -334,7 +334,7 @@ pub(crate) type Action = Box<dyn FnOnce(&mut Cluster) -> CheckResult>;
 
 /// An event that concerns a whole process.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum OfServer {
+pub(crate) enum ProcessEvent {
     Turn,
     Synced,
     PeerLost(NodeId),
@@ -347,7 +347,7 @@ pub(crate) enum OfServer {
 }
 
 /// An event that a replica causes for itself.
-pub(crate) enum Own {
+pub(crate) enum ReplicaEvent {
     /// The state machine does its next jobs.
     Work,
     /// The node of a scenario stores its snapshot.
@@ -370,7 +370,7 @@ pub(crate) enum Own {
 
 /// The route of a snapshot: the sending node, its process, and the receiving node.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Way {
+pub(crate) struct Route {
     pub(crate) from: NodeId,
     pub(crate) process: u64,
     pub(crate) to: NodeId,
@@ -397,7 +397,7 @@ impl Cluster {
             group: Box::new(Group::new(FIRST_GROUP, seed, initial)),
             unfocused: vec![None],
             target: FIRST_GROUP,
-            subjects: None,
+            make_user_machines: None,
             network: Box::new(Network::new(seed)),
             held: BTreeMap::new(),
             deferred: VecDeque::new(),
@@ -412,7 +412,7 @@ impl Cluster {
             }),
             streams: Box::new(Streams::new(seed)),
             calls: 0,
-            story: None,
+            trace: None,
             happenings: 0,
             plan: Box::new(plan),
         }
@@ -421,7 +421,7 @@ impl Cluster {
     /// The servers and clients of the plan, which are about to start. On hosts, the first group is still to be created.
     pub(crate) fn new(plan: Plan, hosting: Hosting, faults: Vec<Rc<dyn Fault>>) -> Self {
         let mut cluster = Self::empty(plan, faults);
-        cluster.group.founder = (hosting.layout == Layout::Hosted).then_some(NodeId::new(1));
+        cluster.group.creator = (hosting.layout == Layout::Hosted).then_some(NodeId::new(1));
         *cluster.hosting = hosting;
         for id in 1..=cluster.plan.nodes + cluster.plan.spares {
             cluster.add_server(NodeId::new(id));
@@ -465,9 +465,9 @@ impl Cluster {
     }
 
     /// Schedules an event in the current process of a server.
-    pub(crate) fn in_process(&mut self, id: NodeId, after: Duration, event: OfServer) {
+    pub(crate) fn in_process(&mut self, id: NodeId, after: Duration, event: ProcessEvent) {
         if let Some(server) = self.servers.get(&id) {
-            self.schedule(after, Happening::OfServer(id, server.starts, event));
+            self.schedule(after, Happening::ProcessEvent(id, server.starts, event));
         }
     }
 
@@ -527,7 +527,7 @@ impl Cluster {
 
     /// The directories of the state machines. `None` for machines in memory.
     pub(crate) fn directories(&mut self) -> Option<&mut Directories> {
-        self.group.subject.as_mut()?.directories()
+        self.group.user_machines.as_mut()?.directories()
     }
 
     fn faults(&self) -> Rc<[Rc<dyn Fault>]> {
@@ -541,15 +541,15 @@ impl Cluster {
     /// Records an event of the group in focus.
     pub(crate) fn tell(&mut self, node: Option<NodeId>, mark: Mark, text: impl FnOnce() -> String) {
         let group = self.group.id;
-        match self.story.is_some() && self.hosting.has_hosts() && node.is_some() {
+        match self.trace.is_some() && self.hosting.has_hosts() && node.is_some() {
             true => self.tell_of_server(node, mark, || format!("{} [group {group}]", text())),
             false => self.tell_of_server(node, mark, text),
         }
     }
 
     fn tell_of_server(&mut self, node: Option<NodeId>, mark: Mark, text: impl FnOnce() -> String) {
-        if let Some(story) = &mut self.story {
-            story.tell(Line {
+        if let Some(trace) = &mut self.trace {
+            trace.tell(Line {
                 at: self.now,
                 node,
                 mark,

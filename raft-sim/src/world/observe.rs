@@ -8,12 +8,12 @@ use raft_core::message::Body;
 use raft_core::node::ProposeError;
 
 use super::Cluster;
-use crate::node::disk::Lost;
+use crate::node::disk::CrashLoss;
 use crate::report::coverage::Situation;
 
 /// The part of an event that is needed after the step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Seen {
+pub(crate) enum ObservedEvent {
     TimePassed,
     Vote,
     /// A member asks for a read index, and permits no lease.
@@ -40,9 +40,9 @@ impl Cluster {
         replica: &Replica,
         before: &Brief,
         event: &Event,
-    ) -> Seen {
+    ) -> ObservedEvent {
         match event {
-            Event::TimePassed => Seen::TimePassed,
+            Event::TimePassed => ObservedEvent::TimePassed,
             Event::Received(message) => {
                 let is_old = message.term < before.term;
                 self.meet_if(self.is_down(message.from), Situation::MessageOutlivedSender);
@@ -65,33 +65,35 @@ impl Cluster {
                         };
                         self.meet_if(sender.is_some_and(leads_on), Situation::LateTimeoutNow);
                     }
-                    Body::Vote { .. } => return Seen::Vote,
-                    Body::ReadIndex { lease: false, .. } => return Seen::ReadRequest(message.from),
+                    Body::Vote { .. } => return ObservedEvent::Vote,
+                    Body::ReadIndex { lease: false, .. } => {
+                        return ObservedEvent::ReadRequest(message.from);
+                    }
                     _ => {}
                 }
-                Seen::Message
+                ObservedEvent::Message
             }
             Event::SnapshotReceived { term, .. } => {
                 self.meet_if(*term < before.term, Situation::SnapshotOfOldTerm);
-                Seen::Snapshot
+                ObservedEvent::Snapshot
             }
             Event::FetchPurged { .. } => {
                 self.meet(Situation::FetchPurged);
-                Seen::Other
+                ObservedEvent::Other
             }
             Event::SnapshotTaken(_) => {
                 self.meet_if(before.is_joint, Situation::SnapshotTakenInJoint);
-                Seen::Other
+                ObservedEvent::Other
             }
             Event::MemberMoved { .. } => {
                 self.count("members that moved told to the leader");
-                Seen::Other
+                ObservedEvent::Other
             }
             Event::ChangeRequested(_) if !replica.has_unanswered_change() => {
                 self.count("members that moved written down");
-                Seen::Other
+                ObservedEvent::Other
             }
-            _ => Seen::Other,
+            _ => ObservedEvent::Other,
         }
     }
 
@@ -100,7 +102,7 @@ impl Cluster {
         &mut self,
         id: NodeId,
         raft: &Raft,
-        seen: Seen,
+        seen: ObservedEvent,
         (before, after): (&Brief, &Brief),
         effects: &[Effect],
     ) {
@@ -113,14 +115,14 @@ impl Cluster {
             let is_inherited = first.is_some_and(|first| first.id.term < after.term);
             self.meet_if(is_inherited, Situation::InheritanceCommitted);
         }
-        if seen == Seen::Vote && effects.is_empty() && before.is_member {
+        if seen == ObservedEvent::Vote && effects.is_empty() && before.is_member {
             self.meet(Situation::VoteIgnored);
         }
-        if let Seen::ReadRequest(reader) = seen {
+        if let ObservedEvent::ReadRequest(reader) = seen {
             self.observe_read_request(id, raft, reader, effects);
         }
         let restores = |effect: &Effect| matches!(effect, Effect::Restore(_));
-        if seen == Seen::Snapshot && !effects.iter().any(restores) {
+        if seen == ObservedEvent::Snapshot && !effects.iter().any(restores) {
             self.meet(Situation::SnapshotUnneeded);
         }
         for effect in effects {
@@ -162,7 +164,14 @@ impl Cluster {
         }
     }
 
-    fn observe_role(&mut self, id: NodeId, raft: &Raft, seen: Seen, before: &Brief, after: &Brief) {
+    fn observe_role(
+        &mut self,
+        id: NodeId,
+        raft: &Raft,
+        seen: ObservedEvent,
+        before: &Brief,
+        after: &Brief,
+    ) {
         let is_later = after.term > before.term;
         match (before.role, after.role) {
             (_, RoleName::Leader) if !before.is_leader => self.observe_election(id, raft, after),
@@ -172,7 +181,7 @@ impl Cluster {
             (RoleName::Leader, RoleName::Follower) => {
                 self.meet_if(!before.is_voter, Situation::LeaderVotedOut);
                 self.meet_if(before.is_voter, Situation::SteppedDownAlone);
-                let is_stalled = seen == Seen::TimePassed && after.is_stalled;
+                let is_stalled = seen == ObservedEvent::TimePassed && after.is_stalled;
                 self.meet_if(is_stalled, Situation::DiskStalledLeader);
             }
             (RoleName::Candidate, RoleName::Follower) => self.meet(Situation::CandidateDefeated),
@@ -268,7 +277,7 @@ impl Cluster {
     }
 
     /// Counts the situations in the crash of a node whose state was `last`.
-    pub(crate) fn observe_crash(&mut self, last: &Brief, lost: Lost) {
+    pub(crate) fn observe_crash(&mut self, last: &Brief, lost: CrashLoss) {
         let has_uncommitted = last.last.index > last.committed;
         let down = self
             .group
@@ -299,7 +308,7 @@ impl Cluster {
     }
 
     /// Counts the situation behind a failed proposal.
-    pub(crate) fn observe_refusal(&mut self, error: &ProposeError) {
+    pub(crate) fn observe_rejection(&mut self, error: &ProposeError) {
         match error {
             ProposeError::TermChanged { .. } => self.meet(Situation::WriteInAnotherTerm),
             ProposeError::Overwritten { .. } => self.meet(Situation::ForwardOverwritten),
@@ -326,7 +335,10 @@ impl Cluster {
 
     pub(crate) fn observe_pause(&mut self, id: NodeId) {
         let now = self.now;
-        let paused = self.servers.values().filter(|it| it.paused_until > now);
+        let paused = self
+            .servers
+            .values()
+            .filter(|server| server.paused_until > now);
         let several = paused.count() > 1;
         self.meet_if(several, Situation::SeveralPaused);
         self.meet_if_leads(id, Situation::LeaderPaused);
@@ -373,7 +385,7 @@ impl Cluster {
             return;
         };
         let others = self.servers.iter().filter(|(other, _)| **other != id);
-        let mut syncs = others.filter_map(|(_, it)| it.process.as_ref()?.log.syncing_since);
+        let mut syncs = others.filter_map(|(_, server)| server.process.as_ref()?.log.syncing_since);
         if before.is_some_and(|before| syncs.any(|since| since <= before)) {
             self.meet(Situation::LedTwiceWithinSync);
         }

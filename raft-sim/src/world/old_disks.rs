@@ -9,7 +9,7 @@ use raft_core::internal::cluster::is_as_recent;
 use raft_core::internal::sim::Brief;
 
 use super::group::{Group, Rigor};
-use crate::check::Moment;
+use crate::check::BeforeStep;
 use crate::node::disk::Image;
 
 impl Group {
@@ -22,7 +22,7 @@ impl Group {
 
         // An image without the group begins a new incarnation, which has promised nothing. With only the record of a
         // creation, the host bootstraps the group a second time.
-        if image.filing.identity.is_some() || image.filing.record.is_some() {
+        if image.owner_records.identity.is_some() || image.owner_records.record.is_some() {
             let forgotten = self.forgotten.entry(id).or_default();
             for (_, lost) in &node.former_disks {
                 forgotten.term = forgotten.term.max(lost.term());
@@ -33,7 +33,13 @@ impl Group {
     }
 
     /// Suspends the checks of the history if a node's step has broken a promise that its old disk lacks.
-    pub(super) fn watch_for_fork(&mut self, id: NodeId, before: &Moment, now: &Brief, raft: &Raft) {
+    pub(super) fn watch_for_fork(
+        &mut self,
+        id: NodeId,
+        before: &BeforeStep,
+        now: &Brief,
+        raft: &Raft,
+    ) {
         let Some(forgotten) = self.forgotten.get(&id) else {
             return;
         };

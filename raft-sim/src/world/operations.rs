@@ -13,7 +13,7 @@ use super::{Cluster, Happening};
 use crate::check::{CheckResult, broken};
 use crate::report::coverage::Situation;
 use crate::user_machine::{Asked, Ending};
-use crate::workload::{End, Kind, Mode, Operation, Write};
+use crate::workload::{Kind, Mode, Operation, OperationEnd, Write};
 
 /// The greatest age of the time that a read returns.
 const TIME_WITHIN: Duration = Duration::from_millis(100);
@@ -42,7 +42,7 @@ impl Cluster {
                 if let Some(node) = self.group.nodes.get_mut(&operation.node) {
                     node.calls.forget(client);
                 }
-                self.finish(client, End::GivenUp);
+                self.finish(client, OperationEnd::GivenUp);
             }
             return Ok(());
         }
@@ -57,12 +57,12 @@ impl Cluster {
         let Some(node) = (if to_leader { leader.or(anyone) } else { anyone }) else {
             return Ok(());
         };
-        let is_write = self.group.subject.is_none() && self.group.clients.chance.coin();
+        let is_write = self.group.user_machines.is_none() && self.group.clients.chance.coin();
         if !self.is_up(node) {
             return Ok(());
         }
 
-        if self.group.subject.is_some() {
+        if self.group.user_machines.is_some() {
             self.own_turn(client, node)
         } else if is_write && !self.leads(node) && self.group.clients.chance.coin() {
             let command = self.group.clients.command();
@@ -84,29 +84,29 @@ impl Cluster {
         mut write: Write,
         forward: bool,
     ) -> CheckResult {
-        if self.group.subject.is_none() {
+        if self.group.user_machines.is_none() {
             for fault in self.faults().iter() {
                 fault.prepares(self, node, &mut write);
             }
         }
 
         self.begin(client, node, Kind::Write, self.group.checks.floor());
-        let wishes = self.group.clients.wishes();
-        if self.leads(node) && wishes.term.is_none_or(|later| later == 0) {
+        let write_options = self.group.clients.write_options();
+        if self.leads(node) && write_options.term.is_none_or(|later| later == 0) {
             self.group.clients.asked += 1;
         }
 
         let mut batch = vec![write.proposed_by(Some(client))];
         // Only during the faults, because afterwards a follower that gets one entry in each round trip must
         // catch up.
-        if self.group.subject.is_none() && self.faults_go_on() {
-            for _ in 0..wishes.beside {
+        if self.group.user_machines.is_none() && self.faults_go_on() {
+            for _ in 0..write_options.beside {
                 let beside = Write::of(self.group.clients.command(), 0);
                 batch.push(beside.proposed_by(None));
             }
         }
 
-        let (now, term) = (self.now, wishes.term);
+        let (now, term) = (self.now, write_options.term);
         let Some(at) = self.group.nodes.get(&node) else {
             return Ok(());
         };
@@ -117,7 +117,7 @@ impl Cluster {
             forward,
             in_order: false,
         };
-        let deadline = wishes.deadline.map(|within| at.local(now) + within);
+        let deadline = write_options.deadline.map(|within| at.local(now) + within);
         self.propose(node, conditions, (batch, deadline))
     }
 
@@ -207,7 +207,7 @@ impl Cluster {
     fn mode_of(&mut self, client: u64) -> Mode {
         let mode = self.group.clients.mode();
         // A user's workload expects its reads to be linearizable.
-        if self.group.subject.is_some() {
+        if self.group.user_machines.is_some() {
             return match mode {
                 Mode::Lease => Mode::Lease,
                 _ => Mode::Linearizable,
@@ -237,7 +237,7 @@ impl Cluster {
             self.meet(Situation::LocalReadWithoutLeader);
         }
         self.report.reads += 1;
-        self.count(End::Read.name());
+        self.count(OperationEnd::Read.name());
         self.group.clients.sees(client, last.id.index);
         self.group.clients.tell(self.now, self.group.checks.floor());
         Ok(())
@@ -253,7 +253,7 @@ impl Cluster {
             return Ok(());
         };
         self.report.writes += 1;
-        self.ended(client, End::Write, Some((entry, response)));
+        self.ended(client, OperationEnd::Write, Some((entry, response)));
         self.group.checks.wrote(entry, operation.floor)?;
         self.group.clients.sees(client, entry.index);
         self.group.clients.tell(self.now, self.group.checks.floor());
@@ -279,7 +279,7 @@ impl Cluster {
         };
         self.report.reads += 1;
         self.observe_read(node, operation.term);
-        self.finish(client, End::Read);
+        self.finish(client, OperationEnd::Read);
         self.group.checks.read(told, operation.floor)?;
         self.group.checks.read(index, operation.floor)?;
         self.group.clients.sees(client, index);
@@ -290,11 +290,11 @@ impl Cluster {
         self.own_read(client, node)
     }
 
-    pub(crate) fn finish(&mut self, client: u64, end: End) {
+    pub(crate) fn finish(&mut self, client: u64, end: OperationEnd) {
         self.ended(client, end, None);
     }
 
-    fn ended(&mut self, client: u64, end: End, applied: Option<(LogId, &Bytes)>) {
+    fn ended(&mut self, client: u64, end: OperationEnd, applied: Option<(LogId, &Bytes)>) {
         self.group.clients.waiting.remove(&client);
         self.count(end.name());
         self.own_end(client, end, applied);
@@ -310,16 +310,16 @@ impl Cluster {
             .map(|(client, _)| *client)
             .collect();
         for client in gone {
-            self.finish(client, End::Abandoned);
+            self.finish(client, OperationEnd::Abandoned);
         }
     }
 
     /// A client of a user's workload does its next operation on a running node.
     fn own_turn(&mut self, client: u64, node: NodeId) -> CheckResult {
-        let Some(subject) = &mut self.group.subject else {
+        let Some(user_machines) = &mut self.group.user_machines else {
             return Ok(());
         };
-        match subject.next(client) {
+        match user_machines.next(client) {
             Asked::Command(bytes) => self.write(client, node, Write::of_bytes(bytes), false),
             Asked::Read(_) => self.begin_read(client, node),
             Asked::Nothing => Ok(()),
@@ -329,30 +329,36 @@ impl Cluster {
 
     /// Answers a client's read from the state of a node.
     fn own_read(&mut self, client: u64, node: NodeId) -> CheckResult {
-        let Some(subject) = &mut self.group.subject else {
+        let Some(user_machines) = &mut self.group.user_machines else {
             return Ok(());
         };
-        let answer = subject.read(node, client)?;
-        subject.ended(client, &Ending::Read(&answer));
+        let answer = user_machines.read(node, client)?;
+        user_machines.ended(client, &Ending::Read(&answer));
         Ok(())
     }
 
     /// Tells the workload the result of a client's operation.
-    fn own_end(&mut self, client: u64, end: End, applied: Option<(LogId, &Bytes)>) {
-        let Some(subject) = &mut self.group.subject else {
+    fn own_end(&mut self, client: u64, end: OperationEnd, applied: Option<(LogId, &Bytes)>) {
+        let Some(user_machines) = &mut self.group.user_machines else {
             return;
         };
         match (end, applied) {
-            (End::Write, Some((id, response))) => {
-                subject.ended(client, &Ending::Applied { id, response });
+            (OperationEnd::Write, Some((id, response))) => {
+                user_machines.ended(client, &Ending::Applied { id, response });
             }
             // The read was answered earlier.
-            (End::Read, _) => {}
-            (End::Refused | End::Overwritten | End::ReadFailed, _) => {
-                subject.ended(client, &Ending::NotApplied);
+            (OperationEnd::Read, _) => {}
+            (OperationEnd::Rejected | OperationEnd::Overwritten | OperationEnd::ReadFailed, _) => {
+                user_machines.ended(client, &Ending::NotApplied);
             }
-            (End::Write | End::Unknown | End::GivenUp | End::Abandoned, _) => {
-                subject.ended(client, &Ending::Unknown);
+            (
+                OperationEnd::Write
+                | OperationEnd::Unknown
+                | OperationEnd::GivenUp
+                | OperationEnd::Abandoned,
+                _,
+            ) => {
+                user_machines.ended(client, &Ending::Unknown);
             }
         }
     }

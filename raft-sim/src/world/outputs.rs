@@ -8,7 +8,7 @@ use raft_core::consensus::{Effect, RoleName};
 use raft_core::id::NodeId;
 use raft_core::internal::sim::{Completion, Output};
 
-use super::{Cluster, Happening, Occasion, Own, Rigor, Work};
+use super::{Cluster, Happening, Occasion, ReplicaEvent, Rigor, Work};
 use crate::check::{Broken, CheckResult, broken};
 use crate::report::trace::Mark;
 
@@ -39,8 +39,8 @@ impl Cluster {
             Output::Connect(to) => self.connect(id, to)?,
             Output::Fetch(fetch) => {
                 let (before, after) = self.slow_fetch();
-                let fetch = Own::Fetch(fetch, after);
-                self.schedule(before, Happening::Own(id, process, fetch));
+                let fetch = ReplicaEvent::Fetch(fetch, after);
+                self.schedule(before, Happening::ReplicaEvent(id, process, fetch));
             }
 
             Output::WriteSnapshot(frozen) => self.write_snapshot(id, process, *frozen)?,

@@ -14,11 +14,11 @@ use raft_core::transport::HostIdentity;
 
 use super::group::FIRST_GROUP;
 use super::server::{Leaving, Process};
-use super::{Cluster, Failure, Happening, Io, OfServer, Rigor};
+use super::{Cluster, Failure, Happening, ProcessEvent, Rigor, ServerDriver};
 use crate::check::{Broken, CheckResult, broken};
 use crate::node::SimNode;
-use crate::node::corrupt_parts::Damaged;
-use crate::node::host_store::Store;
+use crate::node::corrupt_parts::CorruptionError;
+use crate::node::host_store::SimHostStore;
 use crate::node::start::CLUSTER;
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
@@ -27,7 +27,8 @@ impl Cluster {
     /// Starts a process on a server, unless one runs there or the server is lost.
     pub(crate) fn start(&mut self, id: NodeId) -> CheckResult {
         let server = self.servers.get(&id);
-        let Some(server) = server.filter(|it| it.process.is_none() && !it.is_lost) else {
+        let Some(server) = server.filter(|server| server.process.is_none() && !server.is_lost)
+        else {
             return Ok(());
         };
         let config = self.plan.config_of(id, server.starts);
@@ -60,7 +61,7 @@ impl Cluster {
     }
 
     fn start_host(&mut self, id: NodeId, config: Config) -> CheckResult {
-        let store = Store::default();
+        let store = SimHostStore::default();
         let groups: Vec<_> = self.group_ids().collect();
         let catalog = self.lend_disks(id, &groups, Some(&store), || {
             Catalog::load(&mut store.clone(), HostIdentity::new(CLUSTER, id))
@@ -72,7 +73,7 @@ impl Cluster {
     }
 
     /// Makes a process without replicas.
-    fn boot(&mut self, id: NodeId, config: Config, log: HostLog, store: Option<Store>) {
+    fn boot(&mut self, id: NodeId, config: Config, log: HostLog, store: Option<SimHostStore>) {
         self.tell_of_server(Some(id), Mark::Fault, || "starts".to_owned());
         let identity = HostIdentity::new(CLUSTER, id);
         let mut settings = Settings::new(identity, config.clone(), self.hosting.limits.clone());
@@ -85,7 +86,7 @@ impl Cluster {
             settings.stated_address = Some(self.address(id));
         }
         let start = self.servers.get(&id).map_or(0, |server| server.starts) + 1;
-        let io = Io::new(id, start, self);
+        let io = ServerDriver::new(id, start, self);
         if let Some(server) = self.servers.get_mut(&id) {
             let groups = Groups::new(
                 io,
@@ -112,9 +113,11 @@ impl Cluster {
         let node = self.group.nodes.get(&id);
         let violation = no_start(id, &text);
         match error {
-            _ if error.is_damage() && node.is_some_and(SimNode::may_be_corrupt) => {
-                self.fail(id, Failure::CorruptAtStart(&Damaged(text)), violation)
-            }
+            _ if error.is_damage() && node.is_some_and(SimNode::may_be_corrupt) => self.fail(
+                id,
+                Failure::CorruptAtStart(&CorruptionError(text)),
+                violation,
+            ),
             StartError::Restore { reason, .. } => {
                 self.fail(id, Failure::Stopped(reason), violation)
             }
@@ -170,7 +173,7 @@ impl Cluster {
     /// Handles the end of an event loop. It is a violation unless it was requested or corruption
     /// explains it.
     pub(super) fn on_process_stopped(&mut self, id: NodeId, reason: &StopReason) -> CheckResult {
-        let leaving = self.process(id).and_then(|it| it.leaving);
+        let leaving = self.process(id).and_then(|process| process.leaving);
         match (reason, leaving) {
             (StopReason::Panicked { message, .. }, _) => {
                 return broken("no panic", message.clone());
@@ -215,7 +218,7 @@ impl Cluster {
         if self.chance.coin() {
             for other in self.ids() {
                 let after = self.latency();
-                self.in_process(other, after, OfServer::PeerLost(id));
+                self.in_process(other, after, ProcessEvent::PeerLost(id));
             }
         }
         self.meet_if(was_paused, Situation::CrashedWhilePaused);

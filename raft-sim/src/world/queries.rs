@@ -13,7 +13,7 @@ use raft_core::membership::Membership;
 
 use super::group::FIRST_GROUP;
 use super::server::{Process, Server};
-use super::{Cluster, Io};
+use super::{Cluster, ServerDriver};
 use crate::node::{Condition, SimNode};
 
 impl Cluster {
@@ -27,22 +27,22 @@ impl Cluster {
         self.group.nodes.keys().nth(at).copied()
     }
 
-    pub(crate) fn process(&self, id: NodeId) -> Option<&Process<Io>> {
+    pub(crate) fn process(&self, id: NodeId) -> Option<&Process<ServerDriver>> {
         self.servers.get(&id)?.process.as_deref()
     }
 
-    pub(crate) fn process_mut(&mut self, id: NodeId) -> Option<&mut Process<Io>> {
+    pub(crate) fn process_mut(&mut self, id: NodeId) -> Option<&mut Process<ServerDriver>> {
         self.servers.get_mut(&id)?.process.as_deref_mut()
     }
 
     /// Whether this process of the server is still running.
     pub(crate) fn is_in_process(&self, id: NodeId, start: u64) -> bool {
         let server = self.servers.get(&id);
-        server.is_some_and(|it| it.process.is_some() && it.starts == start)
+        server.is_some_and(|server| server.process.is_some() && server.starts == start)
     }
 
     /// The lone node or the host on a server. `None` while the server is down.
-    pub(crate) fn host(&self, id: NodeId) -> Option<&Groups<Io>> {
+    pub(crate) fn host(&self, id: NodeId) -> Option<&Groups<ServerDriver>> {
         self.process(id)?.groups.as_deref()
     }
 
@@ -52,13 +52,17 @@ impl Cluster {
     }
 
     pub(crate) fn is_lone(&self, id: NodeId) -> bool {
-        !self.hosting.has_hosts() || self.servers.get(&id).is_some_and(|it| it.is_lone)
+        !self.hosting.has_hosts() || self.servers.get(&id).is_some_and(|server| server.is_lone)
     }
 
     /// Whether a lone node still serves this group, as a member or a former one. It needs the
     /// group's own heartbeats, so the group never falls idle.
     pub(crate) fn has_lone_nodes(&self) -> bool {
-        self.group.id == FIRST_GROUP && self.servers.values().any(|it| it.is_lone && !it.is_lost)
+        self.group.id == FIRST_GROUP
+            && self
+                .servers
+                .values()
+                .any(|server| server.is_lone && !server.is_lost)
     }
 
     /// `None` if the server is down, or has nothing of the group.
@@ -102,7 +106,7 @@ impl Cluster {
 
     fn leaders(&self) -> impl Iterator<Item = (Term, NodeId)> {
         let nodes = self.group.nodes.values();
-        nodes.filter_map(|node| Some((node.brief.filter(|it| it.is_leader)?.term, node.id)))
+        nodes.filter_map(|node| Some((node.brief.filter(|brief| brief.is_leader)?.term, node.id)))
     }
 
     /// The leader of the latest term, if it is running.
@@ -124,7 +128,7 @@ impl Cluster {
     /// Whether the disk of this node is full.
     pub(crate) fn is_full(&self, id: NodeId) -> bool {
         let server = self.servers.get(&id);
-        server.is_some_and(|it| self.faults_go_on() && it.hardware.full_until > self.now)
+        server.is_some_and(|server| self.faults_go_on() && server.hardware.full_until > self.now)
     }
 
     /// The members that the newest leader knows.
@@ -188,7 +192,7 @@ impl Cluster {
 }
 
 pub(super) fn replica_on<'a>(
-    servers: &'a BTreeMap<NodeId, Server<Io>>,
+    servers: &'a BTreeMap<NodeId, Server<ServerDriver>>,
     node: &'a SimNode,
 ) -> Option<&'a Replica> {
     #[cfg(test)]

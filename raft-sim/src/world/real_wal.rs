@@ -25,7 +25,11 @@ impl Cluster {
         id: NodeId,
         thread: &mut LogThread,
     ) -> Result<Vec<Report>, Broken> {
-        let mut wal = match self.servers.get_mut(&id).and_then(|it| it.wal.take()) {
+        let mut wal = match self
+            .servers
+            .get_mut(&id)
+            .and_then(|server| server.wal.take())
+        {
             Some(wal) => wal,
             None => Box::new(Wal::new(self.plan.seed, id)?),
         };
@@ -67,7 +71,12 @@ fn mirror(
     is_host: bool,
     commit: impl FnOnce(),
 ) -> Result<Option<Failure>, Broken> {
-    let copies = || Vec::from_iter(lent.iter().map(|(group, it)| (*group, it.disk().clone())));
+    let copies = || {
+        Vec::from_iter(
+            lent.iter()
+                .map(|(group, disk)| (*group, disk.disk().clone())),
+        )
+    };
     let before = copies();
     commit();
     let commit = Commit {

@@ -11,7 +11,7 @@ use raft_core::time::Timestamp;
 use raft_core::transport::Inbound;
 
 use crate::node::clock::Clock;
-use crate::node::host_store::Store;
+use crate::node::host_store::SimHostStore;
 use crate::plan::Plan;
 use crate::rng::{Chance, Stream};
 use crate::wal::Wal;
@@ -64,7 +64,7 @@ pub(crate) struct Process<D: Driver> {
 pub(super) struct LogThread {
     pub(super) log: HostLog,
     /// `None` for a lone node.
-    pub(super) store: Option<Store>,
+    pub(super) store: Option<SimHostStore>,
     /// The jobs that have come since the last commit began.
     pub(super) waiting: Vec<(GroupId, LogJob)>,
     /// The groups whose jobs are in the log, in the order of their ids.
@@ -128,7 +128,7 @@ impl<D: Driver> Process<D> {
         groups: Groups<D>,
         config: Config,
         log: HostLog,
-        store: Option<Store>,
+        store: Option<SimHostStore>,
     ) -> Self {
         Self {
             groups: Some(Box::new(groups)),

@@ -5,7 +5,7 @@ use raft_core::id::{LogIndex, NodeId};
 use raft_core::internal::sim::{Completion, Frozen, Replica, SnapshotResult};
 use raft_core::snapshot::SnapshotMeta;
 
-use super::{Cluster, Happening, Occasion, Own};
+use super::{Cluster, Happening, Occasion, ReplicaEvent};
 use crate::check::{Asked, Broken, CheckResult, broken};
 use crate::node::SimNode;
 use crate::node::calls::Caller;
@@ -59,7 +59,10 @@ impl Cluster {
         {
             node.frozen = Some((header, view));
             let after = 4 * self.latency();
-            self.schedule(after, Happening::Own(id, process, Own::StoreView));
+            self.schedule(
+                after,
+                Happening::ReplicaEvent(id, process, ReplicaEvent::StoreView),
+            );
             return Ok(());
         }
 
@@ -73,7 +76,7 @@ impl Cluster {
         let after = 4 * self.latency();
         self.schedule(
             after,
-            Happening::Own(id, process, Own::SnapshotWritten(snapshot)),
+            Happening::ReplicaEvent(id, process, ReplicaEvent::SnapshotWritten(snapshot)),
         );
         Ok(())
     }

@@ -20,9 +20,9 @@ use raft_core::transport::{
 use super::connections::Stream;
 use super::large_state::Newest;
 use super::server::Input;
-use super::{Arrival, Cluster, Happening, Occasion, Own, Stage, StreamEnd, Way};
+use super::{Arrival, Cluster, Happening, Occasion, ReplicaEvent, Route, Stage, StreamEnd};
 use crate::check::{Broken, CheckResult, broken};
-use crate::node::corrupt_parts::Rot;
+use crate::node::corrupt_parts::CorruptPart;
 use crate::node::machine::Machine;
 use crate::report::coverage::Situation;
 use crate::rng::Chance;
@@ -41,23 +41,29 @@ impl Cluster {
         let (to, term) = (delivery.to.id, delivery.term);
         let sender = self.group.nodes.get(&from);
         if let Some(newest) = sender.and_then(|node| node.disk.newest_stored()) {
-            self.announce(Occasion::Reading(from, Rot::Data(newest)))?;
+            self.announce(Occasion::Reading(from, CorruptPart::Data(newest)))?;
         }
         let found = self.open_newest(from, delivery.reaches)?;
         if matches!(found, Newest::Placeholder) {
             self.count("members that wait for a whole snapshot");
-            let wanted = Own::StateWanted(delivery);
-            self.schedule(Duration::ZERO, Happening::Own(from, process, wanted));
+            let wanted = ReplicaEvent::StateWanted(delivery);
+            self.schedule(
+                Duration::ZERO,
+                Happening::ReplicaEvent(from, process, wanted),
+            );
             return Ok(());
         }
         self.count("snapshots sent");
         let Newest::Whole(snapshot, data) = found else {
-            let unreadable = Own::SnapshotUnreadable(to, term);
-            self.schedule(Duration::ZERO, Happening::Own(from, process, unreadable));
+            let unreadable = ReplicaEvent::SnapshotUnreadable(to, term);
+            self.schedule(
+                Duration::ZERO,
+                Happening::ReplicaEvent(from, process, unreadable),
+            );
             return Ok(());
         };
         self.announce(Occasion::SendingSnapshot(from, to, term, &snapshot))?;
-        let number = self.open_stream(Way { from, process, to }, term, (*snapshot, data), None);
+        let number = self.open_stream(Route { from, process, to }, term, (*snapshot, data), None);
         self.send_stage(number, Stage::Offered);
         Ok(())
     }
@@ -65,7 +71,7 @@ impl Cluster {
     /// Returns the number of a new stream, whose first stage is the offer. `data` reads the bytes of the snapshot.
     pub(crate) fn open_stream(
         &mut self,
-        Way { from, process, to }: Way,
+        Route { from, process, to }: Route,
         term: Term,
         ((meta, machine), data): ((SnapshotMeta, Machine), Box<dyn SnapshotRead>),
         part_bytes: Option<u32>,
@@ -143,7 +149,8 @@ impl Cluster {
 
     fn tell_rejection(&mut self, id: NodeId) -> CheckResult {
         let node = self.group.nodes.get_mut(&id);
-        let Some(notice) = node.and_then(|it| it.notices.as_mut()?.control.try_recv().ok()) else {
+        let Some(notice) = node.and_then(|node| node.notices.as_mut()?.control.try_recv().ok())
+        else {
             return Ok(());
         };
         self.count("snapshots of an unknown history");
@@ -207,8 +214,11 @@ impl Cluster {
         let after = self.streams.chance.duration(low, high);
         let last = stream.meta.id();
         let outcome = end.as_ref().map(|_| last).map_err(|_| last);
-        let told = Own::SnapshotOutcome(stream.to, stream.term, outcome);
-        self.schedule(after, Happening::Own(stream.from, stream.process, told));
+        let told = ReplicaEvent::SnapshotOutcome(stream.to, stream.term, outcome);
+        self.schedule(
+            after,
+            Happening::ReplicaEvent(stream.from, stream.process, told),
+        );
     }
 
     fn on_offer(&mut self, stream: &mut Stream) -> Next {
@@ -278,14 +288,14 @@ impl Cluster {
         self.announce(Occasion::ReceivedPart(stream.to))?;
         if self.streams.chance.coin() {
             let confirmed = part.offset + part.data.len() as u64;
-            let progressed = Own::SnapshotProgressed(stream.to, stream.term, confirmed);
+            let progressed = ReplicaEvent::SnapshotProgressed(stream.to, stream.term, confirmed);
             let after = self
                 .streams
                 .chance
                 .duration(self.plan.latency.0, self.plan.latency.1);
             self.schedule(
                 after,
-                Happening::Own(stream.from, stream.process, progressed),
+                Happening::ReplicaEvent(stream.from, stream.process, progressed),
             );
         }
 

@@ -10,10 +10,10 @@ use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::sim::{Completion, LogJob, Report};
 
 use super::server::{Input, Leaving, LogThread};
-use super::{Cluster, Occasion, OfServer, Work};
+use super::{Cluster, Occasion, ProcessEvent, Work};
 use crate::check::CheckResult;
 use crate::node::SimNode;
-use crate::node::host_store::Store;
+use crate::node::host_store::SimHostStore;
 
 impl Cluster {
     /// Queues a job for the log of the process with the number `start`.
@@ -47,7 +47,7 @@ impl Cluster {
     /// Lets the log thread begin a commit, if it is free and has work.
     pub(super) fn begin_commit(&mut self, id: NodeId) -> CheckResult {
         let now = self.now;
-        let Some(thread) = self.process_mut(id).map(|it| &mut it.log) else {
+        let Some(thread) = self.process_mut(id).map(|process| &mut process.log) else {
             return Ok(());
         };
         if thread.syncing_since.is_some() || !thread.take_jobs() {
@@ -57,13 +57,17 @@ impl Cluster {
         let (low, high) = self.plan.sync;
         let usual = self.chance.duration(low, high);
         let after = self.time_of(Work::Sync(id), usual);
-        self.in_process(id, after, OfServer::Synced);
+        self.in_process(id, after, ProcessEvent::Synced);
         self.announce(Occasion::Promised(id))
     }
 
     pub(super) fn end_commit(&mut self, id: NodeId) -> CheckResult {
         let fails = self.is_prevented(Work::Sync(id))?;
-        let Some(mut process) = self.servers.get_mut(&id).and_then(|it| it.process.take()) else {
+        let Some(mut process) = self
+            .servers
+            .get_mut(&id)
+            .and_then(|server| server.process.take())
+        else {
             return Ok(());
         };
         if fails {
@@ -125,7 +129,7 @@ impl Cluster {
         &mut self,
         id: NodeId,
         groups: &[GroupId],
-        store: Option<&Store>,
+        store: Option<&SimHostStore>,
         work: impl FnOnce() -> T,
     ) -> T {
         for group in groups {

@@ -8,7 +8,7 @@ use raft_core::time::Timestamp;
 
 /// The heap holds only the number of each event's slot, because events are large and costly to move.
 pub(crate) struct Timeline<T> {
-    order: BinaryHeap<Reverse<Place>>,
+    order: BinaryHeap<Reverse<QueueKey>>,
     slots: Vec<Option<T>>,
     free: Vec<usize>,
     scheduled: u32,
@@ -16,9 +16,9 @@ pub(crate) struct Timeline<T> {
 
 /// The time of an event, its number and its slot, in one integer, which is compared without a branch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Place(u128);
+struct QueueKey(u128);
 
-impl Place {
+impl QueueKey {
     fn new(at: Timestamp, number: u32, slot: usize) -> Self {
         Self(u128::from(at.as_nanos()) << 64 | u128::from(number) << 32 | slot as u128)
     }
@@ -50,7 +50,7 @@ impl<T> Timeline<T> {
         }
         self.scheduled += 1;
         self.order
-            .push(Reverse(Place::new(at, self.scheduled, slot)));
+            .push(Reverse(QueueKey::new(at, self.scheduled, slot)));
     }
 
     /// Takes the next event, if its time is `end` or earlier.

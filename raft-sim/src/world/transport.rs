@@ -179,9 +179,9 @@ impl Cluster {
         after: Option<Duration>,
         describe: impl FnOnce() -> (&'static str, String),
     ) {
-        if let Some(story) = &mut self.story {
+        if let Some(trace) = &mut self.trace {
             let (name, text) = describe();
-            story.draw(Arrow {
+            trace.draw(Arrow {
                 from,
                 to,
                 sent: self.now,

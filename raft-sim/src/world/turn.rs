@@ -15,7 +15,7 @@ use raft_core::time::Timestamp;
 use raft_core::transport::Inbound;
 
 use super::server::Input;
-use super::{Cluster, Deferred, Io, OfServer, Task};
+use super::{Cluster, Deferred, ProcessEvent, ServerDriver, Task};
 use crate::check::{CheckResult, broken};
 
 /// More turns in a row without input than any correct host needs. Beyond it, the loop spins.
@@ -115,7 +115,7 @@ impl Cluster {
             && process.next_turn.is_none_or(|planned| at < planned)
         {
             process.next_turn = Some(at);
-            self.in_process(id, at.since(self.now), OfServer::Turn);
+            self.in_process(id, at.since(self.now), ProcessEvent::Turn);
         }
     }
 
@@ -123,7 +123,7 @@ impl Cluster {
     pub(super) fn take_planned_turn(&mut self, id: NodeId) -> CheckResult {
         let now = self.now;
         let process = self.process_mut(id);
-        match process.and_then(|it| it.next_turn.take_if(|at| *at <= now)) {
+        match process.and_then(|process| process.next_turn.take_if(|at| *at <= now)) {
             Some(_) => self.take_turn(id, |_| ()),
             None => Ok(()),
         }
@@ -134,7 +134,7 @@ impl Cluster {
     pub(crate) fn take_turn(
         &mut self,
         id: NodeId,
-        call: impl FnOnce(&mut Groups<Io>),
+        call: impl FnOnce(&mut Groups<ServerDriver>),
     ) -> CheckResult {
         // So that the turn itself is compiled only once.
         let mut call = Some(call);
@@ -147,7 +147,11 @@ impl Cluster {
         self.begin_commit(id)
     }
 
-    fn make_turn(&mut self, id: NodeId, call: &mut dyn FnMut(&mut Groups<Io>)) -> CheckResult {
+    fn make_turn(
+        &mut self,
+        id: NodeId,
+        call: &mut dyn FnMut(&mut Groups<ServerDriver>),
+    ) -> CheckResult {
         let Some(server) = self.servers.get_mut(&id) else {
             return Ok(());
         };
@@ -227,8 +231,8 @@ impl Cluster {
     /// Lets the driver have the cluster during `work`. It comes back after a panic too, for the report.
     fn lend_to(
         &mut self,
-        groups: &mut Groups<Io>,
-        work: impl FnOnce(&mut Groups<Io>) -> CheckResult,
+        groups: &mut Groups<ServerDriver>,
+        work: impl FnOnce(&mut Groups<ServerDriver>) -> CheckResult,
     ) -> CheckResult {
         let focus = self.group.id;
         mem::swap(self, &mut groups.driver.cluster);
@@ -284,16 +288,16 @@ fn take_batch(waiting: &mut Vec<Input>, slice: usize) -> Vec<Input> {
     let fits = |input: &mut Input| {
         let left = room
             .get_mut(usize::from(input.rank()))
-            .filter(|it| **it > 0);
-        left.map(|it| *it -= 1).is_some()
+            .filter(|left| **left > 0);
+        left.map(|left| *left -= 1).is_some()
     };
     waiting.extract_if(.., fits).collect()
 }
 
 fn run_turn(
-    groups: &mut Groups<Io>,
+    groups: &mut Groups<ServerDriver>,
     inputs: &mut Vec<Input>,
-    call: &mut dyn FnMut(&mut Groups<Io>),
+    call: &mut dyn FnMut(&mut Groups<ServerDriver>),
 ) -> CheckResult {
     groups.set_time(groups.driver.local);
     inputs.sort_by_key(Input::rank);
@@ -313,7 +317,7 @@ fn run_turn(
 }
 
 /// Passes on inbound input, and checks that only a different host's message creates a replica.
-fn receive(groups: &mut Groups<Io>, inbound: Inbound) -> CheckResult {
+fn receive(groups: &mut Groups<ServerDriver>, inbound: Inbound) -> CheckResult {
     let may_create = matches!(inbound, Inbound::HostMessage { .. });
     let before = groups.counts().total();
     groups.receive(inbound);

@@ -1,7 +1,7 @@
 //! Runs the model checker on small groups. Each test allows a few kinds of action, and searches
 //! every order of them.
 
-use raft_sim::model::{self, Bounds, End, Report, Start};
+use raft_sim::model::{self, Bounds, Report, SearchEnd, Start};
 use raft_test_support::sampled;
 
 /// Checks a search that is not cut off.
@@ -14,7 +14,7 @@ fn search(set: impl FnOnce(&mut Bounds)) -> Report {
     assert!(found.is_ok(), "{}", violation.unwrap_or_default());
     let report = found.expect("it was checked above");
     println!("{report:?}");
-    assert_ne!(report.end, End::CutOff);
+    assert_ne!(report.end, SearchEnd::CutOff);
     report
 }
 
@@ -43,7 +43,7 @@ fn a_single_node_is_searched_to_the_end() {
         bounds.depth = 100;
         bounds.crashes = 2;
     });
-    assert_eq!(report.end, End::Complete);
+    assert_eq!(report.end, SearchEnd::Complete);
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn a_search_says_where_it_was_cut_off() {
     let mut bounds = Bounds::default();
     bounds.states_max = 100;
     let report = model::check(&bounds, &mut |_| {}).unwrap();
-    assert_eq!(report.end, End::CutOff);
+    assert_eq!(report.end, SearchEnd::CutOff);
     assert!(report.depth < bounds.depth, "{report:?}");
 }
 

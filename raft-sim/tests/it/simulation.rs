@@ -19,7 +19,7 @@ pub(crate) fn seeds_or(usual: Range<u64>) -> Range<u64> {
 }
 
 #[expect(clippy::panic, reason = "every test fails in these words")]
-fn live(seed: u64) -> Report {
+fn simulate(seed: u64) -> Report {
     raft_sim::run_seed(seed).unwrap_or_else(|violation| {
         panic!(
             "{violation}\nreplay: cargo run --release -p raft-sim -- replay \
@@ -32,7 +32,7 @@ fn live(seed: u64) -> Report {
 fn no_seed_breaks_a_promise() {
     let mut total = Report::default();
     for seed in seeds_or(0..sampled(20, 150)) {
-        total.add(&live(seed));
+        total.add(&simulate(seed));
     }
     println!("{total:#?}");
     if env::var_os("SIM_SEEDS").is_some() {
@@ -96,7 +96,7 @@ fn assert_varied(total: &Report) {
 #[test]
 fn the_same_seed_gives_the_same_run_and_recording_changes_nothing() {
     let seed = 5_000_094;
-    let (told, silent) = (raft_sim::replay_seed(seed), live(seed));
+    let (told, silent) = (raft_sim::replay_seed(seed), simulate(seed));
     let report = told.outcome.expect("a run without a violation");
     assert_eq!(format!("{report:?}"), format!("{silent:?}"));
     assert!(!told.story.lines.is_empty() && !told.story.arrows.is_empty());

@@ -349,7 +349,7 @@ fn variable(name: &str) -> String {
     env::var(name).expect("the parent has set it")
 }
 
-/// Whether stores in which a call has failed refuse both a repetition of that call and any other.
+/// Whether stores in which a call has failed reject both a repetition of that call and any other.
 fn rejects(stores: &mut Stores, failed: &Call) -> bool {
     let again = [failed, failed].map(|call| call.make(stores).is_err());
     let vote = stores

@@ -283,7 +283,10 @@ impl Disk {
         let step = self.written.len().div_ceil(most.max(1)).max(1);
         let mut crashes = self.bare_crashes().peekable();
         let tear = |(operations, node, sector): &(usize, Node, usize)| {
-            while crashes.next_if(|it| it.operations < *operations).is_some() {}
+            while crashes
+                .next_if(|crash| crash.operations < *operations)
+                .is_some()
+            {}
             let mut crash = crashes.peek().expect("each sync has its crashes").clone();
             let bytes = crash.files.entry(node.to_string()).or_default();
             if let Some(bytes) = bytes.chunks_mut(PHYSICAL_SECTOR_BYTES).nth(*sector) {

@@ -102,7 +102,11 @@ pub fn the_newest_record_of_each_group_outlives_reopening(backend: &mut dyn Host
         }
         host.commit();
         host = host.reopen(backend);
-        let found: Vec<_> = host.catalog.iter().map(|(id, it)| (id, it.len())).collect();
+        let found: Vec<_> = host
+            .catalog
+            .iter()
+            .map(|(id, record)| (id, record.len()))
+            .collect();
         assert!(host.catalog == expected, "groups and sizes: {found:?}");
     }
 }

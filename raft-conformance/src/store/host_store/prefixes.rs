@@ -37,15 +37,17 @@ pub(super) fn run(backend: &mut dyn HostStoreBackend) {
         now: GroupContents::default(),
         possible: Vec::new(),
     });
-    groups.iter_mut().for_each(|it| it.put(&mut host, 0));
+    groups.iter_mut().for_each(|group| group.put(&mut host, 0));
     commit(&mut host, &mut groups);
 
     for step in 1..=300 {
         match chance.next_u32() % 20 {
             0 => {
-                groups.iter_mut().for_each(|it| it.stores = None);
+                groups.iter_mut().for_each(|group| group.stores = None);
                 host = host.reopen(backend);
-                groups.iter_mut().for_each(|it| it.check(&mut host, step));
+                groups
+                    .iter_mut()
+                    .for_each(|group| group.check(&mut host, step));
             }
             1..=3 => commit(&mut host, &mut groups),
             4 => {

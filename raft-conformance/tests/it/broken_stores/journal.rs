@@ -3,12 +3,12 @@
 //!
 //! ```text
 //!  journal   | frame | frame | ...        frame: | length (4) | crc32c (4) | calls ... |
-//!  floor     | slot  |..512| slot |       slot:  | frames (8) | crc32c (4) |
+//!  watermark | slot  |..512| slot |       slot:  | frames (8) | crc32c (4) |
 //! ```
 //!
 //! A frame contains the calls between two syncs, or one record. Its checksum covers its number.
-//! Each frame is synced and then counted in the file `floor`, which has two slots that are used in
-//! turn. Bytes after the last complete frame come from a crash if `floor` does not count them.
+//! Each frame is synced and then counted in the file `watermark`, which has two slots that are used in
+//! turn. Bytes after the last complete frame come from a crash if `watermark` does not count them.
 //! Otherwise they are corrupt.
 
 use std::fs::File;
@@ -150,7 +150,7 @@ impl CrashBackend for Journal {
 }
 
 fn open_on(medium: &Medium, fault: Option<Fault>) -> Result<Stores, StoreError> {
-    let (journal, watermark) = (medium.file("journal"), medium.file("floor"));
+    let (journal, watermark) = (medium.file("journal"), medium.file("watermark"));
     open(Box::new(journal), Box::new(watermark), fault)
 }
 
@@ -167,7 +167,7 @@ pub(crate) fn try_open_in(directory: &Path, fault: Option<Fault>) -> Result<Stor
         let opened = options.open(directory.join(name));
         Ok(Box::new(opened.map_err(StoreError::io(name, "open"))?))
     };
-    let (journal, watermark) = (file("journal")?, file("floor")?);
+    let (journal, watermark) = (file("journal")?, file("watermark")?);
     let synced = File::open(directory).and_then(|folder| folder.sync_all());
     synced.map_err(StoreError::io("the directory", "sync"))?;
     open(journal, watermark, fault)
@@ -248,7 +248,7 @@ fn open(
 
 /// The number of frames that are certainly durable.
 fn read_watermark(watermark: &dyn Place, is_new: bool) -> Result<u64, StoreError> {
-    let io = |operation| StoreError::io("floor", operation);
+    let io = |operation| StoreError::io("watermark", operation);
     let content = watermark.content().map_err(io("read"))?;
     // An earlier creation may have been cut short.
     if content.len() < slot(0).len() && is_new {
@@ -264,7 +264,7 @@ fn read_watermark(watermark: &dyn Place, is_new: bool) -> Result<u64, StoreError
         (slot(frames) == bytes).then_some(frames)
     });
     let newest = slots.max();
-    newest.ok_or_else(|| StoreError::damaged("floor", "both slots", &"no checksum matches"))
+    newest.ok_or_else(|| StoreError::damaged("watermark", "both slots", &"no checksum matches"))
 }
 
 const SLOT_AT: usize = 512;

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
-use raft_sim::model::{self, Bounds, End, Progress, Report};
+use raft_sim::model::{self, Bounds, Progress, Report, SearchEnd};
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
@@ -68,9 +68,9 @@ impl Figures {
     fn verdict(&self) -> String {
         let Report { depth, end, .. } = self.report;
         match end {
-            End::Complete => "complete: nothing else can happen within the bounds".to_owned(),
-            End::Depth => format!("all traces of up to {depth} actions were seen"),
-            End::CutOff => format!(
+            SearchEnd::Complete => "complete: nothing else can happen within the bounds".to_owned(),
+            SearchEnd::Depth => format!("all traces of up to {depth} actions were seen"),
+            SearchEnd::CutOff => format!(
                 "cut off at the bound for states; all traces of up to {depth} actions were seen"
             ),
         }
@@ -89,7 +89,7 @@ impl Figures {
             "nodes": report.bounds.nodes,
             "bounds": bounds_text(&report.bounds),
             "outcome": self.verdict(),
-            "complete": report.end == End::Complete,
+            "complete": report.end == SearchEnd::Complete,
             "depth": report.depth,
             "states": report.states,
             "transitions": report.transitions,

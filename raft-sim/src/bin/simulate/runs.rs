@@ -21,7 +21,7 @@ pub(super) fn run(options: &RunOptions) -> Result<(), Failure> {
     let first = options.seed.unwrap_or_else(seed_of_today);
     let goal = Duration::try_from_secs_f64(options.hours * 3_600.0)
         .map_err(|error| Failure::because("cannot simulate so many hours", error))?;
-    let hall = Hall::new(first, goal, options.clone());
+    let workers = Workers::new(first, goal, options.clone());
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
     complain(format_args!(
         "simulating {} cluster-hours on {threads} threads, from seed {first} on",
@@ -31,12 +31,12 @@ pub(super) fn run(options: &RunOptions) -> Result<(), Failure> {
     let started = Instant::now();
     thread::scope(|scope| {
         for _ in 0..threads {
-            scope.spawn(|| hall.work());
+            scope.spawn(|| workers.work());
         }
     });
-    hall.bar.finish_and_clear();
+    workers.bar.finish_and_clear();
 
-    let (mut figures, mut violation) = hall.close(started.elapsed());
+    let (mut figures, mut violation) = workers.close(started.elapsed());
     if violation.is_none() && !options.hosts {
         match light(first) {
             Ok(ratio) => figures.light = Some(ratio),
@@ -64,19 +64,19 @@ fn light(seed: u64) -> Result<f64, Box<Violation>> {
 }
 
 /// The state that the worker threads share.
-struct Hall {
+struct Workers {
     first: u64,
     next: AtomicU64,
     goal: Duration,
     options: RunOptions,
     is_over: AtomicBool,
     bar: ProgressBar,
-    board: Mutex<Board>,
+    totals: Mutex<Totals>,
 }
 
 /// The results of all threads.
 #[derive(Default)]
-struct Board {
+struct Totals {
     total: Report,
     seeds: u64,
     weak: u64,
@@ -84,7 +84,7 @@ struct Board {
     violation: Option<Box<Violation>>,
 }
 
-impl Hall {
+impl Workers {
     fn new(first: u64, goal: Duration, options: RunOptions) -> Self {
         Self {
             first,
@@ -93,7 +93,7 @@ impl Hall {
             options,
             is_over: AtomicBool::new(false),
             bar: progress("simulated seconds", goal.as_secs()),
-            board: Mutex::default(),
+            totals: Mutex::default(),
         }
     }
 
@@ -109,33 +109,33 @@ impl Hall {
     }
 
     fn note(&self, outcome: Result<Report, Box<Violation>>) {
-        let mut board = self.board.lock();
+        let mut totals = self.totals.lock();
         match outcome {
-            Ok(report) if report.is_weak() => board.weak += 1,
+            Ok(report) if report.is_weak() => totals.weak += 1,
             Ok(report) => {
-                board.seeds += 1;
-                let before = board.total.time;
-                board.total.add(&report);
-                self.tell_progress(before, board.total.time);
+                totals.seeds += 1;
+                let before = totals.total.time;
+                totals.total.add(&report);
+                self.tell_progress(before, totals.total.time);
             }
             Err(violation) => {
-                board.violations += 1;
+                totals.violations += 1;
                 if self.options.violations > 1 {
                     self.mention(&violation);
                 }
                 // The lowest seed is reported, so that the same command always has the same result.
-                let is_first = board
+                let is_first = totals
                     .violation
                     .as_ref()
                     .is_none_or(|known| violation.seed < known.seed);
                 if is_first {
-                    board.violation = Some(violation);
+                    totals.violation = Some(violation);
                 }
             }
         }
 
-        self.bar.set_position(board.total.time.as_secs());
-        if board.total.time >= self.goal || board.violations >= self.options.violations {
+        self.bar.set_position(totals.total.time.as_secs());
+        if totals.total.time >= self.goal || totals.violations >= self.options.violations {
             self.is_over.store(true, Ordering::Relaxed);
         }
     }
@@ -170,17 +170,17 @@ impl Hall {
     }
 
     fn close(self, wall: Duration) -> (Figures, Option<Box<Violation>>) {
-        let board = self.board.into_inner();
+        let totals = self.totals.into_inner();
         let figures = Figures {
             first_seed: self.first,
-            seeds: board.seeds,
-            weak: board.weak,
+            seeds: totals.seeds,
+            weak: totals.weak,
             wall,
-            total: board.total,
+            total: totals.total,
             light: None,
             has_hosts: self.options.hosts,
         };
-        (figures, board.violation)
+        (figures, totals.violation)
     }
 }
 

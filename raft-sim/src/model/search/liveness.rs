@@ -12,7 +12,7 @@ use raft_core::id::LogId;
 use raft_core::internal::sim::Contact;
 use raft_core::membership::Membership;
 
-use super::super::action::{Action, What, place_of};
+use super::super::action::{Action, ActionKind, place_of};
 use super::super::bounds::Start;
 use super::super::network::Parcel;
 use super::super::node::Node;
@@ -60,8 +60,8 @@ impl Search {
 
     /// Lets the first node win an election, and tell all nodes that its entry is committed.
     pub(super) fn elect_first(&mut self, world: &mut World) -> CheckResult {
-        self.settle(world, [action(0, What::Timeout)])?;
-        self.settle(world, [action(0, What::Heartbeat)])
+        self.settle(world, [action(0, ActionKind::Timeout)])?;
+        self.settle(world, [action(0, ActionKind::Heartbeat)])
     }
 
     /// Lets the smallest quorum of the last voters elect the last one, unnoticed by the other nodes.
@@ -70,7 +70,7 @@ impl Search {
         let quorum = (voters - 1) / 2..voters;
         // Each of them rejects a pre-vote until its own timeout.
         for place in quorum.clone() {
-            self.settle_among(&quorum, world, [action(place, What::Timeout)])?;
+            self.settle_among(&quorum, world, [action(place, ActionKind::Timeout)])?;
         }
         Ok(())
     }
@@ -87,7 +87,10 @@ impl Search {
                 if self.has_lost_quorum(world) && turn >= 2 * self.bounds.nodes {
                     return Ok(());
                 }
-                self.settle(world, [action(turn % self.bounds.nodes, What::Timeout)])?;
+                self.settle(
+                    world,
+                    [action(turn % self.bounds.nodes, ActionKind::Timeout)],
+                )?;
                 turn += 1;
                 continue;
             };
@@ -95,26 +98,26 @@ impl Search {
             let before = leader.raft.status_brief();
             if proposed.is_none_or(|entry| entry.term != before.term) {
                 let sent = self
-                    .step(world, action(place, What::Proposes(COMMAND)))?
+                    .step(world, action(place, ActionKind::Proposes(COMMAND)))?
                     .sent;
                 let last = self
                     .node(world, place)
-                    .map(|it| it.raft.status_brief().last);
+                    .map(|node| node.raft.status_brief().last);
                 proposed = last.filter(|last| *last != before.last);
                 let arrivals = sent.iter().filter_map(|id| self.arrival(*id));
                 self.settle(world, arrivals.collect::<Vec<_>>())?;
             }
 
-            self.settle(world, [action(place, What::Heartbeat)])?;
+            self.settle(world, [action(place, ActionKind::Heartbeat)])?;
             if proposed.is_some_and(|entry| self.has_recovered(world, entry)) {
                 return Ok(());
             }
 
             // On the model's clocks an election timeout deposes any leader, and a new election would hide a
             // leader that is stuck. So only a leadership transfer gets to time out.
-            let brief = self.node(world, place).map(|it| it.raft.status_brief());
-            if round % TRANSFER_ROUNDS == 0 && brief.is_some_and(|it| it.is_transferring) {
-                self.settle(world, [action(place, What::Timeout)])?;
+            let brief = self.node(world, place).map(|node| node.raft.status_brief());
+            if round % TRANSFER_ROUNDS == 0 && brief.is_some_and(|brief| brief.is_transferring) {
+                self.settle(world, [action(place, ActionKind::Timeout)])?;
             }
         }
 
@@ -135,7 +138,7 @@ impl Search {
             return Ok(());
         };
         for peer in (0..self.bounds.nodes).filter(|peer| *peer != leader) {
-            self.step(world, action(leader, What::LearnsOfLoss(peer)))?;
+            self.step(world, action(leader, ActionKind::LearnsOfLoss(peer)))?;
         }
         Ok(())
     }
@@ -150,7 +153,7 @@ impl Search {
             for peer in (0..nodes).filter(|peer| *peer != actor) {
                 self.step(
                     world,
-                    action(actor, What::LearnsContact(peer, Contact::Plain)),
+                    action(actor, ActionKind::LearnsContact(peer, Contact::Plain)),
                 )?;
             }
         }
@@ -182,7 +185,7 @@ impl Search {
             };
             let sent = self.step(world, next)?.sent;
             let arrivals = sent.iter().filter_map(|id| self.arrival(*id));
-            queue.extend(arrivals.filter(|it| places.contains(&it.actor)));
+            queue.extend(arrivals.filter(|action| places.contains(&action.actor)));
         }
         broken(
             PROPERTY,
@@ -192,14 +195,14 @@ impl Search {
 
     fn arrival(&self, parcel: Id) -> Option<Action> {
         let place = place_of(self.parcels.addressee(parcel)?, &self.bounds)?;
-        Some(action(place, What::Arrives(parcel)))
+        Some(action(place, ActionKind::Arrives(parcel)))
     }
 
     /// The next job of a node's disk or state machine.
     fn job(&self, world: &World, place: u8) -> Option<Action> {
         let node = self.node(world, place)?;
-        let sync = (node.unsynced() > 0).then_some(What::SyncsAll);
-        let what = sync.or(node.has_tasks().then_some(What::MachineWorks))?;
+        let sync = (node.unsynced() > 0).then_some(ActionKind::SyncsAll);
+        let what = sync.or(node.has_tasks().then_some(ActionKind::MachineWorks))?;
         Some(action(place, what))
     }
 
@@ -270,6 +273,6 @@ impl Search {
     }
 }
 
-const fn action(actor: u8, what: What) -> Action {
+const fn action(actor: u8, what: ActionKind) -> Action {
     Action { actor, what }
 }

@@ -6,12 +6,12 @@ mod liveness;
 
 use raft_core::message::{Body, Message};
 
-use super::action::{Action, KINDS, Told, What, place_of};
+use super::action::{Action, ActionKind, ActionText, KINDS, place_of};
 use super::bounds::{Bounds, NODES_MAX, Spent, Start};
 use super::facts::{check_disks, note};
 use super::network::{NOTHING, Parcel, Parcels};
 use super::node::Node;
-use super::report::{End, Progress, Report, Violation};
+use super::report::{Progress, Report, SearchEnd, Violation};
 use super::table::{Id, Table};
 use super::turns::{Outcome, Turns};
 use super::world::World;
@@ -41,7 +41,7 @@ pub(super) struct Search {
 }
 
 /// A property that an action violates in a state.
-struct Fall {
+struct FailedAction {
     world: Id,
     action: Action,
     broken: Broken,
@@ -109,23 +109,23 @@ impl Search {
         let (mut depth, mut level) = (0, 0..1);
         let end = loop {
             if depth == self.bounds.depth {
-                break End::Depth;
+                break SearchEnd::Depth;
             }
             let states = self.worlds.len();
             for world in level.clone() {
-                if let Err(fall) = self.extend(world) {
-                    return Err(Box::new(self.violation(fall)));
+                if let Err(failed) = self.extend(world) {
+                    return Err(Box::new(self.violation(failed)));
                 }
                 if world % PROGRESS_EVERY == 0 {
                     let states = self.worlds.len();
                     tell(Progress { depth, states });
                 }
                 if self.worlds.len() > self.bounds.states_max {
-                    return Ok(self.report(depth, End::CutOff));
+                    return Ok(self.report(depth, SearchEnd::CutOff));
                 }
             }
             if self.worlds.len() == states {
-                break End::Complete;
+                break SearchEnd::Complete;
             }
             level = level.end..Id::try_from(self.worlds.len()).unwrap_or(Id::MAX);
             depth += 1;
@@ -134,17 +134,17 @@ impl Search {
     }
 
     /// Tries every possible action in a state.
-    fn extend(&mut self, id: Id) -> Result<(), Fall> {
+    fn extend(&mut self, id: Id) -> Result<(), FailedAction> {
         let Some(world) = self.worlds.get(id).copied() else {
             return Ok(());
         };
         for action in self.actions_in(&world) {
-            let fall = |broken| Fall {
+            let failed = |broken| FailedAction {
                 world: id,
                 action,
                 broken,
             };
-            let Some(next) = self.after(&world, action).map_err(fall)? else {
+            let Some(next) = self.after(&world, action).map_err(failed)? else {
                 continue;
             };
             self.transitions += 1;
@@ -154,7 +154,7 @@ impl Search {
             self.reads_without_round += u64::from(self.confirms_at_once(&world, action, &next));
             if self.worlds.number(next).1 {
                 self.parents.push(id);
-                self.recovers(&next).map_err(fall)?;
+                self.recovers(&next).map_err(failed)?;
             }
         }
         Ok(())
@@ -175,7 +175,7 @@ impl Search {
         let confirmations =
             |world: &World| self.parcels.iter(world.parcels).filter(confirms).count();
 
-        let What::Arrives(parcel) = action.what else {
+        let ActionKind::Arrives(parcel) = action.what else {
             return false;
         };
         matches!(body(parcel), Some(Body::ReadIndex { .. }))
@@ -203,7 +203,7 @@ impl Search {
         if !self.bounds.pre_votes && outcome.sent.iter().any(asks) {
             self.poll(world, &mut next, action.actor)?;
         }
-        if matches!(action.what, What::LosesDisk | What::GetsOldCopy) {
+        if matches!(action.what, ActionKind::LosesDisk | ActionKind::GetsOldCopy) {
             next.lost = self.parcels.with(next.lost, world.node(action.actor));
         }
         next.spend(action, &self.bounds);
@@ -277,7 +277,7 @@ impl Search {
             let unasked = *world;
             let action = |actor, parcel| Action {
                 actor,
-                what: What::Arrives(parcel),
+                what: ActionKind::Arrives(parcel),
             };
             self.turn(world, action(voter, question))?;
             let is_grant = |body: &Body| matches!(body, Body::PreVoteReply { granted: true, .. });
@@ -315,7 +315,7 @@ impl Search {
         wanted
     }
 
-    fn report(&self, depth: u32, end: End) -> Report {
+    fn report(&self, depth: u32, end: SearchEnd) -> Report {
         let (node_states, turns) = self.turns.counts();
         let committed = (0..self.checks.len()).filter_map(|id| {
             let checks = self.checks.get(Id::try_from(id).ok()?)?;
@@ -346,12 +346,12 @@ impl Search {
         }
     }
 
-    fn violation(&mut self, fall: Fall) -> Violation {
-        let Fall {
+    fn violation(&mut self, failed: FailedAction) -> Violation {
+        let FailedAction {
             world,
             action,
             broken,
-        } = fall;
+        } = failed;
         let mut path = vec![world];
         while let Some(first) = path.last().copied()
             && let Some(parent) = self.parents.get(usize::try_from(first).unwrap_or(0))
@@ -362,7 +362,7 @@ impl Search {
         path.reverse();
         let pairs = path.iter().zip(path.iter().skip(1));
         let mut trace: Vec<String> = pairs.map(|(from, to)| self.told(*from, *to)).collect();
-        trace.push(Told(action, &self.parcels).to_string());
+        trace.push(ActionText(action, &self.parcels).to_string());
         Violation {
             property: broken.property,
             detail: broken.detail,
@@ -383,6 +383,6 @@ impl Search {
         };
         let node = self.turns.node(after.node(action.actor));
         let state = node.map(Node::describe).unwrap_or_default();
-        format!("{}. {state}", Told(action, &self.parcels))
+        format!("{}. {state}", ActionText(action, &self.parcels))
     }
 }

@@ -67,14 +67,14 @@ impl Blunders {
         let mistakes = MISTAKES.into_iter().filter(|_| chance.below(3) == 0);
         let deeds = ROUTINE.into_iter().chain(mistakes).collect();
         for _ in 1..cluster.hosting.groups {
-            let founder = cluster
+            let creator = cluster
                 .any_node(chance.number())
                 .expect("there are servers");
-            let initial = chance.with(|chance| any_voters(cluster, founder, chance));
-            cluster.add_group(founder, initial);
+            let initial = chance.with(|chance| any_voters(cluster, creator, chance));
+            cluster.add_group(creator, initial);
         }
         for group in cluster.group_ids() {
-            cluster.focused(group, |it| it.group.rigor = Rigor::Safety);
+            cluster.focused(group, |cluster| cluster.group.rigor = Rigor::Safety);
         }
         Self {
             chance,
@@ -107,10 +107,10 @@ impl Blunders {
     }
 
     fn create_once(&self, cluster: &mut Cluster, _: NodeId) -> CheckResult {
-        let is_new = cluster.group.nodes.values().all(|it| it.process == 0);
+        let is_new = cluster.group.nodes.values().all(|node| node.process == 0);
         let create = Command::Create(LABEL, cluster.group.initial.clone());
-        match cluster.group.founder.filter(|_| is_new) {
-            Some(founder) => self.console.send(cluster, founder, &create),
+        match cluster.group.creator.filter(|_| is_new) {
+            Some(creator) => self.console.send(cluster, creator, &create),
             None => Ok(()),
         }
     }
@@ -129,7 +129,7 @@ impl Blunders {
         };
         let is_member = cluster
             .raft(leader)
-            .is_some_and(|it| it.membership().contains(id));
+            .is_some_and(|raft| raft.membership().contains(id));
         let wanted = match (is_member, self.chance.below(6)) {
             (false, 0) => MembershipChange::new().add_learner(id, cluster.address(id)),
             (false, _) => MembershipChange::new().add_voter(id, cluster.address(id)),
@@ -219,7 +219,7 @@ impl Blunders {
         cluster.crash(id);
         cluster
             .nodes_on(id)
-            .for_each(|it| it.forget_everything(false));
+            .for_each(|node| node.forget_everything(false));
         cluster.start(id)?;
         match self.chance.coin() {
             true => cluster.each_group(|cluster| self.create_again(cluster, id)),
@@ -233,9 +233,9 @@ impl Blunders {
         cluster.crash(id);
         self.console.witness.note_removed_files(cluster, id);
         if let Some(node) = cluster.group.nodes.get_mut(&id) {
-            let record = node.disk.durable().filing.record.clone();
+            let record = node.disk.durable().owner_records.record.clone();
             node.forget_everything(false);
-            node.disk.durable_mut().filing.record = record;
+            node.disk.durable_mut().owner_records.record = record;
         }
         cluster.start(id)
     }
@@ -245,7 +245,7 @@ impl Blunders {
         let Some(mut images) = self.images.borrow_mut().remove(&id) else {
             let images = cluster
                 .nodes_on(id)
-                .map(|it| (it.group, it.disk.durable().clone()));
+                .map(|node| (node.group, node.disk.durable().clone()));
             self.images.borrow_mut().insert(id, images.collect());
             let new = cluster.any_node(self.chance.number()).unwrap_or(id);
             return change_all(
@@ -257,7 +257,7 @@ impl Blunders {
         cluster.crash(id);
         for group in cluster.group_ids() {
             let image = images.remove(&group).unwrap_or_default();
-            cluster.focused(group, |it| it.group.put_back(id, image));
+            cluster.focused(group, |cluster| cluster.group.put_back(id, image));
         }
         cluster.start(id)
     }
@@ -265,10 +265,12 @@ impl Blunders {
     /// Corrupts this replica, and at times others of its group.
     fn corrupt(&self, cluster: &mut Cluster, id: NodeId) -> CheckResult {
         let mut victims = cluster.ids();
-        victims.retain(|it| cluster.is_up(*it) && (*it == id || self.chance.below(3) == 0));
+        victims.retain(|victim| {
+            cluster.is_up(*victim) && (*victim == id || self.chance.below(3) == 0)
+        });
         for victim in victims {
             if let Some(node) = cluster.group.nodes.get_mut(&victim) {
-                node.disk.durable_mut().damage.store = true;
+                node.disk.durable_mut().corrupt.store = true;
             }
             cluster.note(victim, "replicas corrupt");
             cluster.work_failed(victim, StopReason::Store(Arc::new(corruption("a replica"))))?;
@@ -286,7 +288,7 @@ impl Blunders {
             if self.chance.coin() {
                 node.rebuild("simulated", true, false);
             }
-            node.disk.durable_mut().filing.record = Some(LOST_RECORD.into());
+            node.disk.durable_mut().owner_records.record = Some(LOST_RECORD.into());
         }
         cluster.start(id)
     }
@@ -314,8 +316,10 @@ impl Fault for Blunders {
 /// that for the way to remove one replica.
 fn destroy_if_unlisted(console: &Console, cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let view = console.view(cluster);
-    let listed = view.leader().and_then(|(_, it)| it.membership.as_ref());
-    if !view.replicas.contains_key(&id) || listed.is_none_or(|it| it.contains(id)) {
+    let listed = view
+        .leader()
+        .and_then(|(_, summary)| summary.membership.as_ref());
+    if !view.replicas.contains_key(&id) || listed.is_none_or(|membership| membership.contains(id)) {
         return Ok(());
     }
     cluster.count("destructions by former members");

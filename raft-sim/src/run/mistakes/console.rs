@@ -51,13 +51,14 @@ impl Console {
             let Some(host) = cluster.host(id) else {
                 continue;
             };
-            view.replicas.extend(host.summary(group).map(|it| (id, it)));
+            view.replicas
+                .extend(host.summary(group).map(|summary| (id, summary)));
             // An incomplete copy would get an incarnation that no seed determines.
             let copies = host
                 .list_copies(0)
                 .into_iter()
-                .filter(|it| it.group == group && it.problem.is_none());
-            view.copies.extend(copies.map(|it| (id, it.number)));
+                .filter(|copy| copy.group == group && copy.problem.is_none());
+            view.copies.extend(copies.map(|copy| (id, copy.number)));
         }
         view
     }
@@ -113,7 +114,9 @@ impl Console {
     pub(super) fn has_open_calls(&self, cluster: &Cluster) -> Result<bool, Broken> {
         let mut callers = self.callers.borrow_mut();
         callers.retain(|(id, start), _| cluster.is_in_process(*id, *start));
-        callers.values_mut().for_each(|it| it.expire(cluster.now));
+        callers
+            .values_mut()
+            .for_each(|callers| callers.expire(cluster.now));
         for mut call in self.calls.take() {
             match call.answer.try_recv() {
                 Ok(Err(GroupError::TimedOut(_))) => broken("every call ends", call.description)?,
@@ -143,25 +146,25 @@ impl GroupView {
         let leaders = self
             .replicas
             .iter()
-            .filter(|(_, it)| it.state == GroupState::Leader);
+            .filter(|(_, summary)| summary.state == GroupState::Leader);
         leaders
-            .max_by_key(|(_, it)| it.committed)
-            .map(|(id, it)| (*id, it))
+            .max_by_key(|(_, summary)| summary.committed)
+            .map(|(id, summary)| (*id, summary))
     }
 
     pub(super) fn follows_leader(&self, replica: &GroupSummary) -> bool {
-        let known = replica.leadership.and_then(|it| it.leader);
+        let known = replica.leadership.and_then(|leadership| leadership.leader);
         known.is_some() && known == self.leader().map(|(id, _)| id)
     }
 
     pub(super) fn is_healthy(&self) -> bool {
-        self.replicas.values().all(|it| {
-            let has_problem = it
+        self.replicas.values().all(|summary| {
+            let has_problem = summary
                 .health
                 .findings
                 .iter()
-                .any(|it| *it != Finding::NoTolerance);
-            !self.is_unwanted && self.follows_leader(it) && !has_problem
+                .any(|finding| *finding != Finding::NoTolerance);
+            !self.is_unwanted && self.follows_leader(summary) && !has_problem
         })
     }
 }
@@ -175,5 +178,8 @@ pub(super) fn change(cluster: &mut Cluster, id: NodeId, change: MembershipChange
 }
 
 fn process_of(cluster: &Cluster, id: NodeId) -> (NodeId, u64) {
-    (id, cluster.servers.get(&id).map_or(0, |it| it.starts))
+    (
+        id,
+        cluster.servers.get(&id).map_or(0, |server| server.starts),
+    )
 }

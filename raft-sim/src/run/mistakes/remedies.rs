@@ -34,7 +34,7 @@ pub(super) fn follow_advice(
     match view
         .replicas
         .iter()
-        .find(|(_, it)| has(it, Finding::OldDisk))
+        .find(|(_, summary)| has(summary, Finding::OldDisk))
     {
         Some((id, _)) => {
             cluster.count("old disks added again");
@@ -51,7 +51,12 @@ pub(super) fn follow_advice(
 fn remedy(view: &GroupView, id: NodeId) -> Option<(Command, &'static str)> {
     let needs_copy = view.leader().is_none() && !view.is_unwanted;
     let copy = view.copies.get(&id).filter(|_| needs_copy);
-    let bring_back = copy.map(|it| (Command::BringBack(*it), "copies brought back for a quorum"));
+    let bring_back = copy.map(|number| {
+        (
+            Command::BringBack(*number),
+            "copies brought back for a quorum",
+        )
+    });
     let Some(replica) = view.replicas.get(&id) else {
         return bring_back;
     };
@@ -59,7 +64,7 @@ fn remedy(view: &GroupView, id: NodeId) -> Option<(Command, &'static str)> {
     let advises_erasure = replica
         .problem
         .as_ref()
-        .is_some_and(|it| it.contains("--erase"));
+        .is_some_and(|problem| problem.contains("--erase"));
     match replica.state {
         GroupState::Starting | GroupState::Deleting => None,
         GroupState::Stopped if !is_needless => {

@@ -100,7 +100,7 @@ impl Witness {
         let facts = groups.entry(cluster.group.id).or_default();
         facts
             .replicas
-            .retain(|id, it| cluster.is_in_process(*id, it.start));
+            .retain(|id, replica| cluster.is_in_process(*id, replica.start));
         if let Some((id, start, at)) = facts.bootstrap {
             facts.is_bootstrap_recorded |=
                 cluster.is_in_process(id, start) && cluster.now.since(at) > DELAY_MAX;
@@ -152,8 +152,8 @@ impl Witness {
         let groups = self.groups.borrow();
         let is_recorded = groups
             .get(&cluster.group.id)
-            .is_some_and(|it| it.is_bootstrap_recorded);
-        if cluster.group.founder == Some(id) && !is_recorded {
+            .is_some_and(|facts| facts.is_bootstrap_recorded);
+        if cluster.group.creator == Some(id) && !is_recorded {
             fork(cluster);
         }
     }
@@ -182,8 +182,8 @@ impl Fault for Witness {
             }
             Occasion::Published(id, HostEvent::Started(group)) => {
                 facts.replica(cluster, id);
-                let summary = cluster.host(id).and_then(|it| it.summary(*group));
-                if summary.is_some_and(|it| it.info.label.is_empty()) {
+                let summary = cluster.host(id).and_then(|host| host.summary(*group));
+                if summary.is_some_and(|summary| summary.info.label.is_empty()) {
                     return broken(
                         "a replica runs only with its label",
                         format!("host {id} has none"),
@@ -194,8 +194,9 @@ impl Fault for Witness {
                 let replica = facts
                     .replicas
                     .remove(&id)
-                    .filter(|it| cluster.is_in_process(id, it.start));
-                if let Some(replica) = replica.filter(|it| it.committed.id.index > LogIndex::FIRST)
+                    .filter(|replica| cluster.is_in_process(id, replica.start));
+                if let Some(replica) =
+                    replica.filter(|replica| replica.committed.id.index > LogIndex::FIRST)
                 {
                     facts.deletion_has_a_cause(cluster, id, &replica)?;
                     facts.last_copy_stays(cluster, id, &replica)?;
@@ -210,9 +211,9 @@ impl Fault for Witness {
 impl GroupFacts {
     fn replica(&mut self, cluster: &Cluster, id: NodeId) -> &mut ReplicaFacts {
         self.replicas
-            .retain(|id, it| cluster.is_in_process(*id, it.start));
+            .retain(|id, replica| cluster.is_in_process(*id, replica.start));
         self.replicas.entry(id).or_insert_with(|| ReplicaFacts {
-            start: cluster.servers.get(&id).map_or(0, |it| it.starts),
+            start: cluster.servers.get(&id).map_or(0, |server| server.starts),
             ..ReplicaFacts::default()
         })
     }
@@ -225,10 +226,10 @@ impl GroupFacts {
             self.memberships
                 .insert((entry.id(), entry.link().checksum), membership.clone());
             // A former member that is added again before it has given up destroys the group rightly.
-            let is_back = |(it, replica): (&NodeId, &ReplicaFacts)| {
+            let is_back = |(id, replica): (&NodeId, &ReplicaFacts)| {
                 replica.destroys
-                    && membership.contains(*it)
-                    && cluster.is_in_process(*it, replica.start)
+                    && membership.contains(*id)
+                    && cluster.is_in_process(*id, replica.start)
             };
             if cluster.leads(id) && self.replicas.iter().any(is_back) {
                 doom(cluster);
@@ -258,7 +259,8 @@ impl GroupFacts {
         // removal.
         let is_current = !is_forked(cluster)
             && cluster.group.membership().incarnation(id) == Some(replica.incarnation);
-        let is_destroyed = cluster.group.is_doomed() || (self.was_asked_to_destroy && !is_current);
+        let is_destroyed =
+            cluster.group.is_to_be_destroyed() || (self.was_asked_to_destroy && !is_current);
         let is_repaired =
             replica.is_corrupt && (replica.was_dispensable || has_running_quorum(cluster));
 
@@ -287,8 +289,11 @@ impl GroupFacts {
 
         // The other copies may be lost after the host has got its evidence.
         let had_others = replica.sole_copy_for <= DELAY_MAX || replica.knows_its_removal;
-        let is_given_up =
-            replica.may_be_erased || self.memberships.values().any(|it| it.is_being_destroyed());
+        let is_given_up = replica.may_be_erased
+            || self
+                .memberships
+                .values()
+                .any(|membership| membership.is_being_destroyed());
 
         if is_set_aside(cluster, id, entry)
             || had_others
@@ -307,7 +312,7 @@ impl GroupFacts {
 
 impl ReplicaFacts {
     fn update(&mut self, cluster: &Cluster, node: &SimNode) -> CheckResult {
-        self.is_corrupt |= node.disk.is_damaged();
+        self.is_corrupt |= node.disk.is_corrupt();
         self.was_dispensable |= self.is_corrupt && has_running_quorum(cluster);
         let Some((raft, brief)) = cluster.raft(node.id).zip(node.brief) else {
             self.conflicts_since = None;
@@ -324,7 +329,7 @@ impl ReplicaFacts {
 
         let stored = raft
             .link_at(brief.committed)
-            .filter(|it| node.disk.durable().holds(*it));
+            .filter(|link| node.disk.durable().holds(*link));
         self.committed = stored.unwrap_or(self.committed);
         self.sole_copy_for = match is_held_elsewhere(cluster, node.id, self.committed) {
             true => Duration::ZERO,
@@ -368,10 +373,10 @@ fn doom(cluster: &mut Cluster) {
 /// Whether no initial voter remembers the group, so that a replica which has missed the bootstrap may invite them all again.
 fn may_bootstrap_again(cluster: &Cluster) -> bool {
     let group = &cluster.group;
-    let remembers = |it: &SimNode| {
-        group.initial.is_voter(it.id)
-            && it.former_disks.is_empty()
-            && it.disk.durable().last() > LogIndex::FIRST
+    let remembers = |node: &SimNode| {
+        group.initial.is_voter(node.id)
+            && node.former_disks.is_empty()
+            && node.disk.durable().last() > LogIndex::FIRST
     };
     group.checks.has_begun()
         && group.initial.voters().len() > 1
@@ -383,13 +388,13 @@ fn is_set_aside(cluster: &Cluster, id: NodeId, entry: ChainLink) -> bool {
     cluster
         .host(id)
         .into_iter()
-        .flat_map(|it| it.list_copies(0))
-        .any(|it| it.group == cluster.group.id && it.last.index >= entry.id.index)
+        .flat_map(|host| host.list_copies(0))
+        .any(|copy| copy.group == cluster.group.id && copy.last.index >= entry.id.index)
 }
 
 fn is_held_elsewhere(cluster: &Cluster, id: NodeId, entry: ChainLink) -> bool {
     let mut nodes = cluster.group.nodes.values();
-    nodes.any(|it| it.id != id && it.disk.durable().holds(entry))
+    nodes.any(|node| node.id != id && node.disk.durable().holds(entry))
 }
 
 fn has_running_quorum(cluster: &Cluster) -> bool {
@@ -399,7 +404,7 @@ fn has_running_quorum(cluster: &Cluster) -> bool {
         .keys()
         .filter_map(|id| cluster.raft(*id));
     let mut memberships = running.map(Raft::membership);
-    memberships.any(|it| is_majority(it.voters(), |id| cluster.is_up(id)))
+    memberships.any(|membership| is_majority(membership.voters(), |id| cluster.is_up(id)))
 }
 
 fn is_majority(voters: &BTreeSet<NodeId>, counts: impl Fn(NodeId) -> bool) -> bool {
@@ -413,7 +418,7 @@ fn unreported_namesake(cluster: &Cluster, id: NodeId) -> Option<NodeId> {
     let differs = |peer: &NodeId| {
         let theirs = cluster
             .raft(*peer)
-            .and_then(|it| it.membership().founding());
+            .and_then(|raft| raft.membership().founding());
         theirs.is_some() && theirs != own.founding()
     };
     let peer = own.members().keys().copied().find(differs)?;
@@ -429,7 +434,7 @@ pub(super) fn status_hides_nothing(cluster: &Cluster) -> CheckResult {
     let is_sound = |id: &NodeId| {
         let is_same = cluster
             .raft(*id)
-            .is_some_and(|it| it.membership().founding() == led.founding());
+            .is_some_and(|raft| raft.membership().founding() == led.founding());
         is_same && cluster.group.is_recorded(*id, &led)
     };
     match led.voters().iter().all(is_sound) {
@@ -454,8 +459,13 @@ pub(super) fn may_be_given_up(cluster: &Cluster) -> CheckResult {
         .keys()
         .filter_map(|id| cluster.raft(*id))
         .map(Raft::membership);
-    let could_elect = known.chain([group.membership()]).all(|it| has_quorum(&it));
-    if is_forked(cluster) || group.is_doomed() || !(could_elect || cluster.any_leader().is_some()) {
+    let could_elect = known
+        .chain([group.membership()])
+        .all(|membership| has_quorum(&membership));
+    if is_forked(cluster)
+        || group.is_to_be_destroyed()
+        || !(could_elect || cluster.any_leader().is_some())
+    {
         return Ok(());
     }
     broken(

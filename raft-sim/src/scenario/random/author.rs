@@ -26,7 +26,7 @@ pub(super) struct Author {
     /// The number of invented commands for the state machines. All are different.
     words: u64,
     /// The rest of a queued sequence of commands. Others may come between them.
-    plot: VecDeque<String>,
+    queued: VecDeque<String>,
 }
 
 type Draw = fn(&mut Author, &Script) -> String;
@@ -150,7 +150,7 @@ impl Author {
             left,
             has_begun: false,
             words: 0,
-            plot: VecDeque::new(),
+            queued: VecDeque::new(),
         }
     }
 
@@ -160,11 +160,11 @@ impl Author {
             self.has_begun = true;
             let group = self.group();
             if self.below(4) > 0 {
-                self.plot.push_back("run 700ms".to_owned()); // After this time there is a leader.
+                self.queued.push_back("run 700ms".to_owned()); // After this time there is a leader.
             }
             if group.contains("sessions") {
                 let clients = ["client a 1", "client b 2", "run 60ms"];
-                self.plot.extend(clients.map(str::to_owned));
+                self.queued.extend(clients.map(str::to_owned));
             }
             return Some(group);
         }
@@ -187,11 +187,11 @@ impl Author {
         if script.has_faulty_peers() && self.below(3) == 0 {
             return self.forgery(script);
         }
-        if self.plot.is_empty() && self.below(12) == 0 {
-            self.plot = self.deposition(script);
+        if self.queued.is_empty() && self.below(12) == 0 {
+            self.queued = self.deposition(script);
         }
         if self.below(4) > 0
-            && let Some(command) = self.plot.pop_front()
+            && let Some(command) = self.queued.pop_front()
         {
             return command;
         }
@@ -220,39 +220,39 @@ impl Author {
         };
         let (others, far) = (without(&[leader]), without(&[leader, lost]));
 
-        let mut plot = Vec::new();
+        let mut queued = Vec::new();
         if self.below(2) == 0 {
-            plot.push("pause 700ms".to_owned()); // After this time no node is bound to the leader.
+            queued.push("pause 700ms".to_owned()); // After this time no node is bound to the leader.
         }
         if !others.is_empty() {
-            plot.push(format!("partition {leader}|{others}"));
+            queued.push(format!("partition {leader}|{others}"));
         }
-        plot.push(format!("propose {leader} {} {}", self.word(), self.word()));
+        queued.push(format!("propose {leader} {} {}", self.word(), self.word()));
         let stands_still = self.below(2) == 0;
         if stands_still {
-            plot.push(format!("suspend {leader}"));
+            queued.push(format!("suspend {leader}"));
         }
-        plot.push(format!("run {}ms", self.one_of(&[110, 310, 700, 1_000])));
+        queued.push(format!("run {}ms", self.one_of(&[110, 310, 700, 1_000])));
 
         if self.below(2) == 0 {
-            plot.push(self.fate_of(lost, script));
+            queued.push(self.fate_of(lost, script));
         }
         if self.below(2) == 0 && !far.is_empty() {
-            plot.push(format!("partition {leader},{lost}|{far}"));
+            queued.push(format!("partition {leader},{lost}|{far}"));
         }
         if stands_still {
-            plot.push(format!("resume {leader}"));
+            queued.push(format!("resume {leader}"));
         }
-        plot.push(format!("run {}ms", self.one_of(&[5, 20, 60, 110])));
+        queued.push(format!("run {}ms", self.one_of(&[5, 20, 60, 110])));
         if self.below(2) == 0 {
-            plot.push(format!("read {leader}{}", self.one_of(&["", " lease"])));
+            queued.push(format!("read {leader}{}", self.one_of(&["", " lease"])));
         }
 
-        plot.push("heal".to_owned());
-        plot.push(format!("run {}ms", self.one_of(&[20, 60, 110, 310])));
+        queued.push("heal".to_owned());
+        queued.push(format!("run {}ms", self.one_of(&[20, 60, 110, 310])));
 
-        plot.retain(|_| self.below(10) > 0);
-        plot.into()
+        queued.retain(|_| self.below(10) > 0);
+        queued.into()
     }
 
     /// A small group. Most often it has three nodes and a disk that is never late.
@@ -378,13 +378,14 @@ impl Author {
     }
 
     fn fate_of(&mut self, node: u64, script: &Script) -> String {
-        let founders = script.membership.as_ref();
+        let initial_voters = script.membership.as_ref();
         let id = NodeId::new(node);
-        let is_founder = founders.is_some_and(|founders| founders.is_voter(id));
+        let is_initial_voter =
+            initial_voters.is_some_and(|initial_voters| initial_voters.is_voter(id));
         match self.below(7) {
             0..=2 => format!("damage {node}"),
             3 => format!("damage {node} unreadable"),
-            4 if is_founder => format!("wipe {node}"),
+            4 if is_initial_voter => format!("wipe {node}"),
             // Node 9 never starts, so these voters cannot bootstrap a group.
             5 => format!("wipe {node} voters={node},9"),
             _ => format!("wipe {node} joins"),
@@ -454,8 +455,8 @@ impl Author {
         let leader = self.leader(script);
         let last = self.one_of(&["end", "jump", "end late", "abort"]);
         let parts = ["begin", "piece", "piece bytes=100000", last];
-        self.plot.push_back(format!("backup {leader}"));
-        self.plot
+        self.queued.push_back(format!("backup {leader}"));
+        self.queued
             .extend(parts.map(|part| format!("restore {leader} {part}")));
         format!("snapshot {leader}")
     }
@@ -469,7 +470,7 @@ impl Author {
             _ => format!("propose {leader} {}", self.word()),
         };
         let time = format!("run {}ms", self.one_of(&[60, 310, 1_000]));
-        self.plot.extend([
+        self.queued.extend([
             between,
             time,
             format!("put-back {node}"),
@@ -492,12 +493,13 @@ impl Author {
         }
         // Two recoveries must not share an epoch, which the library ensures by a random step.
         plan += &format!(" step={}", 1_000 * (COMMANDS_MAX - self.left));
-        self.plot.extend([plan, format!("force {first}")]);
+        self.queued.extend([plan, format!("force {first}")]);
         for node in others {
             let steps = ["crash", "follow", "restart"];
-            self.plot.extend(steps.map(|step| format!("{step} {node}")));
+            self.queued
+                .extend(steps.map(|step| format!("{step} {node}")));
         }
-        self.plot.push_back(format!("restart {first}"));
+        self.queued.push_back(format!("restart {first}"));
         format!("crash {first}")
     }
 
@@ -506,7 +508,7 @@ impl Author {
         let leader = self.leader(script);
         let node = self.node(script, |member| member.id.get() != leader);
         let proposal = format!("propose {leader} {} {}", self.word(), self.word());
-        self.plot.extend([
+        self.queued.extend([
             format!("configure {leader} trailing_entries=0 catch_up_bytes=0"),
             proposal,
             "run 700ms".to_owned(),
@@ -599,7 +601,7 @@ impl Author {
             5..=6 => format!("ask {name} {} within=2000", self.word()),
             _ => {
                 // The answer is lost, and the client repeats its request.
-                self.plot.push_front(format!("miss {name}"));
+                self.queued.push_front(format!("miss {name}"));
                 format!("ask {name} {} {} within=2000", self.word(), self.word())
             }
         }

@@ -22,7 +22,7 @@ use super::command::Command;
 use super::commands::COMMANDS;
 use author::Author;
 use shorten::shorten;
-use stage::{Performance, perform};
+use stage::{PlayedScenario, perform};
 
 /// The number of fixed seeds. They suffice to find all mutations that random scenarios must find.
 const FIXED: u64 = 1_000;
@@ -37,13 +37,13 @@ fn seeds() -> Vec<u64> {
     (number(from)..number(to)).collect()
 }
 
-fn tell(seed: u64) -> Performance {
+fn tell(seed: u64) -> PlayedScenario {
     let mut author = Author::new(seed);
     perform(|harness| author.next(harness))
 }
 
 /// The scenario for people, with the failed check.
-fn report(seed: u64, scenario: &Performance) -> String {
+fn report(seed: u64, scenario: &PlayedScenario) -> String {
     let Some(failure) = &scenario.failure else {
         return format!("seed {seed} fails no more");
     };
@@ -88,7 +88,7 @@ fn random_scenarios_break_nothing() {
     let all = seeds.len();
 
     // The shortest scenario for each kind of failure.
-    let mut failed: BTreeMap<String, (u64, Performance)> = BTreeMap::new();
+    let mut failed: BTreeMap<String, (u64, PlayedScenario)> = BTreeMap::new();
     let mut served = 0;
     for (told, seed) in (1..).zip(seeds) {
         let scenario = tell(seed);

@@ -106,17 +106,17 @@ fn all(script: &Script, command: &Command<'_>, is_so: impl Fn(&SimNode) -> bool)
 /// initial voters restart empty, they rightly bootstrap a new group. So one initial voter must
 /// remain that knows the group.
 fn may_lose_its_disk(script: &Script, node: NodeId) -> bool {
-    let Some(founders) = script.membership.as_ref() else {
+    let Some(initial_voters) = script.membership.as_ref() else {
         return false;
     };
     let remembers = |member: &SimNode| {
         let has_begun = member.disk.durable().bounds().last.id.index > LogIndex::new(1);
         member.id != node
-            && founders.is_voter(member.id)
+            && initial_voters.is_voter(member.id)
             && member.is_first_incarnation()
             && has_begun
     };
-    let is_met = founders.unrecorded().next().is_none();
+    let is_met = initial_voters.unrecorded().next().is_none();
     script.members.contains_key(&node) && (is_met || script.nodes().any(remembers))
 }
 
@@ -174,7 +174,10 @@ fn may_inject(script: &Script, command: &Command<'_>) -> bool {
     };
     let is_possible = match command.word(0) {
         "snapshot" => from.newest_snapshot().is_some(),
-        "read-index-reply" => script.pool.iter().any(|it| it.kind() == "read-index"),
+        "read-index-reply" => script
+            .pool
+            .iter()
+            .any(|parcel| parcel.kind() == "read-index"),
         kind => !kind.is_empty(),
     };
     let is_stale = Term::new(term) < to.disk.durable().hard_state.term && from.id != to.id;
@@ -206,24 +209,24 @@ fn may_recover(harness: &Harness, command: &Command<'_>) -> bool {
         _ => latest == plan.epoch,
     };
     let survivor = plan.found.identity;
-    let shares_history = |it: &SimNode| {
-        let last = it.disk.durable().bounds().last;
+    let shares_history = |node: &SimNode| {
+        let last = node.disk.durable().bounds().last;
         let recovered = script.cluster.group.nodes.get(&survivor.node);
         let theirs = recovered.and_then(|recovered| recovered.disk.durable().entry(last.id.index));
-        it.epoch >= survivor.epoch
+        node.epoch >= survivor.epoch
             || last == ChainLink::ORIGIN
             || theirs.is_some_and(|entry| entry.link() == last)
     };
     is_due
         && harness.streams.open().next().is_none()
-        && all(script, command, |it| {
-            it.raft().is_none() && shares_history(it)
+        && all(script, command, |node| {
+            node.raft().is_none() && shares_history(node)
         })
 }
 
 /// Whether a node was not started with the initial members of a different group.
 fn is_of_the_group(script: &Script, member: &SimNode) -> bool {
     let first = member.disk.durable().entry(LogIndex::new(1));
-    let ours = |it| entry_after(ChainLink::ORIGIN, Term::new(1), it);
+    let ours = |membership| entry_after(ChainLink::ORIGIN, Term::new(1), membership);
     first.is_none() || first == script.membership.as_ref().map(ours).as_ref()
 }

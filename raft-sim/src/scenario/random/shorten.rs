@@ -4,10 +4,10 @@
 
 use super::super::command::Command;
 use super::super::failure::Failure;
-use super::stage::{Performance, perform};
+use super::stage::{PlayedScenario, perform};
 
 /// A scenario that fails, and is being shortened.
-struct Draft {
+struct Shrinker {
     commands: Vec<String>,
     failure: Failure,
     seen: Vec<String>,
@@ -21,25 +21,25 @@ const PLAYS_MAX: usize = 2_000;
 const TIMES_MS: [u64; 8] = [10, 50, 100, 200, 300, 600, 1_000, 2_000];
 
 /// The shortest scenario that fails in the same place.
-pub(super) fn shorten(failed: Performance) -> Performance {
+pub(super) fn shorten(failed: PlayedScenario) -> PlayedScenario {
     let Some(failure) = failed.failure.clone() else {
         return failed;
     };
-    let mut draft = Draft {
+    let mut shrinker = Shrinker {
         commands: failed.commands,
         failure,
         seen: failed.seen,
         plays: PLAYS_MAX,
     };
-    while draft.drop_commands() | draft.drop_nodes() | draft.simplify_commands() {}
-    Performance {
-        commands: draft.commands,
-        failure: Some(draft.failure),
-        seen: draft.seen,
+    while shrinker.drop_commands() | shrinker.drop_nodes() | shrinker.simplify_commands() {}
+    PlayedScenario {
+        commands: shrinker.commands,
+        failure: Some(shrinker.failure),
+        seen: shrinker.seen,
     }
 }
 
-impl Draft {
+impl Shrinker {
     /// Removes as many commands as possible, many together first. Returns whether it has removed any.
     fn drop_commands(&mut self) -> bool {
         let before = self.commands.len();

@@ -7,7 +7,7 @@ use super::sense::makes_sense;
 
 /// The record of a scenario up to its end or its failure.
 #[derive(Debug)]
-pub(super) struct Performance {
+pub(super) struct PlayedScenario {
     /// The commands that were carried out.
     pub(super) commands: Vec<String>,
     /// The failure, if there was one.
@@ -20,7 +20,7 @@ pub(super) struct Performance {
 const SEEN_MAX: usize = 40;
 
 /// Carries out the commands that `next` returns, except those that make no sense at their turn.
-pub(super) fn perform(mut next: impl FnMut(&Harness) -> Option<String>) -> Performance {
+pub(super) fn perform(mut next: impl FnMut(&Harness) -> Option<String>) -> PlayedScenario {
     let mut harness = Harness::default();
     let (mut commands, mut seen) = (Vec::new(), Vec::new());
     let failure = caught(|| {
@@ -41,7 +41,7 @@ pub(super) fn perform(mut next: impl FnMut(&Harness) -> Option<String>) -> Perfo
     });
     seen.append(&mut harness.script.seen);
     seen.drain(..seen.len().saturating_sub(SEEN_MAX));
-    Performance {
+    PlayedScenario {
         commands,
         failure,
         seen,

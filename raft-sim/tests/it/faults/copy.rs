@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use super::edit::{fault_before, with_faults};
-use super::mutation::Fault;
+use super::edit::{mutation_before, with_mutations};
+use super::mutation::Mutation;
 
 /// The file of the [`switch`], which only the copy has. Deleting it would make cargo compile the whole copy again.
 const SWITCH_FILE: &str = "raft-core/src/planted.rs";
@@ -23,16 +23,16 @@ pub(crate) struct Copy {
 
 impl Copy {
     /// Writes and compiles the copy below the target directory. Unchanged files are not compiled again.
-    pub(crate) fn build(faults: &[Fault]) -> Self {
-        let sources = Self::write_sources(faults);
+    pub(crate) fn build(mutations: &[Mutation]) -> Self {
+        let sources = Self::write_sources(mutations);
         let tests = compile(&sources);
         Self { tests }
     }
 
     /// The numbers of the mutations that do not compile. Their errors may hide those of further
     /// ones.
-    pub(crate) fn rejected(faults: &[Fault]) -> BTreeSet<usize> {
-        let sources = Self::write_sources(faults);
+    pub(crate) fn rejected(mutations: &[Mutation]) -> BTreeSet<usize> {
+        let sources = Self::write_sources(mutations);
         let mut cargo = cargo("check", &sources);
         cargo.args(["--package", "raft-cluster", "--message-format", "json"]);
         let output = cargo.output().expect("cargo can be run");
@@ -40,13 +40,13 @@ impl Copy {
             let spans = message["message"]["spans"].as_array()?;
             let span = spans.iter().find(|span| span["is_primary"] == true)?;
             let source = fs::read_to_string(sources.join(span["file_name"].as_str()?)).ok()?;
-            fault_before(&source, span["line_start"].as_u64()?.try_into().ok()?)
+            mutation_before(&source, span["line_start"].as_u64()?.try_into().ok()?)
         };
         let errors = messages(&output.stdout).filter(|it| it["message"]["level"] == "error");
         errors.filter_map(blamed).collect()
     }
 
-    fn write_sources(faults: &[Fault]) -> PathBuf {
+    fn write_sources(mutations: &[Mutation]) -> PathBuf {
         let sources = Path::new(env!("CARGO_TARGET_TMPDIR")).join("planted-faults/sources");
         // All of the workspace, for the same versions and profiles.
         for name in ["Cargo.toml", "Cargo.lock"] {
@@ -56,14 +56,14 @@ impl Copy {
         let planted = |path: &Path, text: String| {
             let file = path.strip_prefix(workspace());
             let file = file.expect("it is in the workspace").to_string_lossy();
-            planted(&file.replace('\\', "/"), &text, faults)
+            planted(&file.replace('\\', "/"), &text, mutations)
         };
         // Some tests read the manual and the fixtures.
         let read_by_tests = ["docs", "tests/fixtures"].map(OsString::from);
         for name in crates().into_iter().chain(read_by_tests) {
             mirror(&workspace().join(&name), &sources.join(&name), &planted);
         }
-        write(&sources.join(SWITCH_FILE), switch(faults).as_bytes());
+        write(&sources.join(SWITCH_FILE), switch(mutations).as_bytes());
         sources
     }
 
@@ -83,10 +83,10 @@ pub(crate) fn workspace() -> &'static Path {
 }
 
 /// The text that the copy has in place of `text`.
-fn planted(file: &str, text: &str, faults: &[Fault]) -> String {
+fn planted(file: &str, text: &str, mutations: &[Mutation]) -> String {
     let text = match file {
         "raft-core/src/lib.rs" => format!("{text}\n#[doc(hidden)]\npub mod planted;\n"),
-        _ => with_faults(file, text, faults).expect("every edit finds its lines"),
+        _ => with_mutations(file, text, mutations).expect("every edit finds its lines"),
     };
     match file.ends_with("/src/lib.rs") {
         true => format!("#![allow(warnings)]\n{text}"),
@@ -106,8 +106,11 @@ fn crates() -> Vec<OsString> {
 }
 
 /// The module that tells the copy which mutation is active. `PLANTED_FAULT` names it.
-fn switch(faults: &[Fault]) -> String {
-    let names: Vec<&str> = faults.iter().map(|fault| fault.name.as_str()).collect();
+fn switch(mutations: &[Mutation]) -> String {
+    let names: Vec<&str> = mutations
+        .iter()
+        .map(|mutation| mutation.name.as_str())
+        .collect();
     format!(
         "use std::sync::LazyLock;\n\
          const NAMES: &[&str] = &{names:?};\n\

@@ -18,7 +18,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::mutation::{Edit, Fault, Mark};
+use super::mutation::{Edit, Mark, Mutation};
 
 /// The effect of an edit on a source: removed lines, and lines that are added before others.
 #[derive(Clone, Debug, Default)]
@@ -36,21 +36,21 @@ struct Function {
 }
 
 /// `source` with all mutations of `file`. Returns an error for each edit that does not fit.
-pub(crate) fn with_faults(
+pub(crate) fn with_mutations(
     file: &str,
     source: &str,
-    faults: &[Fault],
+    mutations: &[Mutation],
 ) -> Result<String, Vec<String>> {
     let lines: Vec<&str> = source.lines().collect();
     let mut always = Change::default();
     let mut functions: BTreeMap<Function, BTreeMap<usize, Change>> = BTreeMap::new();
     let mut problems = Vec::new();
-    for (number, fault) in faults.iter().enumerate() {
-        for edit in fault.edits.iter().filter(|edit| edit.file == file) {
+    for (number, mutation) in mutations.iter().enumerate() {
+        for edit in mutation.edits.iter().filter(|edit| edit.file == file) {
             let change = match change(&lines, edit) {
                 Ok(change) => change,
                 Err(problem) => {
-                    problems.push(format!("{}: {file}: {problem}", fault.name));
+                    problems.push(format!("{}: {file}: {problem}", mutation.name));
                     continue;
                 }
             };
@@ -62,7 +62,7 @@ pub(crate) fn with_faults(
                 None if change.removed.is_empty() => always.join(change),
                 None => {
                     let problem = "outside of functions an edit can only add";
-                    problems.push(format!("{}: {file}: {problem}", fault.name));
+                    problems.push(format!("{}: {file}: {problem}", mutation.name));
                 }
             }
         }
@@ -125,7 +125,7 @@ impl Change {
 
 /// The number of the mutation whose body begins last before this line of a changed source. Lines
 /// count from one.
-pub(crate) fn fault_before(source: &str, line: usize) -> Option<usize> {
+pub(crate) fn mutation_before(source: &str, line: usize) -> Option<usize> {
     let number = |line: &str| {
         let (_, call) = line.split_once("::planted::is(")?;
         call.strip_suffix(") {")?.parse().ok()
@@ -227,8 +227,8 @@ mod tests {
         "use a;\n\n/// Doc.\nfn f(\n    x: u8,\n) -> u8 {\n    let y = x; // Why.\n    y\n}\n";
 
     fn planted(edits: &str) -> Result<String, Vec<String>> {
-        let faults = parse(&format!("A: a\nfound by 1 seeds\n{edits}\n"));
-        with_faults("raft-core/a.rs", SOURCE, &faults)
+        let mutations = parse(&format!("A: a\nfound by 1 seeds\n{edits}\n"));
+        with_mutations("raft-core/a.rs", SOURCE, &mutations)
     }
 
     #[test]
@@ -247,8 +247,8 @@ mod tests {
     #[test]
     fn a_line_of_a_changed_body_leads_to_its_fault() {
         let text = planted("in raft-core/a.rs\n- let y = x;\n+ let y = 0;").unwrap();
-        assert_eq!(fault_before(&text, 6), None);
-        assert_eq!(fault_before(&text, 8), Some(0));
+        assert_eq!(mutation_before(&text, 6), None);
+        assert_eq!(mutation_before(&text, 8), Some(0));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 
 use super::copy::Copy;
-use super::mutation::{Fault, Finder};
+use super::mutation::{Finder, Mutation};
 use super::outcome::Ended;
 
 /// A test that runs for this long hangs, and has not found its mutation. The longest take a few
@@ -29,10 +29,10 @@ type Baseline = OnceLock<Result<(), String>>;
 
 /// Tries every mutation. Returns those that were not found, each with the test that should have
 /// failed.
-pub(crate) fn hunt(copy: &Copy, faults: &[&Fault]) -> Vec<String> {
-    let tasks = faults.iter().flat_map(|fault| {
-        let finders = fault.finders.iter();
-        finders.map(|finder| (fault.name.as_str(), finder))
+pub(crate) fn hunt(copy: &Copy, mutations: &[&Mutation]) -> Vec<String> {
+    let tasks = mutations.iter().flat_map(|mutation| {
+        let finders = mutation.finders.iter();
+        finders.map(|finder| (mutation.name.as_str(), finder))
     });
     let mut tasks: Vec<(&str, &Finder)> = tasks.collect();
     // The longest tests come first, so that nobody waits for them at the end.
@@ -77,7 +77,7 @@ fn try_one(
     baseline: &Baseline,
 ) -> Result<String, String> {
     // A test that always fails proves nothing.
-    let without_fault = |seed| match (finder, seed) {
+    let without_mutation = |seed| match (finder, seed) {
         (Finder::Seeds(_) | Finder::HostSeeds(_) | Finder::DurableHostSeeds(_), Some(seed)) => {
             ended(&mut seeds(copy, finder, seed..seed + 1), TEST_TIMEOUT)?.passed()
         }
@@ -87,11 +87,11 @@ fn try_one(
     };
 
     run(copy, finder, Some(name))?
-        .finding(without_fault)
+        .finding(without_mutation)
         .map_err(|problem| format!("{finder:?}: {problem}"))
 }
 
-fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Result<Ended, String> {
+fn run(copy: &Copy, finder: &Finder, mutation: Option<&str>) -> Result<Ended, String> {
     let mut command = match finder {
         Finder::Seeds(count) | Finder::HostSeeds(count) | Finder::DurableHostSeeds(count) => {
             seeds(copy, finder, 0..*count)
@@ -142,8 +142,8 @@ fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Result<Ended, Strin
             command
         }
     };
-    if let Some(fault) = fault {
-        command.env("PLANTED_FAULT", fault);
+    if let Some(mutation) = mutation {
+        command.env("PLANTED_FAULT", mutation);
     }
     ended(&mut command, TEST_TIMEOUT)
 }

@@ -20,7 +20,7 @@ use std::path::Path;
 
 /// A mutation.
 #[derive(Clone, Debug)]
-pub(crate) struct Fault {
+pub(crate) struct Mutation {
     /// Its name, which describes the wrong behaviour.
     pub(crate) name: String,
     /// The tests that must fail with it.
@@ -77,7 +77,7 @@ pub(crate) enum Mark {
 }
 
 /// All mutations that `tests/faults` lists.
-pub(crate) fn all() -> Vec<Fault> {
+pub(crate) fn all() -> Vec<Mutation> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/faults");
     let files = fs::read_dir(folder).expect("the folder of the faults is there");
     let files = files.map(|file| file.expect("it can be listed").path());
@@ -94,13 +94,13 @@ pub(crate) fn all() -> Vec<Fault> {
 }
 
 /// The files that mutations change.
-pub(crate) fn files(faults: &[Fault]) -> BTreeSet<&str> {
-    let edits = faults.iter().flat_map(|fault| &fault.edits);
+pub(crate) fn files(mutations: &[Mutation]) -> BTreeSet<&str> {
+    let edits = mutations.iter().flat_map(|mutation| &mutation.edits);
     edits.map(|edit| edit.file.as_str()).collect()
 }
 
 /// Parses a list of mutations. Each ends with a blank line.
-pub(crate) fn parse(text: &str) -> Vec<Fault> {
+pub(crate) fn parse(text: &str) -> Vec<Mutation> {
     let entries = text.split("\n\n").map(str::trim_end);
     entries
         .filter(|entry| !entry.is_empty())
@@ -108,21 +108,21 @@ pub(crate) fn parse(text: &str) -> Vec<Fault> {
         .collect()
 }
 
-fn parse_one(entry: &str) -> Fault {
+fn parse_one(entry: &str) -> Mutation {
     let mut lines = entry.lines();
     let first = lines.next().and_then(|line| line.split_once(": "));
     let (name, _) =
         first.unwrap_or_else(|| panic!("a fault begins with `Name: what it breaks`: {entry}"));
-    let mut fault = Fault {
+    let mut mutation = Mutation {
         name: name.to_owned(),
         finders: Vec::new(),
         edits: Vec::new(),
     };
     for line in lines {
         if let Some(finder) = line.strip_prefix("found by ") {
-            fault.finders.push(parse_finder(finder));
+            mutation.finders.push(parse_finder(finder));
         } else if let Some(file) = line.strip_prefix("in ") {
-            fault.edits.push(Edit {
+            mutation.edits.push(Edit {
                 file: file.to_owned(),
                 start: None,
                 lines: Vec::new(),
@@ -134,14 +134,14 @@ fn parse_one(entry: &str) -> Fault {
                 Some("+") => Mark::Added,
                 _ => panic!("{name}: a line of an edit begins with a space, - or +: {line}"),
             };
-            let edit = fault.edits.last_mut();
+            let edit = mutation.edits.last_mut();
             let edit = edit.unwrap_or_else(|| panic!("{name}: in which file is `{line}`?"));
             edit.lines.push((mark, line[1..].to_owned()));
         }
     }
-    let is_whole = !fault.finders.is_empty() && !fault.edits.is_empty();
+    let is_whole = !mutation.finders.is_empty() && !mutation.edits.is_empty();
     assert!(is_whole, "{name}: it needs `found by ..` and `in ..`");
-    fault
+    mutation
 }
 
 fn parse_finder(text: &str) -> Finder {
@@ -170,11 +170,11 @@ fn parse_finder(text: &str) -> Finder {
 #[test]
 fn a_fault_is_read_as_it_is_written() {
     let text = "A: b\nfound by 50 seeds\nfound by story c/d\nin e.rs\n  f\n-     g\n+ h\n\nB: c\nfound by model i\nin e.rs\n- j\n";
-    let faults = parse(text);
-    assert_eq!(faults.len(), 2);
+    let mutations = parse(text);
+    assert_eq!(mutations.len(), 2);
     let finders = [Finder::Seeds(50), Finder::Story("c/d".to_owned())];
     assert_eq!(
-        (&*faults[0].name, &faults[0].finders[..]),
+        (&*mutations[0].name, &mutations[0].finders[..]),
         ("A", &finders[..])
     );
     let lines = [
@@ -182,5 +182,5 @@ fn a_fault_is_read_as_it_is_written() {
         (Mark::Removed, "     g".to_owned()),
         (Mark::Added, " h".to_owned()),
     ];
-    assert_eq!(faults[0].edits[0].lines, lines);
+    assert_eq!(mutations[0].edits[0].lines, lines);
 }

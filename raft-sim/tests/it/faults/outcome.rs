@@ -20,10 +20,10 @@ pub(super) struct Ended {
 impl Ended {
     /// What the test has noticed, in one line. The error tells why the mutation does not count as found.
     ///
-    /// `without_fault` runs the same test without the mutation. It gets the seed that has failed, if the output names one.
+    /// `without_mutation` runs the same test without the mutation. It gets the seed that has failed, if the output names one.
     pub(super) fn finding(
         &self,
-        without_fault: impl FnOnce(Option<u64>) -> Result<(), String>,
+        without_mutation: impl FnOnce(Option<u64>) -> Result<(), String>,
     ) -> Result<String, String> {
         if self.status.success() {
             return Err("it does not notice the fault".to_owned());
@@ -34,7 +34,7 @@ impl Ended {
             .strip_prefix("seed ")
             .and_then(|rest| rest.split_once(' '))
             .and_then(|(seed, _)| seed.parse().ok());
-        without_fault(seed).map_err(|problem| format!("without any fault, too: {problem}"))?;
+        without_mutation(seed).map_err(|problem| format!("without any fault, too: {problem}"))?;
 
         Ok(reason.chars().take(160).collect())
     }
@@ -149,8 +149,8 @@ mod tests {
 
     #[test]
     fn a_test_that_also_fails_without_the_fault_has_found_nothing() {
-        for without_fault in [exited(TEST_FAILED, PANIC), killed(SIGKILL, "")] {
-            let finding = exited(TEST_FAILED, PANIC).finding(|_| without_fault.passed());
+        for without_mutation in [exited(TEST_FAILED, PANIC), killed(SIGKILL, "")] {
+            let finding = exited(TEST_FAILED, PANIC).finding(|_| without_mutation.passed());
 
             let problem = finding.unwrap_err();
             assert!(problem.starts_with("without any fault"), "{problem}");

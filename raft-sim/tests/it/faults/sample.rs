@@ -9,8 +9,8 @@ use std::slice;
 use serde::Deserialize;
 
 use super::copy::{Copy, workspace};
-use super::edit::with_faults;
-use super::mutation::{Edit, Fault, Mark};
+use super::edit::with_mutations;
+use super::mutation::{Edit, Mark, Mutation};
 
 const FILES: [&str; 4] = [
     "raft-core/src/consensus/**",
@@ -48,22 +48,22 @@ struct Position {
 
 /// Draws `count` mutants, and returns those that compile. A larger sample of the same seed contains a smaller one, and a
 /// change of the sources leaves most of it as it is.
-pub(crate) fn draw(seed: u64, count: usize) -> Vec<Fault> {
+pub(crate) fn draw(seed: u64, count: usize) -> Vec<Mutation> {
     let mut ranked = Vec::new();
     for mutant in generate() {
         let source = fs::read_to_string(workspace().join(&mutant.file)).expect("a source is text");
-        let fault = mutant.as_fault(&source);
+        let mutation = mutant.as_mutation(&source);
         // A constant cannot be chosen while the program runs.
-        if with_faults(&mutant.file, &source, slice::from_ref(&fault)).is_ok() {
-            ranked.push((rank(seed, &fault), fault));
+        if with_mutations(&mutant.file, &source, slice::from_ref(&mutation)).is_ok() {
+            ranked.push((rank(seed, &mutation), mutation));
         }
     }
     ranked.sort_by_key(|(rank, _)| *rank);
     println!("drawing {count} of {} mutants", ranked.len());
-    let mut drawn: Vec<Fault> = ranked
+    let mut drawn: Vec<Mutation> = ranked
         .into_iter()
         .take(count)
-        .map(|(_, fault)| fault)
+        .map(|(_, mutation)| mutation)
         .collect();
     loop {
         let rejected = Copy::rejected(&drawn);
@@ -77,7 +77,7 @@ pub(crate) fn draw(seed: u64, count: usize) -> Vec<Fault> {
 }
 
 /// The name of a mutant without its line and column.
-pub(crate) fn lasting_name(mutant: &Fault) -> String {
+pub(crate) fn lasting_name(mutant: &Mutation) -> String {
     let (_, description) = mutant
         .name
         .split_once(": ")
@@ -85,7 +85,7 @@ pub(crate) fn lasting_name(mutant: &Fault) -> String {
     format!("{}: {description}", mutant.edits[0].file)
 }
 
-fn rank(seed: u64, mutant: &Fault) -> u64 {
+fn rank(seed: u64, mutant: &Mutation) -> u64 {
     let text = format!("{} {:?}", lasting_name(mutant), mutant.edits[0].lines);
     xxhash_rust::xxh3::xxh3_64_with_seed(text.as_bytes(), seed)
 }
@@ -113,7 +113,7 @@ fn generate() -> Vec<Mutant> {
 }
 
 impl Mutant {
-    fn as_fault(&self, source: &str) -> Fault {
+    fn as_mutation(&self, source: &str) -> Mutation {
         let Span { start, end } = &self.span;
         let old: Vec<&str> = source.lines().take(end.line).skip(start.line - 1).collect();
         let before: String = old[0].chars().take(start.column - 1).collect();
@@ -123,7 +123,7 @@ impl Mutant {
             .map(|line| (Mark::Removed, line.to_owned()))
             .collect();
         lines.push((Mark::Added, format!("{before}{}{after}", self.replacement)));
-        Fault {
+        Mutation {
             name: self.name.clone(),
             finders: Vec::new(),
             edits: vec![Edit {
@@ -153,9 +153,9 @@ fn a_mutant_changes_its_own_span_among_equal_lines() {
         },
         replacement: "||".to_owned(),
     };
-    let fault = mutant.as_fault(source);
-    assert_eq!(lasting_name(&fault), "a.rs: replace && with || in f");
-    let changed = with_faults("a.rs", source, &[fault]).unwrap();
+    let mutation = mutant.as_mutation(source);
+    assert_eq!(lasting_name(&mutation), "a.rs: replace && with || in f");
+    let changed = with_mutations("a.rs", source, &[mutation]).unwrap();
     assert!(
         changed.contains("a && b);\n    g(\"§\", a || b);\n} else"),
         "{changed}"

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use tempfile::NamedTempFile;
 
 use super::copy::{Copy, workspace};
-use super::mutation::Fault;
+use super::mutation::Mutation;
 use super::outcome::Ended;
 use super::sample::{draw, lasting_name};
 
@@ -124,7 +124,7 @@ impl Sieve {
     }
 
     /// The name of the stage that catches the mutant, and its failure.
-    fn catch(&self, mutant: &Fault) -> Option<(&'static str, String)> {
+    fn catch(&self, mutant: &Mutation) -> Option<(&'static str, String)> {
         let stages = STAGES.iter().zip(&self.timeouts);
         let mut stages = stages.filter(|(stage, _)| mutant.name.starts_with(stage.covers));
         stages.find_map(|(stage, timeout)| {
@@ -178,7 +178,7 @@ fn first_failure(mut command: Command, timeout: Duration) -> Result<Option<Strin
     Ok(Some(Ended { status, output }.reason()?.to_owned()))
 }
 
-fn is_harmless(mutant: &Fault) -> bool {
+fn is_harmless(mutant: &Mutation) -> bool {
     let name = lasting_name(mutant);
     let (_, mutated) = mutant.edits[0].lines.last().expect("a mutant adds a line");
     let exact = format!("{name}: {}", mutated.trim());

@@ -171,8 +171,10 @@ impl Workload<TypedAdapter<Bank>> for Customers {
     }
 
     fn show_command(&self, command: &[u8]) -> String {
-        codec::decode::<Command>("command", command)
-            .map_or_else(|_| format!("account {command:?}"), |it| format!("{it:?}"))
+        codec::decode::<Command>("command", command).map_or_else(
+            |_| format!("account {command:?}"),
+            |decoded| format!("{decoded:?}"),
+        )
     }
 
     fn show_response(&self, response: &[u8]) -> String {

@@ -27,7 +27,7 @@ pub(super) fn run(options: &ExampleOptions) -> Result<(), Failure> {
 
     for (name, bug) in banks {
         say(format_args!("A bank: {name}."));
-        match (live(options.seeds, bug.as_ref()), bug) {
+        match (simulate(options.seeds, bug.as_ref()), bug) {
             (Ok(report), None) => say(format_args!(
                 "  nothing found in {} seeds: {} commands and {} reads, {} faults, {} snapshots restored to see that they can be\n",
                 options.seeds,
@@ -50,7 +50,7 @@ pub(super) fn run(options: &ExampleOptions) -> Result<(), Failure> {
 }
 
 /// Simulates the seeds below `seeds`, and adds up their reports.
-fn live(seeds: u64, bug: Option<&Bug>) -> Result<Report, Box<Violation>> {
+fn simulate(seeds: u64, bug: Option<&Bug>) -> Result<Report, Box<Violation>> {
     let mut total = Report::default();
     for seed in 0..seeds {
         let bug = bug.cloned();
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     fn found(bug: &Bug) -> Box<Violation> {
-        live(5, Some(bug)).expect_err("five seeds show the bug")
+        simulate(5, Some(bug)).expect_err("five seeds show the bug")
     }
 
     #[test]
@@ -110,8 +110,8 @@ mod tests {
     }
 
     #[test]
-    fn the_mended_bank_passes() {
-        let report = live(5, None).expect("nothing to find");
+    fn the_fixed_bank_passes() {
+        let report = simulate(5, None).expect("nothing to find");
         assert!(report.writes > 100 && report.reads > 20 && report.faults() > 0);
     }
 }
