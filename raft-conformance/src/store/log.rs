@@ -1,4 +1,6 @@
-//! Properties of a log store: appending, truncating, purging, and the state after reopening.
+//! Checks a log store's basic contract: appending, truncating and purging give exactly the expected
+//! entries, also after reopening, and an invalid append is rejected. Each public function is one
+//! test of `log_conformance!`, and gets a new, empty backend.
 
 #![expect(clippy::indexing_slicing, reason = "a property that fails panics")]
 

@@ -1,4 +1,6 @@
-//! Properties of a log's readers.
+//! Checks a log's readers. A leader reads old entries on a different thread while the log changes,
+//! so a reader must keep to its byte limit, tell purged entries from a wrong range, and never
+//! return a half-written or replaced entry. `log_conformance!` runs these tests.
 
 #![expect(clippy::indexing_slicing, reason = "a property that fails panics")]
 

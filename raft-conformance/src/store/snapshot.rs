@@ -1,4 +1,7 @@
-//! Properties of a snapshot store.
+//! Checks a snapshot store's contract. A log is purged behind its snapshot, so a finished snapshot
+//! must never be lost or changed, and an unfinished one must never be listed. Further tests cover
+//! retention, resumed transfers and concurrent readers. Each public function is one test of
+//! `snapshot_conformance!`.
 
 use std::ops::Range;
 use std::slice;

@@ -1,4 +1,5 @@
-//! Properties of snapshots on files that are copied, corrupt or truncated.
+//! Checks that a snapshot store on files never returns wrong bytes. The tests copy its files, as a
+//! kill would leave them, or corrupt and truncate them, and then open the copy.
 
 use memchr::memmem;
 use raft_core::snapshot::{ContentDigest, SnapshotMeta};

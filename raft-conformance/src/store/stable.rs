@@ -1,4 +1,6 @@
-//! Properties of a stable store.
+//! Checks the store for small records such as the term and the vote. A node that forgets its vote
+//! could vote twice, so each record must be durable when promised, and be replaced as a whole. Each
+//! public function is one test of `stable_conformance!`.
 
 use raft_core::id::ChainLink;
 use raft_core::store::{StableKey, Stores};

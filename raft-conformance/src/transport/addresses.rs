@@ -1,4 +1,6 @@
-//! Properties of the addresses that a transport announces, learns and dials.
+//! Checks how a transport announces, learns and dials addresses. A node that joins or has moved
+//! must be found although the membership lacks its address, and a second process with a member's
+//! identity must not pass for a move.
 
 use raft_core::membership::Peer;
 use raft_core::transport::{AddressProbe, Inbound};

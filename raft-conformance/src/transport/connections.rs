@@ -1,4 +1,5 @@
-//! Properties of a transport's listener and of its connections.
+//! Checks a transport's listener and connections: silent or foreign clients delay no node, a single
+//! message is flushed, connections are counted and closed, and no call blocks on the network.
 
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

@@ -1,4 +1,6 @@
-//! Properties of lanes: a large message does not delay urgent ones, and one peer does not delay others.
+//! Checks a transport against head-of-line blocking. A heartbeat that waits behind entries or a
+//! snapshot would cause a needless election, so each kind of traffic has its own *lane*. The tests
+//! block one lane or one peer, and check that the others still pass and that memory stays bounded.
 
 use std::thread;
 

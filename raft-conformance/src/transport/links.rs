@@ -1,4 +1,6 @@
-//! Properties of links that are cut, for backends whose network [can be cut](TransportBackend::cut).
+//! Checks that messages and snapshots pass again after a partition, and that other links work
+//! meanwhile. The tests are skipped unless the backend's network [can be
+//! cut](TransportBackend::cut).
 
 use super::backend::{TransportBackend, Verdict};
 use super::make::{append, heartbeat};

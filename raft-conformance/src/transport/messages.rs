@@ -1,4 +1,5 @@
-//! Properties of messages: every message arrives as it was sent, whatever its kind and size.
+//! Checks that every message arrives unchanged and only at its addressee, whatever its kind and
+//! size, and that one over the size limit is dropped without breaking the connection.
 
 use raft_core::id::{FoundingId, GroupId, Incarnation, NodeId, RecoveryEpoch, Term};
 use raft_core::membership::Peer;

@@ -1,4 +1,6 @@
-//! Properties of snapshots. A snapshot arrives completely, or its sender is told that it did not.
+//! Checks snapshot transfers. A leader waits for the outcome of each, so a snapshot must either
+//! arrive completely, or its sender must be told that it did not. The tests make the reader, the
+//! receiver's store or the peer fail.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
-//! Properties of stopping. A stop returns, and nothing happens after it.
+//! Checks that a transport stops cleanly, even under load. A stop must return at once, nothing may
+//! be delivered or sent after it, and the transport must drop the inbox and all snapshot readers,
+//! so that a node can restart in the same process.
 
 use std::thread;
 use std::time::Duration;
