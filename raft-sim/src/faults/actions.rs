@@ -26,13 +26,13 @@ pub(super) fn hurry_succession(cluster: &mut Cluster, lost: NodeId, ids: &[NodeI
     for successor in ids.iter().filter(|successor| **successor != lost) {
         for tick in 0..HURRIES {
             let after = timeout * 8 / 10 + tick * timeout / 50;
-            kick_after(cluster, after, *successor);
+            force_campaign_after(cluster, after, *successor);
         }
     }
 }
 
 /// Forces a node to campaign after this time, unless the faults have ended by then.
-pub(super) fn kick_after(cluster: &mut Cluster, after: Duration, id: NodeId) {
+pub(super) fn force_campaign_after(cluster: &mut Cluster, after: Duration, id: NodeId) {
     let kick = move |cluster: &mut Cluster| match cluster.faults_go_on() {
         true => cluster.step(id, Event::CampaignRequested),
         false => Ok(()),

@@ -107,7 +107,7 @@ impl DeposedLeaders {
         };
 
         self.cut_off.set(None);
-        cluster.meet(Situation::DiskLostBesideDeposed);
+        cluster.cover(Situation::DiskLostBesideDeposed);
         reach_only(cluster, victim, deposed);
         self.operator.lose_disk(cluster, victim);
         cluster.schedule(Duration::ZERO, Happening::Restart(victim));

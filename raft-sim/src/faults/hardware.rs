@@ -42,7 +42,7 @@ impl HardwareFaults {
         let is_forward = self.chance.coin();
         let most = if is_forward { 10 * timeout } else { timeout };
         let by = self.chance.duration(Duration::ZERO, most);
-        cluster.meet_if_leads(id, Situation::LeadersClockJumped);
+        cluster.cover_if_leads(id, Situation::LeadersClockJumped);
         cluster.tell(Some(id), Mark::Fault, || {
             let way = if is_forward { "forward" } else { "back" };
             format!("its clock jumps {way} by {by:?}")
@@ -130,7 +130,7 @@ impl HardwareFaults {
             ("failed writes", Situation::StoppedByFailedWrite)
         };
         cluster.count(count);
-        cluster.meet(met);
+        cluster.cover(met);
 
         self.operator
             .stop_and_reopen(cluster, id, "cannot write, and stops")?;
@@ -143,7 +143,7 @@ impl HardwareFaults {
             cluster.faults_go_on() && self.chance.happens(cluster.plan.mishaps.failing_sync);
         if fails {
             cluster.note(id, "failed syncs");
-            cluster.meet_if_leads(id, Situation::LeaderStoppedByFailedSync);
+            cluster.cover_if_leads(id, Situation::LeaderStoppedByFailedSync);
         }
         fails
     }
@@ -240,7 +240,7 @@ impl Fault for HardwareFaults {
                 .duration(cluster.plan.sync.1, Duration::from_secs(4));
             let node = cluster.group.nodes.get(&id);
             if node.is_some_and(|node| after > node.config.disk_stall_timeout) {
-                cluster.meet(Situation::DiskStalled);
+                cluster.cover(Situation::DiskStalled);
             }
         }
         after + self.slowness(cluster, id)
@@ -253,7 +253,7 @@ fn fill_disk(cluster: &mut Cluster, id: NodeId, length: Duration) -> CheckResult
         return Ok(());
     }
     cluster.count("nearly full disks");
-    cluster.meet_if_leads(id, Situation::LeaderWithFullDisk);
+    cluster.cover_if_leads(id, Situation::LeaderWithFullDisk);
     cluster.in_process(id, length, ProcessEvent::DiskHasRoom);
     cluster.set_disk_full(id, true)
 }

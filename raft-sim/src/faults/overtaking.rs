@@ -61,7 +61,7 @@ impl Overtaking {
 
     /// Stalls the disk of `friend`, a follower that was cut off together with its leader. Returns
     /// how long the partition must last, or `None` if this fault is inactive.
-    pub(super) fn stall_friend(
+    pub(super) fn stall_follower(
         &self,
         cluster: &mut Cluster,
         leader: NodeId,

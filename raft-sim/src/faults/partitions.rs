@@ -9,7 +9,7 @@ use std::time::Duration;
 use raft_core::id::NodeId;
 use raft_core::time::Timestamp;
 
-use super::actions::{crash_and_restart, kick_after};
+use super::actions::{crash_and_restart, force_campaign_after};
 use crate::world::Cluster;
 
 /// Decides when a partition ends. All faults that cut links share one.
@@ -67,7 +67,7 @@ fn strike_at_healing(cluster: &mut Cluster, victims: &BTreeSet<NodeId>) {
     for victim in victims.iter().copied() {
         for kick in 0..4 {
             let after = (kick * 2 + 1) * cluster.plan.config.election_timeout / 2;
-            kick_after(cluster, after, victim);
+            force_campaign_after(cluster, after, victim);
         }
     }
 }

@@ -143,8 +143,8 @@ impl Fault for Tampering {
             .nodes
             .get(&id)
             .is_some_and(|node| node.disk.is_replaced());
-        cluster.meet_if(was_replaced, Situation::ForeignDiskFound);
-        cluster.meet(Situation::DamageFoundAtStart);
+        cluster.cover_if(was_replaced, Situation::ForeignDiskFound);
+        cluster.cover(Situation::DamageFoundAtStart);
         cluster.mark(id, format_args!("finds {what}"));
         lose(cluster, id);
         Ok(true)
@@ -226,7 +226,7 @@ fn is_copy_of_same_replica(group: &Group, id: NodeId) -> bool {
 fn may_get_its_copy(cluster: &Cluster, victim: NodeId) -> bool {
     cluster.groups().all(|group| {
         is_copy_of_same_replica(group, victim)
-            && (!group.is_stored_on(victim) || bears_copy(group, victim))
+            && (!group.is_stored_on(victim) || tolerates_copy(group, victim))
     })
 }
 
@@ -234,7 +234,7 @@ fn may_get_its_copy(cluster: &Cluster, victim: NodeId) -> bool {
 /// node can notice that before the next heartbeat. So the copy must have the same term and vote,
 /// and all other voters must have the entries that are lost. This must hold in the copy's
 /// memberships too, and `victim` must not be the only voter.
-fn bears_copy(group: &Group, victim: NodeId) -> bool {
+fn tolerates_copy(group: &Group, victim: NodeId) -> bool {
     let Some(disk) = group.nodes.get(&victim).map(|node| &node.disk) else {
         return false;
     };

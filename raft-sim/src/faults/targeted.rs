@@ -69,7 +69,7 @@ impl TargetedFaults {
 
         let heals = self.chance.duration(timeout, 8 * timeout);
         let aimed = match friend.filter(|friend| *friend != victim) {
-            Some(friend) => self.overtaking.stall_friend(cluster, victim, friend)?,
+            Some(friend) => self.overtaking.stall_follower(cluster, victim, friend)?,
             None => None,
         };
         let heals = aimed.unwrap_or(heals);
@@ -230,7 +230,7 @@ impl Fault for TargetedFaults {
 fn resume(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let adversary = cluster.plan.adversary.clone();
     if adversary.asks_the_resumed && cluster.leads(id) {
-        cluster.meet(Situation::ResumedLeaderAsked);
+        cluster.cover(Situation::ResumedLeaderAsked);
         let held = cluster.held.remove(&id).unwrap_or_default();
         let clients = cluster.plan.clients;
         for client in 0..clients {

@@ -195,7 +195,7 @@ impl Disk {
     }
 
     /// From now until the crash, only a `random` number of calls take effect, and every sync fails.
-    pub(crate) fn light_fuse(&mut self, random: u64) {
+    pub(crate) fn begin_power_failure(&mut self, random: u64) {
         let calls_of = |write: &Write| {
             let parts = [
                 write.hard_state.is_some(),

@@ -149,7 +149,7 @@ impl Operator {
         let reached = successor.map(|successor| (successor, cluster.address(successor)));
         let change = replacement(&membership, lost, reached);
 
-        cluster.meet(Situation::LostNodeReplaced);
+        cluster.cover(Situation::LostNodeReplaced);
         cluster.tell(Some(leader), Mark::Fault, || match successor {
             Some(successor) => format!("is asked to replace {lost} by {successor}"),
             None => format!("is asked to remove {lost}, for which no successor is left"),

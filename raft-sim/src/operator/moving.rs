@@ -43,14 +43,14 @@ impl Fault for Moves {
         }
         let may_move = cluster.faults_go_on() && knows_all(cluster, id);
         if may_move && self.chance.happens(MOVES) {
-            cluster.meet(Situation::MemberMoved);
+            cluster.cover(Situation::MemberMoved);
             let mut others = cluster
                 .group
                 .nodes
                 .iter()
                 .filter(|(other, _)| **other != id);
             let is_away = others.any(|(_, node)| !node.runs());
-            cluster.meet_if(is_away, Situation::MovedWhileAnotherIsAway);
+            cluster.cover_if(is_away, Situation::MovedWhileAnotherIsAway);
             let address = format!("node-{id}.{}", cluster.now);
             cluster.mark(id, format_args!("is reached at {address}"));
             cluster.move_to(id, address);

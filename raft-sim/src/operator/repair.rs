@@ -18,7 +18,7 @@ impl Operator {
     pub(crate) fn lose_disk(&self, cluster: &mut Cluster, victim: NodeId) {
         self.count_harm();
         cluster.count("lost disks");
-        cluster.meet_if_leads(victim, Situation::LeaderLostItsDisk);
+        cluster.cover_if_leads(victim, Situation::LeaderLostItsDisk);
         cluster.go_down(victim, "loses its disk");
         self.on_lost_disk(cluster, victim);
     }
@@ -31,7 +31,7 @@ impl Operator {
         id: NodeId,
         corruption: &CorruptionError,
     ) -> CheckResult {
-        cluster.meet(Situation::DamageFoundAtStart);
+        cluster.cover(Situation::DamageFoundAtStart);
         cluster.mark(id, format_args!("{} is corrupt", corruption.0));
         if cluster.is_lone(id) {
             if !self.lets_rebuild(cluster) {
@@ -96,7 +96,7 @@ impl Operator {
         let again = node.is_repairing();
         node.rebuild(reason, is_readable, keeps);
         if again {
-            cluster.meet(Situation::DamagedDuringRepair);
+            cluster.cover(Situation::DamagedDuringRepair);
         }
         cluster.count("stores rebuilt");
         cluster.tell(Some(id), Mark::Fault, || {

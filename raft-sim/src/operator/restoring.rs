@@ -162,7 +162,7 @@ impl Restorer {
             Ok(result) => return self.judge_result(cluster, &call, result),
             // The leader has crashed, so the outcome is unknown.
             Err(TryRecvError::Closed) => {
-                cluster.meet(Situation::LeaderLostInRestoration);
+                cluster.cover(Situation::LeaderLostInRestoration);
                 return Ok(());
             }
             Err(TryRecvError::Empty) => {}
@@ -254,7 +254,7 @@ impl Restorer {
     ) -> CheckResult {
         cluster.mark(call.leader, format_args!("ends a restore: {result:?}"));
         if matches!(result, Err(RestoreError::LeadershipLost { .. })) {
-            cluster.meet(Situation::LeaderLostInRestoration);
+            cluster.cover(Situation::LeaderLostInRestoration);
         }
         match result {
             Ok(restored) if restored.id.index <= call.backup.id().index => {
@@ -312,7 +312,7 @@ impl Fault for Restorer {
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         match occasion {
             Occasion::RestoredBackup(id, meta) if self.fits(cluster) => {
-                cluster.meet(Situation::StateReplacedByBackup);
+                cluster.cover(Situation::StateReplacedByBackup);
                 let jump = cluster.group.checks.jump_to(meta.id().index);
                 if jump.is_some() {
                     cluster.count("jumps of the log");

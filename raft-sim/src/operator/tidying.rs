@@ -117,12 +117,12 @@ fn attend_to_stopped(cluster: &mut Cluster, id: NodeId) -> CheckResult {
             cluster.note(id, "corrupt replicas given up");
             cluster.take_turn(id, |groups| drop(groups.erase(group)))
         }
-        None => discard_if_forsaken(cluster, id),
+        None => discard_if_uninvited(cluster, id),
     }
 }
 
 /// Discards a corrupt replica that no leader will invite.
-fn discard_if_forsaken(cluster: &mut Cluster, id: NodeId) -> CheckResult {
+fn discard_if_uninvited(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let group = &cluster.group;
     let is_removed = || group.is_settled() && !group.membership().contains(id);
     let is_given_up = group.nodes.get(&id).is_some_and(|node| node.is_given_up);

@@ -62,7 +62,7 @@ impl Upgrades {
             return;
         };
         let members = raft.membership().members().keys().copied().collect();
-        cluster.meet_if(self.members.borrow().is_empty(), Situation::NewCommandsUsed);
+        cluster.cover_if(self.members.borrow().is_empty(), Situation::NewCommandsUsed);
         self.members
             .borrow_mut()
             .entry((cluster.group.id, first.id()))
@@ -160,7 +160,7 @@ impl Fault for Upgrades {
         if is_upgraded(cluster, id) || !self.has_joined_late(cluster.group.id, id, *entry) {
             return Ok(false);
         }
-        cluster.meet(Situation::ProgramTooOld);
+        cluster.cover(Situation::ProgramTooOld);
         restart_upgraded(cluster, id);
         Ok(true)
     }

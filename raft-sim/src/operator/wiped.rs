@@ -59,7 +59,7 @@ impl Operator {
 
             if membership.admits(id, node.incarnation) {
                 node.condition = Condition::Sound;
-                cluster.meet(Situation::WipedNodeBack);
+                cluster.cover(Situation::WipedNodeBack);
                 return Ok(true);
             }
             if is_added_again && membership.contains(id) && !membership.is_voter(id) {
@@ -116,6 +116,6 @@ impl Operator {
         cluster.go_down(next, "is taken out of service");
         self.come_back_empty(cluster, next, true);
         let was_last = self.rolling.borrow().is_empty();
-        cluster.meet_if(was_last, Situation::EveryMachineReplaced);
+        cluster.cover_if(was_last, Situation::EveryMachineReplaced);
     }
 }

@@ -93,7 +93,7 @@ impl Programs {
             if self.is_time(cluster, 150) {
                 cluster.count("stretches without clients");
                 self.silent_until
-                    .set(Some(cluster.now + self.a_while(cluster, 40)));
+                    .set(Some(cluster.now + self.random_delay(cluster, 40)));
                 cluster.are_clients_silent = true;
             } else if self
                 .silent_until
@@ -142,7 +142,7 @@ impl Programs {
         let history = histories.entry(cluster.group.id).or_default();
         program.leader_task.advance(cluster, id, history)?;
         if self.is_time(cluster, 40) {
-            program.busy_until = cluster.now + self.a_while(cluster, 15);
+            program.busy_until = cluster.now + self.random_delay(cluster, 15);
         }
         if self.is_time(
             cluster,
@@ -168,7 +168,7 @@ impl Programs {
         let is_wanted = cluster.leads(program.node.id()) && !cluster.are_clients_silent;
         if program.verification.is_none() && is_wanted && self.is_time(cluster, 10) {
             let node = program.node.clone();
-            let within = self.a_while(cluster, 4);
+            let within = self.random_delay(cluster, 4);
             program.verification = Some(Box::pin(async move { node.verify(within).await }));
         }
         let Some(result) = program.verification.as_mut().and_then(poll) else {
@@ -190,7 +190,7 @@ impl Programs {
         cluster.faults_go_on() && self.chance.below(turns) == 0
     }
 
-    fn a_while(&self, cluster: &Cluster, timeouts: u32) -> Duration {
+    fn random_delay(&self, cluster: &Cluster, timeouts: u32) -> Duration {
         let longest = timeouts * cluster.plan.config.election_timeout;
         self.chance.duration(Duration::ZERO, longest)
     }

@@ -200,7 +200,7 @@ situations! {
 pub struct Situations(BTreeMap<Situation, u64>);
 
 impl Situations {
-    pub(crate) fn meet(&mut self, situation: Situation) {
+    pub(crate) fn cover(&mut self, situation: Situation) {
         *self.0.entry(situation).or_default() += 1;
     }
 

@@ -8,7 +8,7 @@ use raft_core::StateMachineError;
 use raft_core::id::NodeId;
 use raft_core::node::{Agreement, ReadMode, SnapshotError, Verification};
 
-use super::idle::know_all;
+use super::idle::await_full_commit;
 use super::without_clients::{TIMEOUTS, call, until};
 use crate::check::{Broken, CheckResult, broken};
 use crate::rng::Chance;
@@ -149,7 +149,7 @@ fn verify(cluster: &mut Cluster) -> Result<Verification, Broken> {
     let within = TIMEOUTS / 3 * cluster.plan.config.election_timeout;
     let mut failures = Vec::new();
     for _ in 0..ATTEMPTS {
-        know_all(cluster, "a verification")?;
+        await_full_commit(cluster, "a verification")?;
         let Some((_, leader)) = cluster.newest_leadership() else {
             continue;
         };
@@ -175,7 +175,7 @@ fn verify(cluster: &mut Cluster) -> Result<Verification, Broken> {
 }
 
 fn gives_snapshots(cluster: &mut Cluster, id: NodeId) -> Result<bool, Broken> {
-    know_all(cluster, "a verification")?;
+    await_full_commit(cluster, "a verification")?;
     let taken = call(cluster, id, "a snapshot", async |node| {
         node.snapshot().await
     })?;

@@ -22,12 +22,12 @@ pub(super) const READERS: u64 = 1_000;
 
 /// Stops the clients, restarts one member or all, and checks that the group catches up and answers
 /// reads.
-pub(super) fn be_idle(cluster: &mut Cluster) -> CheckResult {
+pub(super) fn run_idle_phase(cluster: &mut Cluster) -> CheckResult {
     if cluster.plan.mishaps.is_beyond_contract {
         return Ok(());
     }
     cluster.are_clients_silent = true;
-    know_all(cluster, "the last write")?;
+    await_full_commit(cluster, "the last write")?;
     let mut chance = Chance::new(cluster.plan.seed, Stream::Idle);
     let members = cluster.members();
     let restarts_all = chance.below(4) == 0;
@@ -39,20 +39,20 @@ pub(super) fn be_idle(cluster: &mut Cluster) -> CheckResult {
         cluster.crash(*id);
         cluster.schedule(Duration::ZERO, Happening::Restart(*id));
     }
-    know_all(cluster, "a restart")?;
+    await_full_commit(cluster, "a restart")?;
     read_everywhere(cluster)
 }
 
 /// Checks that within a limited time all members have applied the whole log, and nothing remains to be
 /// committed.
-pub(super) fn know_all(cluster: &mut Cluster, after: &str) -> CheckResult {
+pub(super) fn await_full_commit(cluster: &mut Cluster, after: &str) -> CheckResult {
     let timeout = cluster.plan.config.election_timeout;
     let end = cluster.now
         + TIMEOUTS * timeout
         + time_to_catch_up(cluster)(cluster.group.checks.committed());
     while cluster.now < end {
         cluster.run_until(cluster.now + timeout)?;
-        if is_all_known(cluster) {
+        if is_fully_committed(cluster) {
             return Ok(());
         }
     }
@@ -64,7 +64,7 @@ pub(super) fn know_all(cluster: &mut Cluster, after: &str) -> CheckResult {
     broken(PROPERTY, detail)
 }
 
-fn is_all_known(cluster: &Cluster) -> bool {
+fn is_fully_committed(cluster: &Cluster) -> bool {
     let last = cluster.newest_leader().map(Raft::last_index);
     last.is_some_and(|last| {
         cluster.group.checks.committed() == last && cluster.is_applied_everywhere(last)

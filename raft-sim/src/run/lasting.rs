@@ -7,7 +7,7 @@ use raft_core::change::MembershipChange;
 use raft_core::id::NodeId;
 use raft_core::membership::Priority;
 
-use super::serving::{draw_majority, is_served};
+use super::serving::{is_served, random_majority};
 use crate::check::Broken;
 use crate::rng::{Chance, Stream};
 use crate::world::Cluster;
@@ -26,7 +26,7 @@ const STALL_TIMEOUTS: u32 = 34;
 const WATCHED_TIMEOUTS: u32 = 150;
 
 /// Runs this phase in one in three of the runs with enough voters. Returns whether it did.
-pub(super) fn bear_a_lasting_fault(cluster: &mut Cluster) -> Result<bool, Broken> {
+pub(super) fn run_lasting_fault_phase(cluster: &mut Cluster) -> Result<bool, Broken> {
     let mut chance = Chance::new(cluster.plan.seed, Stream::LastingFault);
     let is_apt = !cluster.plan.mishaps.is_beyond_contract && cluster.group.user_machines.is_none();
     if !is_apt || chance.below(3) > 0 {
@@ -39,7 +39,7 @@ pub(super) fn bear_a_lasting_fault(cluster: &mut Cluster) -> Result<bool, Broken
         return Ok(false);
     }
 
-    let intact = draw_majority(&mut chance, &membership);
+    let intact = random_majority(&mut chance, &membership);
     let outsiders: Vec<NodeId> = membership.voters().difference(&intact).copied().collect();
     let timeout = cluster.plan.config.election_timeout;
     let wanted = chance.pick(&outsiders).copied();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use raft_core::id::{LogIndex, NodeId};
 
-use super::outage::bear_an_outage;
+use super::outage::run_outage_phase;
 use super::settling::{living_groups, settle};
 use crate::check::{Broken, CheckResult, broken};
 use crate::rng::Chance;
@@ -31,7 +31,7 @@ pub(super) fn heal(cluster: &mut Cluster, chance: &mut Chance) -> Result<bool, B
         cluster.run_until(calm_at)?;
         settle(cluster)?;
         if chance.coin() {
-            bear_an_outage(cluster, chance)?;
+            run_outage_phase(cluster, chance)?;
         }
         let Some(target) = chance.pick(&living_groups(cluster)).copied() else {
             return Ok(false);

@@ -31,10 +31,10 @@ use raft_core::id::NodeId;
 use raft_core::time::Timestamp;
 
 use self::divergence::find_divergence;
-use self::idle::be_idle;
-use self::lasting::bear_a_lasting_fault;
+use self::idle::run_idle_phase;
+use self::lasting::run_lasting_fault_phase;
 use self::liveness::heal;
-use self::quiescence::stay_calm;
+use self::quiescence::run_stability_phase;
 use self::second_round::{make_mistakes, repeat_faults};
 use self::tolerated::serve_during_a_fault;
 use self::watch::watch_hosts;
@@ -210,8 +210,8 @@ fn run_phases(cluster: &mut Cluster) -> CheckResult {
         return Ok(());
     }
     let healed = committed.get(&cluster.target).copied().unwrap_or_default();
-    stay_calm(cluster, healed)?;
-    be_idle(cluster)?;
+    run_stability_phase(cluster, healed)?;
+    run_idle_phase(cluster)?;
 
     // The phases below come last and have random numbers of their own, so they do not change what a seed finds in
     // the phases above.
@@ -219,7 +219,7 @@ fn run_phases(cluster: &mut Cluster) -> CheckResult {
         let mut chance = Chance::new(cluster.plan.seed, Stream::ProgramPhases);
         wait_without_clients(cluster, &programs, &mut chance)?;
         find_divergence(cluster, &mut chance)?;
-    } else if !bear_a_lasting_fault(cluster)? && !cluster.plan.mishaps.is_beyond_contract {
+    } else if !run_lasting_fault_phase(cluster)? && !cluster.plan.mishaps.is_beyond_contract {
         let mut chance = Chance::new(cluster.plan.seed, Stream::LastPhase);
         match chance.below(4) {
             0 if cluster.group.user_machines.is_none() => {

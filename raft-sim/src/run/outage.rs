@@ -17,7 +17,7 @@ const HUNG_TIMEOUTS: u32 = 15;
 const HUNG_WRITES: usize = 50;
 
 /// Begins one of the faults in a cluster that has settled, checks the groups during it, and lets them settle again.
-pub(super) fn bear_an_outage(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
+pub(super) fn run_outage_phase(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
     let Some(victim) = cluster.any_node(chance.number()) else {
         return Ok(());
     };

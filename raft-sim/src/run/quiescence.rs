@@ -17,7 +17,7 @@ const CATCH_UP_TIMEOUTS: u32 = 100;
 /// After the recovery, checks that no node campaigns. Then makes members campaign as if only they had
 /// lost the connection to the leader, and checks that they do not depose it. `healed` is the commit index when the
 /// last fault had ended.
-pub(super) fn stay_calm(cluster: &mut Cluster, healed: LogIndex) -> CheckResult {
+pub(super) fn run_stability_phase(cluster: &mut Cluster, healed: LogIndex) -> CheckResult {
     if cluster.plan.mishaps.is_beyond_contract {
         return Ok(()); // Such a group may have no leader.
     }
@@ -94,7 +94,7 @@ fn end_of_hand_over(cluster: &mut Cluster) -> CheckResult {
 }
 
 /// Whether no voter has a higher priority than this leader.
-fn is_wanted_most(cluster: &Cluster, leader: NodeId) -> bool {
+fn has_highest_priority(cluster: &Cluster, leader: NodeId) -> bool {
     cluster.raft(leader).is_none_or(|raft| {
         let membership = raft.membership();
         let own = membership.priority(leader);
@@ -105,7 +105,7 @@ fn is_wanted_most(cluster: &Cluster, leader: NodeId) -> bool {
 
 fn is_still_led_by(cluster: &Cluster, leadership: Option<(Term, NodeId)>) -> CheckResult {
     let now = cluster.newest_leadership();
-    let was_wanted = leadership.is_some_and(|(_, leader)| is_wanted_most(cluster, leader));
+    let was_wanted = leadership.is_some_and(|(_, leader)| has_highest_priority(cluster, leader));
     // A leader with a lower priority may transfer its leadership at any time.
     if leadership.is_some() && (now == leadership || (now.is_some() && !was_wanted)) {
         return Ok(());

@@ -5,7 +5,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::idle::be_idle;
+use super::idle::run_idle_phase;
 use super::liveness::heal;
 use crate::check::CheckResult;
 use crate::faults::corrupt_messages::CorruptMessages;
@@ -26,7 +26,7 @@ pub(super) fn repeat_faults(
     cluster.add_fault(Rc::new(LateMessages::new(seed)));
     cluster.add_fault(Rc::new(CorruptMessages::new(seed)));
     resume(cluster, think);
-    suffer(cluster, chance)?;
+    run_with_faults(cluster, chance)?;
 
     let mut forced = None;
     // The reference for a user's state machine cannot forget what it has applied.
@@ -42,9 +42,9 @@ pub(super) fn repeat_faults(
         }
     }
 
-    suffer(cluster, chance)?;
+    run_with_faults(cluster, chance)?;
     let group = cluster.group.id;
-    calm_down(cluster, chance)?;
+    recover_and_idle(cluster, chance)?;
     cluster.within(group, |cluster| {
         match forced.filter(|_| !cluster.group.is_to_be_destroyed()) {
             Some(forced) => cluster.group.checks.has_recovered(forced),
@@ -62,8 +62,8 @@ pub(super) fn make_mistakes(
     cluster.add_fault(Rc::new(Reverts::new(&cluster.plan)));
     cluster.add_fault(Rc::new(OddSettings::new(cluster.plan.seed)));
     resume(cluster, think);
-    suffer(cluster, chance)?;
-    calm_down(cluster, chance)
+    run_with_faults(cluster, chance)?;
+    recover_and_idle(cluster, chance)
 }
 
 fn resume(cluster: &mut Cluster, think: Duration) {
@@ -72,14 +72,14 @@ fn resume(cluster: &mut Cluster, think: Duration) {
     cluster.resume_faults();
 }
 
-fn calm_down(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
+fn recover_and_idle(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
     match heal(cluster, chance)? {
-        true => be_idle(cluster),
+        true => run_idle_phase(cluster),
         false => Ok(()),
     }
 }
 
-fn suffer(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
+fn run_with_faults(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
     let length = chance.duration(Duration::from_secs(1), Duration::from_secs(6));
     cluster.report.faulty_time += length;
     cluster.run_until(cluster.now + length)

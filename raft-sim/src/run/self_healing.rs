@@ -11,7 +11,7 @@ use raft_core::id::NodeId;
 use raft_core::internal::sim::{self, Replica};
 use raft_core::time::Timestamp;
 
-use super::idle::{be_idle, know_all, read_everywhere};
+use super::idle::{await_full_commit, read_everywhere, run_idle_phase};
 use super::liveness::heal;
 use super::serving::write_at_leader;
 use crate::check::{Broken, CheckResult, SERVED, broken, has_reported_copy, is_in_service};
@@ -61,18 +61,18 @@ pub(super) fn run(cluster: &mut Cluster) -> CheckResult {
     if !heal(cluster, &mut chance)? {
         return Ok(());
     }
-    be_idle(cluster)?;
+    run_idle_phase(cluster)?;
 
     // New processes have no pauses left from the faults.
     restart_all(cluster);
-    know_all(cluster, "a restart")?;
+    await_full_commit(cluster, "a restart")?;
     if cluster.members().len() == 1 || cluster.has_mixed_versions() {
         return Ok(());
     }
     match chance.below(3) {
         0 => heal_unasked(cluster, &mut chance),
         1 => lose_leader(cluster, &mut chance),
-        _ => bear_faulty_digest(cluster, &mut chance),
+        _ => tolerate_faulty_digest(cluster, &mut chance),
     }
 }
 
@@ -159,7 +159,7 @@ fn lose_leader(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
     while cluster.now < end && find_member(cluster, is_healing).is_none() {
         cluster.run_until(cluster.now + timeout / 8)?;
     }
-    let delay = cluster.a_while(2);
+    let delay = cluster.random_delay(2);
     cluster.run_until(cluster.now + delay)?;
 
     if let Some((leader, membership)) = cluster.led_membership()
@@ -180,7 +180,7 @@ fn lose_leader(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
 }
 
 /// The digests differ whatever the states are. The group must find that out, and then let all members serve.
-fn bear_faulty_digest(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
+fn tolerate_faulty_digest(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
     cluster.count("faulty digests");
     cluster.group.healings.may_differ = true;
     cluster.group.healings.has_faulty_digest = true;

@@ -72,7 +72,7 @@ fn state_of_leader(cluster: &Cluster) -> (LogIndex, u32) {
 }
 
 /// A majority of the voters, sometimes with more of them.
-pub(super) fn draw_majority(chance: &mut Chance, membership: &Membership) -> BTreeSet<NodeId> {
+pub(super) fn random_majority(chance: &mut Chance, membership: &Membership) -> BTreeSet<NodeId> {
     let mut voters: Vec<NodeId> = membership.voters().iter().copied().collect();
     let least = voters.len() as u64 / 2 + 1;
     let size = chance.between(least, voters.len() as u64 - 1).max(least);

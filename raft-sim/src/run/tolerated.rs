@@ -8,10 +8,10 @@ use std::time::Duration;
 use raft_core::consensus::Raft;
 use raft_core::id::NodeId;
 
-use super::idle::{READERS, are_all_answered, know_all, read_everywhere};
+use super::idle::{READERS, are_all_answered, await_full_commit, read_everywhere};
 use super::lasting::{ELECTION_TIMEOUTS, PAUSE_TIMEOUTS};
 use super::liveness::request_timeout;
-use super::serving::{draw_majority, is_served, write_at_leader};
+use super::serving::{is_served, random_majority, write_at_leader};
 use super::slow_quorum::elect_with_slow_disks;
 use crate::check::CheckResult;
 use crate::faults::tolerated::{SingleLoss, Slowness};
@@ -31,7 +31,7 @@ pub(super) fn serve_during_a_fault(cluster: &mut Cluster, chance: &mut Chance) -
     };
     let minority = match membership.voters().len() {
         0..3 => BTreeSet::new(),
-        _ => membership.voters() - &draw_majority(chance, &membership),
+        _ => membership.voters() - &random_majority(chance, &membership),
     };
     match chance.below(4) {
         0 if !minority.is_empty() => fill_disks(cluster, &minority),
@@ -106,7 +106,7 @@ fn lose_single_messages(cluster: &mut Cluster, chance: &mut Chance) -> CheckResu
         loss.after
             .set(Some(chance.below(4 * cluster.members().len() as u64)));
         write_at_leader(cluster)?;
-        know_all(cluster, "a lost message")?;
+        await_full_commit(cluster, "a lost message")?;
     }
     Ok(())
 }

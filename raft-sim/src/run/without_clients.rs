@@ -6,7 +6,7 @@ use std::pin::pin;
 use raft_core::id::NodeId;
 use raft_core::node::Node;
 
-use super::idle::know_all;
+use super::idle::await_full_commit;
 use crate::check::{Broken, CheckResult};
 use crate::programs::Programs;
 use crate::programs::task::poll;
@@ -44,7 +44,7 @@ pub(super) fn wait_without_clients(
     cluster.pass_requests_on(id)?;
 
     cluster.announce(Occasion::WithoutClients)?;
-    know_all(cluster, "a restore")?;
+    await_full_commit(cluster, "a restore")?;
     call(cluster, id, "a snapshot", async |node| {
         drop(node.snapshot().await);
     })?;

@@ -98,7 +98,7 @@ impl Cluster {
     fn do_jobs(&mut self, id: NodeId, jobs: Vec<Job>) -> Result<Worked, Broken> {
         let todo = JobSummary::of(&jobs);
         if todo.restored.is_some() && self.group.nodes.get(&id).is_some_and(SimNode::is_gathering) {
-            self.meet(Situation::RestorationLeftToSnapshot);
+            self.cover(Situation::RestorationLeftToSnapshot);
         }
         self.announce(Occasion::Working(id, &todo.entries))?;
         let progress = match self.perform(id, jobs)? {
@@ -192,7 +192,7 @@ impl Cluster {
                     .state_is(id, through.index, node.machine.hash)?;
             }
         }
-        self.meet_if(progress.is_delayed, Situation::SnapshotDelayed);
+        self.cover_if(progress.is_delayed, Situation::SnapshotDelayed);
         let has_no_state = progress.frozen.iter().any(Option::is_none);
         let ends_delay = progress.replaced.iter().any(|replaced| replaced.ends_delay);
         if has_no_state || ends_delay {

@@ -193,7 +193,7 @@ impl Cluster {
         let operation = self.group.clients.waiting.get(&client);
         let is_awaited = operation.is_some_and(|operation| operation.awaits.is_some());
         if is_awaited && matches!(error, ReadError::TimedOut) {
-            self.meet(Situation::AwaitedEntryMissed);
+            self.cover(Situation::AwaitedEntryMissed);
         }
         self.finish(client, OperationEnd::ReadFailed);
     }

@@ -17,7 +17,7 @@ impl Cluster {
     pub(super) fn digest(&mut self, id: NodeId, job: DigestJob) {
         // A host pauses for hundreds of times as long as a digest has taken, so most are short.
         let after = match self.hosting.has_programs || self.strikes(250_000) {
-            true => self.a_while(3),
+            true => self.random_delay(3),
             false => self.latency(),
         };
 
@@ -35,7 +35,7 @@ impl Cluster {
         let fails = self.group.copies_fail || self.is_full(id) || self.strikes(COPY_FAILURE);
         self.note(id, if fails { "copies failed" } else { "copies" });
 
-        let after = self.a_while(10);
+        let after = self.random_delay(10);
         self.work_later(id, after, move |node| {
             Some(Completion::Copied(match fails {
                 true => Err("a simulated failure".to_owned()),

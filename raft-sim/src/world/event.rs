@@ -127,7 +127,7 @@ impl Cluster {
                 self.complete(id, Completion::StateWanted(delivery))
             }
             ReplicaEvent::SnapshotUnreadable(to, term) => {
-                self.meet_if_leads(id, Situation::SnapshotUnreadable);
+                self.cover_if_leads(id, Situation::SnapshotUnreadable);
                 let detail = "it is corrupt".to_owned();
                 self.complete(id, Completion::SnapshotUnreadable { to, term, detail })
             }
@@ -141,7 +141,7 @@ impl Cluster {
         (meta, machine): (SnapshotMeta, Machine),
     ) -> CheckResult {
         let Route { from, process, to } = way;
-        self.meet_if(self.is_down(to), Situation::SnapshotToTheDead);
+        self.cover_if(self.is_down(to), Situation::SnapshotToTheDead);
         // This copy does not pass the inbox of a host, which compares the bootstrap ids.
         let own = self.raft(to).and_then(|raft| raft.membership().founding());
         let is_admitted =

@@ -246,7 +246,7 @@ impl Cluster {
         let is_voter = membership.is_voter(id);
         self.count("nodes repaired");
         if is_voter {
-            self.meet(Situation::DamagedVoterBack);
+            self.cover(Situation::DamagedVoterBack);
         }
         if is_voter && !self.group.is_recorded(id, &membership) {
             let detail =

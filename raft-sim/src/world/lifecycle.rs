@@ -150,7 +150,7 @@ impl Cluster {
         {
             node.is_given_up = !is_lone;
             self.mark(id, format_args!("reads corrupt data: {reason}"));
-            self.meet(Situation::DamageFoundWhileRunning);
+            self.cover(Situation::DamageFoundWhileRunning);
             return self.complete(id, Completion::Failed(reason));
         }
         let violation = Broken {
@@ -167,7 +167,7 @@ impl Cluster {
     fn time_of_lifecycle_job(&mut self) -> Duration {
         if self.strikes(self.hosting.rates.slow_work) {
             self.count("slow jobs");
-            return self.a_while(10);
+            return self.random_delay(10);
         }
         self.chance
             .duration(Duration::ZERO, Duration::from_millis(2))

@@ -472,7 +472,7 @@ impl Cluster {
     }
 
     /// A random time of up to this many election timeouts. Short ones are more likely.
-    pub(crate) fn a_while(&mut self, timeouts: u32) -> Duration {
+    pub(crate) fn random_delay(&mut self, timeouts: u32) -> Duration {
         let longest = timeouts * self.plan.config.election_timeout / (1 << self.chance.below(4));
         self.chance.duration(Duration::ZERO, longest)
     }

@@ -24,13 +24,13 @@ pub(crate) enum ObservedEvent {
 }
 
 impl Cluster {
-    pub(crate) fn meet(&mut self, situation: Situation) {
-        self.report.situations.meet(situation);
+    pub(crate) fn cover(&mut self, situation: Situation) {
+        self.report.situations.cover(situation);
     }
 
-    pub(crate) fn meet_if(&mut self, is_met: bool, situation: Situation) {
+    pub(crate) fn cover_if(&mut self, is_met: bool, situation: Situation) {
         if is_met {
-            self.meet(situation);
+            self.cover(situation);
         }
     }
 
@@ -45,25 +45,25 @@ impl Cluster {
             Event::TimePassed => ObservedEvent::TimePassed,
             Event::Received(message) => {
                 let is_old = message.term < before.term;
-                self.meet_if(self.is_down(message.from), Situation::MessageOutlivedSender);
-                self.meet_if(!before.is_member, Situation::MessageToStranger);
+                self.cover_if(self.is_down(message.from), Situation::MessageOutlivedSender);
+                self.cover_if(!before.is_member, Situation::MessageToStranger);
                 match &message.body {
-                    Body::Append { .. } => self.meet_if(is_old, Situation::OldAppend),
+                    Body::Append { .. } => self.cover_if(is_old, Situation::OldAppend),
                     Body::AppendAccepted { .. } => {
-                        self.meet_if(is_old, Situation::OldAcknowledgement);
+                        self.cover_if(is_old, Situation::OldAcknowledgement);
                     }
                     Body::VoteReply { granted: true } => {
-                        self.meet_if(is_old, Situation::OldVoteReply);
+                        self.cover_if(is_old, Situation::OldVoteReply);
                     }
                     Body::TimeoutNow => {
-                        self.meet_if(is_old, Situation::OldTimeoutNow);
+                        self.cover_if(is_old, Situation::OldTimeoutNow);
                         let sender = self.raft(message.from).map(Raft::status_brief);
                         let leads_on = |sender: Brief| {
                             sender.is_leader
                                 && sender.term == message.term
                                 && !sender.is_transferring
                         };
-                        self.meet_if(sender.is_some_and(leads_on), Situation::LateTimeoutNow);
+                        self.cover_if(sender.is_some_and(leads_on), Situation::LateTimeoutNow);
                     }
                     Body::Vote { .. } => return ObservedEvent::Vote,
                     Body::ReadIndex { lease: false, .. } => {
@@ -74,15 +74,15 @@ impl Cluster {
                 ObservedEvent::Message
             }
             Event::SnapshotReceived { term, .. } => {
-                self.meet_if(*term < before.term, Situation::SnapshotOfOldTerm);
+                self.cover_if(*term < before.term, Situation::SnapshotOfOldTerm);
                 ObservedEvent::Snapshot
             }
             Event::FetchPurged { .. } => {
-                self.meet(Situation::FetchPurged);
+                self.cover(Situation::FetchPurged);
                 ObservedEvent::Other
             }
             Event::SnapshotTaken(_) => {
-                self.meet_if(before.is_joint, Situation::SnapshotTakenInJoint);
+                self.cover_if(before.is_joint, Situation::SnapshotTakenInJoint);
                 ObservedEvent::Other
             }
             Event::MemberMoved { .. } => {
@@ -110,20 +110,20 @@ impl Cluster {
             self.observe_role(id, raft, seen, before, after);
         }
         if after.is_leader && after.committed > before.committed {
-            self.meet_if(after.is_joint, Situation::CommittedInJoint);
+            self.cover_if(after.is_joint, Situation::CommittedInJoint);
             let first = raft.link_at(before.committed.next());
             let is_inherited = first.is_some_and(|first| first.id.term < after.term);
-            self.meet_if(is_inherited, Situation::InheritanceCommitted);
+            self.cover_if(is_inherited, Situation::InheritanceCommitted);
         }
         if seen == ObservedEvent::Vote && effects.is_empty() && before.is_member {
-            self.meet(Situation::VoteIgnored);
+            self.cover(Situation::VoteIgnored);
         }
         if let ObservedEvent::ReadRequest(reader) = seen {
             self.observe_read_request(id, raft, reader, effects);
         }
         let restores = |effect: &Effect| matches!(effect, Effect::Restore(_));
         if seen == ObservedEvent::Snapshot && !effects.iter().any(restores) {
-            self.meet(Situation::SnapshotUnneeded);
+            self.cover(Situation::SnapshotUnneeded);
         }
         for effect in effects {
             self.observe_effect(id, before, effect);
@@ -176,91 +176,91 @@ impl Cluster {
         match (before.role, after.role) {
             (_, RoleName::Leader) if !before.is_leader => self.observe_election(id, raft, after),
             (RoleName::Leader, RoleName::Follower) if is_later => {
-                self.meet(Situation::DeposedByTerm);
+                self.cover(Situation::DeposedByTerm);
             }
             (RoleName::Leader, RoleName::Follower) => {
-                self.meet_if(!before.is_voter, Situation::LeaderVotedOut);
-                self.meet_if(before.is_voter, Situation::SteppedDownAlone);
+                self.cover_if(!before.is_voter, Situation::LeaderVotedOut);
+                self.cover_if(before.is_voter, Situation::SteppedDownAlone);
                 let is_stalled = seen == ObservedEvent::TimePassed && after.is_stalled;
-                self.meet_if(is_stalled, Situation::DiskStalledLeader);
+                self.cover_if(is_stalled, Situation::DiskStalledLeader);
             }
-            (RoleName::Candidate, RoleName::Follower) => self.meet(Situation::CandidateDefeated),
+            (RoleName::Candidate, RoleName::Follower) => self.cover(Situation::CandidateDefeated),
             (RoleName::Candidate, RoleName::PreCandidate) => {
-                self.meet(Situation::CandidateTimedOut);
+                self.cover(Situation::CandidateTimedOut);
             }
             (RoleName::PreCandidate, RoleName::Follower) => {
-                self.meet(Situation::PreCandidateDefeated);
+                self.cover(Situation::PreCandidateDefeated);
             }
             _ => {}
         }
         let campaigns = after.role != RoleName::Follower && before.role == RoleName::Follower;
-        self.meet_if(campaigns && !after.is_voter, Situation::VotedOutCampaigned);
+        self.cover_if(campaigns && !after.is_voter, Situation::VotedOutCampaigned);
     }
 
     fn observe_election(&mut self, id: NodeId, raft: &Raft, after: &Brief) {
-        self.meet(Situation::LeaderElected);
+        self.cover(Situation::LeaderElected);
         self.observe_moments(id);
         let mut nodes = self.group.nodes.keys();
         let has_rival = nodes.any(|other| *other != id && self.leads(*other));
-        self.meet_if(has_rival, Situation::TwoLeaders);
+        self.cover_if(has_rival, Situation::TwoLeaders);
         // The last entry is the new leader's own.
         let has_heritage = after.last.index.previous() > after.committed;
-        self.meet_if(has_heritage, Situation::ElectedWithInheritance);
-        self.meet_if(after.is_joint, Situation::ElectedInJoint);
+        self.cover_if(has_heritage, Situation::ElectedWithInheritance);
+        self.cover_if(after.is_joint, Situation::ElectedInJoint);
         let voters = raft.membership().voters().len();
-        self.meet_if(voters == 1, Situation::ElectedAlone);
+        self.cover_if(voters == 1, Situation::ElectedAlone);
     }
 
     fn observe_effect(&mut self, id: NodeId, before: &Brief, effect: &Effect) {
         match effect {
             Effect::Send(message) => match &message.body {
-                Body::PreVoteReply { granted: false, .. } => self.meet(Situation::PreVoteRefused),
-                Body::VoteReply { granted: false } => self.meet(Situation::VoteRefused),
-                Body::AppendRejected { .. } => self.meet(Situation::AppendRejected),
+                Body::PreVoteReply { granted: false, .. } => self.cover(Situation::PreVoteRefused),
+                Body::VoteReply { granted: false } => self.cover(Situation::VoteRefused),
+                Body::AppendRejected { .. } => self.cover(Situation::AppendRejected),
                 Body::Append { entries, .. } => {
-                    self.meet_if(entries.len() > 1, Situation::AppendOfMany);
+                    self.cover_if(entries.len() > 1, Situation::AppendOfMany);
                 }
                 _ => {}
             },
             Effect::Persist(write) => self.observe_truncation(id, write),
-            Effect::Fetch { reader, .. } => self.meet(match reader {
+            Effect::Fetch { reader, .. } => self.cover(match reader {
                 Reader::Peer(_) => Situation::FetchedForPeer,
                 Reader::StateMachine => Situation::FetchedForMachine,
             }),
-            Effect::SendSnapshot { .. } => self.meet(Situation::SnapshotSent),
+            Effect::SendSnapshot { .. } => self.cover(Situation::SnapshotSent),
             Effect::Restore(meta) => {
-                self.meet(Situation::SnapshotInstalled);
+                self.cover(Situation::SnapshotInstalled);
                 let overshoots = before.last.index > meta.id().index;
-                self.meet_if(overshoots, Situation::SnapshotReplacedConflict);
+                self.cover_if(overshoots, Situation::SnapshotReplacedConflict);
             }
             Effect::Refused { reason, .. } => match reason {
-                Refusal::Overloaded => self.meet(Situation::WriteOverloaded),
-                Refusal::Transferring(_) => self.meet(Situation::WriteInTransfer),
-                Refusal::TooNew { .. } => self.meet(Situation::CommandTooNew),
+                Refusal::Overloaded => self.cover(Situation::WriteOverloaded),
+                Refusal::Transferring(_) => self.cover(Situation::WriteInTransfer),
+                Refusal::TooNew { .. } => self.cover(Situation::CommandTooNew),
                 _ => {}
             },
-            Effect::ReadFailed { .. } => self.meet(Situation::ReadFailed),
-            Effect::ChangeAnswered(Err(_)) => self.meet(Situation::ChangeRefused),
+            Effect::ReadFailed { .. } => self.cover(Situation::ReadFailed),
+            Effect::ChangeAnswered(Err(_)) => self.cover(Situation::ChangeRefused),
             Effect::ChangeAnswered(Ok(_)) => self.group.changed_by = Some(id),
             Effect::MembershipSettled { .. } => {
-                self.meet(Situation::ChangeSettled);
+                self.cover(Situation::ChangeSettled);
                 let is_successor = self
                     .group
                     .changed_by
                     .take()
                     .is_some_and(|begun| begun != id);
-                self.meet_if(is_successor, Situation::ChangeInherited);
+                self.cover_if(is_successor, Situation::ChangeInherited);
             }
             Effect::MembershipChanged { membership, .. } if membership.is_joint() => {
-                self.meet(Situation::JointEntered);
+                self.cover(Situation::JointEntered);
                 let (new, old) = (membership.voters(), membership.outgoing());
                 let replaced = new.symmetric_difference(old).count();
-                self.meet_if(replaced > 2, Situation::SeveralReplaced);
+                self.cover_if(replaced > 2, Situation::SeveralReplaced);
                 let is_old = before.is_leader && !new.contains(&id);
-                self.meet_if(is_old, Situation::LeaderInOldHalfOnly);
+                self.cover_if(is_old, Situation::LeaderInOldHalfOnly);
             }
-            Effect::TransferEnded(Ok(_)) => self.meet(Situation::TransferSucceeded),
-            Effect::TransferEnded(Err(_)) => self.meet(Situation::TransferFailed),
+            Effect::TransferEnded(Ok(_)) => self.cover(Situation::TransferSucceeded),
+            Effect::TransferEnded(Err(_)) => self.cover(Situation::TransferFailed),
             _ => {}
         }
     }
@@ -270,10 +270,10 @@ impl Cluster {
             return;
         };
         let suffix = node.disk.suffix(from);
-        self.meet(Situation::SuffixTruncated);
-        self.meet_if(suffix.spans_terms, Situation::SuffixOfTermsTruncated);
-        self.meet_if(suffix.has_membership, Situation::MembershipTruncated);
-        self.meet_if(suffix.is_unsynced, Situation::UnsyncedSuffixTruncated);
+        self.cover(Situation::SuffixTruncated);
+        self.cover_if(suffix.spans_terms, Situation::SuffixOfTermsTruncated);
+        self.cover_if(suffix.has_membership, Situation::MembershipTruncated);
+        self.cover_if(suffix.is_unsynced, Situation::UnsyncedSuffixTruncated);
     }
 
     /// Counts the situations in the crash of a node whose state was `last`.
@@ -287,34 +287,34 @@ impl Cluster {
             .count();
         let (nodes, is_candidate) = (self.group.nodes.len(), last.role == RoleName::Candidate);
         if last.is_leader {
-            self.meet_if(has_uncommitted, Situation::LeaderCrashedWithUncommitted);
-            self.meet_if(lost.had_entries, Situation::LeaderCrashedUnsynced);
-            self.meet_if(last.is_joint, Situation::LeaderCrashedInJoint);
-            self.meet_if(last.is_transferring, Situation::LeaderCrashedInTransfer);
+            self.cover_if(has_uncommitted, Situation::LeaderCrashedWithUncommitted);
+            self.cover_if(lost.had_entries, Situation::LeaderCrashedUnsynced);
+            self.cover_if(last.is_joint, Situation::LeaderCrashedInJoint);
+            self.cover_if(last.is_transferring, Situation::LeaderCrashedInTransfer);
         } else {
-            self.meet_if(lost.had_entries, Situation::FollowerCrashedUnsynced);
+            self.cover_if(lost.had_entries, Situation::FollowerCrashedUnsynced);
         }
-        self.meet_if(is_candidate, Situation::CandidateCrashed);
-        self.meet_if(lost.had_vote, Situation::CrashedBetweenVoteAndSync);
-        self.meet_if(lost.is_torn, Situation::WriteTorn);
-        self.meet_if(lost.has_kept, Situation::UnsyncedWriteSurvived);
-        self.meet_if(lost.has_lost, Situation::UnsyncedWriteLost);
-        self.meet_if(
+        self.cover_if(is_candidate, Situation::CandidateCrashed);
+        self.cover_if(lost.had_vote, Situation::CrashedBetweenVoteAndSync);
+        self.cover_if(lost.is_torn, Situation::WriteTorn);
+        self.cover_if(lost.has_kept, Situation::UnsyncedWriteSurvived);
+        self.cover_if(lost.has_lost, Situation::UnsyncedWriteLost);
+        self.cover_if(
             lost.has_early_hard_state,
             Situation::HardStateAheadOfEntries,
         );
-        self.meet_if(down * 2 > nodes, Situation::MajorityDown);
-        self.meet_if(down == nodes, Situation::EveryoneDown);
+        self.cover_if(down * 2 > nodes, Situation::MajorityDown);
+        self.cover_if(down == nodes, Situation::EveryoneDown);
     }
 
     /// Counts the situation behind a failed proposal.
     pub(crate) fn observe_rejection(&mut self, error: &ProposeError) {
         match error {
-            ProposeError::TermChanged { .. } => self.meet(Situation::WriteInAnotherTerm),
-            ProposeError::Overwritten { .. } => self.meet(Situation::ForwardOverwritten),
-            ProposeError::ResponseLost { .. } => self.meet(Situation::ForwardLeftToSnapshot),
-            ProposeError::TimedOut { .. } => self.meet(Situation::DeadlinePassed),
-            ProposeError::LeadershipLost { .. } => self.meet(Situation::WriteLostItsLeader),
+            ProposeError::TermChanged { .. } => self.cover(Situation::WriteInAnotherTerm),
+            ProposeError::Overwritten { .. } => self.cover(Situation::ForwardOverwritten),
+            ProposeError::ResponseLost { .. } => self.cover(Situation::ForwardLeftToSnapshot),
+            ProposeError::TimedOut { .. } => self.cover(Situation::DeadlinePassed),
+            ProposeError::LeadershipLost { .. } => self.cover(Situation::WriteLostItsLeader),
             _ => {} // Other situations cover these errors.
         }
     }
@@ -325,12 +325,12 @@ impl Cluster {
         let Some(brief) = raft.map(Raft::status_brief) else {
             return;
         };
-        self.meet(match (brief.is_leader, brief.is_voter) {
+        self.cover(match (brief.is_leader, brief.is_voter) {
             (true, _) => Situation::LeaderRead,
             (false, true) => Situation::FollowerRead,
             (false, false) => Situation::LearnerRead,
         });
-        self.meet_if(brief.term > began, Situation::ReadAcrossLeaders);
+        self.cover_if(brief.term > began, Situation::ReadAcrossLeaders);
     }
 
     pub(crate) fn observe_pause(&mut self, id: NodeId) {
@@ -340,8 +340,8 @@ impl Cluster {
             .values()
             .filter(|server| server.paused_until > now);
         let several = paused.count() > 1;
-        self.meet_if(several, Situation::SeveralPaused);
-        self.meet_if_leads(id, Situation::LeaderPaused);
+        self.cover_if(several, Situation::SeveralPaused);
+        self.cover_if_leads(id, Situation::LeaderPaused);
     }
 
     pub(crate) fn observe_cut(&mut self) {
@@ -357,8 +357,8 @@ impl Cluster {
                 .count()
         });
         let is_cut_off = reached.is_some_and(|reached| (reached + 1) * 2 <= ids.len());
-        self.meet_if(one_way, Situation::OneWayCut);
-        self.meet_if(is_cut_off, Situation::LeaderCutOff);
+        self.cover_if(one_way, Situation::OneWayCut);
+        self.cover_if(is_cut_off, Situation::LeaderCutOff);
     }
 
     /// A node has restarted. Records whether its leader may not have noticed the crash, and whether its
@@ -369,7 +369,7 @@ impl Cluster {
             let lost_at = node.tail_lost_at.take();
             lost_at.is_some_and(|at| now.since(at) < node.config.heartbeat_interval)
         });
-        self.meet_if(is_quick, Situation::BackWithReplacedTail);
+        self.cover_if(is_quick, Situation::BackWithReplacedTail);
     }
 
     /// A node is elected. Records whether it has led before within one sync of another node's disk, and
@@ -387,16 +387,16 @@ impl Cluster {
         let others = self.servers.iter().filter(|(other, _)| **other != id);
         let mut syncs = others.filter_map(|(_, server)| server.process.as_ref()?.log.syncing_since);
         if before.is_some_and(|before| syncs.any(|since| since <= before)) {
-            self.meet(Situation::LedTwiceWithinSync);
+            self.cover(Situation::LedTwiceWithinSync);
         }
         let follows = |at: &NodeId| self.raft(*at).is_some() && !self.leads(*at);
         let mut waiting = self.group.clients.waiting.values();
         if waiting.any(|operation| operation.is_write() && follows(&operation.node)) {
-            self.meet(Situation::ElectedWhileForwarding);
+            self.cover(Situation::ElectedWhileForwarding);
         }
     }
 
-    pub(crate) fn meet_if_leads(&mut self, id: NodeId, situation: Situation) {
-        self.meet_if(self.leads(id), situation);
+    pub(crate) fn cover_if_leads(&mut self, id: NodeId, situation: Situation) {
+        self.cover_if(self.leads(id), situation);
     }
 }

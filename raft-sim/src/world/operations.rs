@@ -63,7 +63,7 @@ impl Cluster {
         }
 
         if self.group.user_machines.is_some() {
-            self.own_turn(client, node)
+            self.user_turn(client, node)
         } else if is_write && !self.leads(node) && self.group.clients.chance.coin() {
             let command = self.group.clients.command();
             self.write(client, node, Write::of(command, 0), true)
@@ -200,7 +200,7 @@ impl Cluster {
             .group
             .group_time
             .told(node.machine.last, point.time, asked_after);
-        self.meet(Situation::TimeRead);
+        self.cover(Situation::TimeRead);
         told
     }
 
@@ -231,10 +231,10 @@ impl Cluster {
             .raft(at)
             .is_some_and(|raft| raft.leadership().leader.is_some());
         if last.id.index < known {
-            self.meet(Situation::LocalReadLags);
+            self.cover(Situation::LocalReadLags);
         }
         if !has_leader {
-            self.meet(Situation::LocalReadWithoutLeader);
+            self.cover(Situation::LocalReadWithoutLeader);
         }
         self.report.reads += 1;
         self.count(OperationEnd::Read.name());
@@ -284,10 +284,10 @@ impl Cluster {
         self.group.checks.read(index, operation.floor)?;
         self.group.clients.sees(client, index);
         if operation.awaits.is_some() {
-            self.meet(Situation::AwaitedEntryRead);
+            self.cover(Situation::AwaitedEntryRead);
         }
         self.group.clients.tell(self.now, self.group.checks.floor());
-        self.own_read(client, node)
+        self.user_read(client, node)
     }
 
     pub(crate) fn finish(&mut self, client: u64, end: OperationEnd) {
@@ -297,7 +297,7 @@ impl Cluster {
     fn ended(&mut self, client: u64, end: OperationEnd, applied: Option<(LogId, &Bytes)>) {
         self.group.clients.waiting.remove(&client);
         self.count(end.name());
-        self.own_end(client, end, applied);
+        self.user_end(client, end, applied);
     }
 
     /// The clients that waited for an answer of this node stop waiting.
@@ -315,7 +315,7 @@ impl Cluster {
     }
 
     /// A client of a user's workload does its next operation on a running node.
-    fn own_turn(&mut self, client: u64, node: NodeId) -> CheckResult {
+    fn user_turn(&mut self, client: u64, node: NodeId) -> CheckResult {
         let Some(user_machines) = &mut self.group.user_machines else {
             return Ok(());
         };
@@ -328,7 +328,7 @@ impl Cluster {
     }
 
     /// Answers a client's read from the state of a node.
-    fn own_read(&mut self, client: u64, node: NodeId) -> CheckResult {
+    fn user_read(&mut self, client: u64, node: NodeId) -> CheckResult {
         let Some(user_machines) = &mut self.group.user_machines else {
             return Ok(());
         };
@@ -338,7 +338,7 @@ impl Cluster {
     }
 
     /// Tells the workload the result of a client's operation.
-    fn own_end(&mut self, client: u64, end: OperationEnd, applied: Option<(LogId, &Bytes)>) {
+    fn user_end(&mut self, client: u64, end: OperationEnd, applied: Option<(LogId, &Bytes)>) {
         let Some(user_machines) = &mut self.group.user_machines else {
             return;
         };

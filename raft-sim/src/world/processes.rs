@@ -54,7 +54,7 @@ impl Cluster {
             Err(error) => return self.cannot_start(id, &error),
         };
         for situation in situations {
-            self.meet(situation);
+            self.cover(situation);
         }
         self.boot(id, config, HostLog::lone(), None);
         self.take_turn(id, |groups| drop(groups.run_alone(recovered)))
@@ -141,7 +141,7 @@ impl Cluster {
     /// Kills a process, and starts it again within ten election timeouts.
     pub(crate) fn crash_for_a_while(&mut self, id: NodeId) {
         self.crash(id);
-        let down = self.a_while(10);
+        let down = self.random_delay(10);
         self.schedule(down, Happening::Restart(id));
     }
 
@@ -221,7 +221,7 @@ impl Cluster {
                 self.in_process(other, after, ProcessEvent::PeerLost(id));
             }
         }
-        self.meet_if(was_paused, Situation::CrashedWhilePaused);
+        self.cover_if(was_paused, Situation::CrashedWhilePaused);
         self.tell_of_server(Some(id), Mark::Down, || how.to_owned());
     }
 
@@ -234,7 +234,7 @@ impl Cluster {
             .replica(id)
             .is_some_and(Replica::is_installing_snapshot)
         {
-            self.meet(Situation::CrashedWhileRestoring);
+            self.cover(Situation::CrashedWhileRestoring);
         }
     }
 
@@ -251,7 +251,7 @@ impl Cluster {
         if let Some(last) = node.brief {
             self.end_replica(id);
             self.observe_crash(&last, lost);
-            self.meet_if(is_torn, Situation::StreamTorn);
+            self.cover_if(is_torn, Situation::StreamTorn);
         }
     }
 }

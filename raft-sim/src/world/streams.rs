@@ -166,7 +166,7 @@ impl Cluster {
         let is_sent = self.is_running(from, stream.process);
         let is_met = self.has_receiver(stream);
         if !is_met {
-            self.meet(Situation::SnapshotToTheDead);
+            self.cover(Situation::SnapshotToTheDead);
         }
         let is_cut = self.network.is_cut(from, to) || self.network.is_cut(to, from);
         let is_linked = !is_cut && self.finds(from, to);
@@ -189,7 +189,7 @@ impl Cluster {
             return;
         };
         self.count("snapshots lost");
-        self.meet(if stream.has_moved {
+        self.cover(if stream.has_moved {
             Situation::StreamCut
         } else {
             Situation::SnapshotLost
@@ -237,11 +237,11 @@ impl Cluster {
         let incoming = match taken {
             Ok(SnapshotReceiver::Wanted(incoming)) => incoming,
             Ok(SnapshotReceiver::Unneeded) => {
-                self.meet(Situation::SnapshotUnneeded);
+                self.cover(Situation::SnapshotUnneeded);
                 return Next::End(Ok(Arrival::Unneeded));
             }
             Err(error) => {
-                self.meet(Situation::StreamEndedAsStale);
+                self.cover(Situation::StreamEndedAsStale);
                 return Next::failed(error);
             }
         };
@@ -254,12 +254,12 @@ impl Cluster {
 
         if kept.size > 0 {
             self.count("snapshots resumed");
-            self.meet(Situation::StreamResumed);
+            self.cover(Situation::StreamResumed);
             if was_of_former_process {
-                self.meet(Situation::StreamResumedAfterRestart);
+                self.cover(Situation::StreamResumedAfterRestart);
             }
             if sender.is_some_and(|sender| sender != stream.from) {
-                self.meet(Situation::StreamResumedByAnother);
+                self.cover(Situation::StreamResumedByAnother);
             }
         }
         Next::Stage(Stage::Answered(kept))
@@ -319,7 +319,7 @@ impl Cluster {
             Some(Err(error)) => Err(error.to_string()),
             None => Err("it was never offered".to_owned()),
         };
-        self.meet(Situation::StreamEndedAsStale);
+        self.cover(Situation::StreamEndedAsStale);
         self.mark(
             stream.to,
             format_args!(
@@ -392,7 +392,7 @@ impl Cluster {
     pub(super) fn has_no_room(&mut self, id: NodeId) -> bool {
         let is_full = self.is_full(id);
         if is_full {
-            self.meet(Situation::SnapshotWithoutRoom);
+            self.cover(Situation::SnapshotWithoutRoom);
         }
         is_full
     }

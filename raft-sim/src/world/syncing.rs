@@ -72,7 +72,7 @@ impl Cluster {
         };
         if fails {
             process.leaving = Some(Leaving::ByItself);
-            self.light_fuses(id, &process.log.groups);
+            self.begin_power_failures(id, &process.log.groups);
         }
         let reports = self.commit(id, &mut process.log);
         if process.log.has_wal_failed {
@@ -88,15 +88,15 @@ impl Cluster {
     /// Cuts the power. A random part of each group's pending jobs reaches the disk.
     pub(super) fn cut_power(&mut self, id: NodeId, thread: &mut LogThread) {
         if thread.take_jobs() {
-            self.light_fuses(id, &thread.groups);
+            self.begin_power_failures(id, &thread.groups);
             self.commit(id, thread);
         }
     }
 
-    fn light_fuses(&mut self, id: NodeId, groups: &[GroupId]) {
+    fn begin_power_failures(&mut self, id: NodeId, groups: &[GroupId]) {
         for group in groups {
             let random = self.chance.number();
-            self.on_node(*group, id, |node| node.disk.light_fuse(random));
+            self.on_node(*group, id, |node| node.disk.begin_power_failure(random));
         }
     }
 

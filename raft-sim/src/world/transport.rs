@@ -118,7 +118,7 @@ impl Cluster {
     ) -> CheckResult {
         let Message { from, to, .. } = message;
         if self.is_down(to) {
-            self.meet(Situation::MessageToTheDead);
+            self.cover(Situation::MessageToTheDead);
             self.group.sent_once.is_disturbed(from, to);
         }
         self.is_called(from, to)?;

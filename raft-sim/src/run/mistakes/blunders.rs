@@ -90,7 +90,7 @@ impl Blunders {
         let console = self.console.clone();
         let other = cluster.any_node(self.chance.number()).unwrap_or(id);
         let sequel = self.chance.below(8);
-        let pause = cluster.a_while(1) / 4;
+        let pause = cluster.random_delay(1) / 4;
         cluster.after(pause, move |cluster| match sequel {
             0..3 if cluster.faults_go_on() => {
                 cluster.count("commands repeated");

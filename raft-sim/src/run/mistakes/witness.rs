@@ -336,7 +336,7 @@ impl ReplicaFacts {
             false => self.sole_copy_for + LOOK_PAUSE,
         };
 
-        let namesake = unreported_namesake(cluster, node.id);
+        let namesake = unreported_conflict(cluster, node.id);
         self.conflicts_since = namesake.map(|_| self.conflicts_since.unwrap_or(cluster.now));
         match namesake.zip(self.conflicts_since) {
             Some((peer, since))
@@ -412,7 +412,7 @@ fn is_majority(voters: &BTreeSet<NodeId>, counts: impl Fn(NodeId) -> bool) -> bo
 }
 
 /// A member that a leader reaches, and that runs a group with a different bootstrap id, unless the leader reports that.
-fn unreported_namesake(cluster: &Cluster, id: NodeId) -> Option<NodeId> {
+fn unreported_conflict(cluster: &Cluster, id: NodeId) -> Option<NodeId> {
     let leads = is_forked(cluster) && cluster.leads(id) && !cluster.faults_go_on();
     let own = cluster.raft(id).filter(|_| leads)?.membership();
     let differs = |peer: &NodeId| {
