@@ -168,7 +168,7 @@ impl NodeState {
     /// Whether this node must ask `voter` for its current term (*greet* it) before it can be
     /// elected. That is so if it started on empty stores, and votes count by node ID. Otherwise it
     /// could take late votes for its former incarnation as its own, and lead that term a second
-    /// time. A vote does not say which request it answers. So the greeting is a ReadIndex request:
+    /// time. A vote does not say which request it answers. So the greeting is a `ReadIndex` request:
     /// every node answers that with its term, and with the request's random number.
     pub(crate) fn must_greet(&self, voter: NodeId) -> bool {
         let is_new = self.repair.is_some() && self.is_founding();
