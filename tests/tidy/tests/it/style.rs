@@ -50,7 +50,8 @@ fn forbidden<'a>(path: &str, line: &Line, is_paused: bool) -> impl Iterator<Item
         (
             code.contains("#[path")
                 && line.text.contains("../raft-")
-                && !line.text.contains("/fuzzing/"),
+                && !line.text.contains("/fuzzing/")
+                && !path.starts_with("tests/fuzz/"),
             "include no file of a different crate: move it to tests/support",
         ),
         (
