@@ -23,21 +23,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::extract::Request;
-use axum::http::HeaderName;
-use axum::http::header::RETRY_AFTER;
-use axum::response::{IntoResponse as _, Response};
-use raft_base::Problem;
 use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::caller::Caller;
 use super::limits::HttpLimits;
 use super::overload::Overload;
 
-/// The request header that counts the nodes which have forwarded a request.
-pub const HOPS: HeaderName = HeaderName::from_static("raft-hops");
-/// The response header which says that no handler has seen the request, so that it is safe to send
-/// to a different host.
-pub const UNHANDLED: HeaderName = HeaderName::from_static("raft-unhandled");
 /// The time that a new client has for its first request when others wait, or when the server stops.
 pub(crate) const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(1);
 /// The pause after which a connection counts as idle. HTTP/1.1 cannot announce a close between two
@@ -122,16 +114,6 @@ enum Stage {
     InCrowd,
     /// It waits only for its own work, or has its response.
     Served,
-}
-
-/// Who the sender of a request claims to be. The claim is not verified, because it affects only the
-/// order of service.
-#[derive(Clone, Copy)]
-pub(crate) enum Caller {
-    Probe,
-    /// A different node, or an operator.
-    Cluster,
-    Client,
 }
 
 /// The server has no place for a request.
@@ -473,46 +455,6 @@ impl Drop for Unanswered<'_> {
             self.capacity.overload.note_lost_request();
         }
     }
-}
-
-impl Caller {
-    pub(crate) fn of<B>(request: &Request<B>) -> Self {
-        let path = request.uri().path();
-        let is_probe = path.ends_with("/healthz") || path.ends_with("/readyz");
-
-        if is_probe && request.method().is_safe() {
-            Self::Probe
-        } else if path.starts_with("/raft/") || request.headers().contains_key(HOPS) {
-            Self::Cluster
-        } else {
-            Self::Client
-        }
-    }
-}
-
-/// The response to a request for which the server is [`Full`].
-pub(crate) fn full() -> Response {
-    unhandled(
-        "all connections of this node are in use: retry with backoff, use a different node, or raise connections_max",
-    )
-}
-
-/// The response to a request that the server [sheds](Place::sheds).
-pub(crate) fn busy() -> Response {
-    unhandled(
-        "the handlers of this node are overloaded: retry with backoff, or use a different node",
-    )
-}
-
-/// The response on a connection that is still open only for a peer.
-#[cfg(feature = "http2")]
-pub(crate) fn stopping() -> Response {
-    unhandled("this node is stopping: use a different node")
-}
-
-fn unhandled(text: &str) -> Response {
-    let headers = [(UNHANDLED, "true"), (RETRY_AFTER, "1")];
-    (headers, Problem::unavailable(&text)).into_response()
 }
 
 #[cfg(test)]

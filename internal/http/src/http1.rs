@@ -21,9 +21,11 @@ use tokio::task::JoinSet;
 
 use super::activity::Activity;
 use super::body::respond;
-use super::capacity::{self, Caller, Full, Place};
+use super::caller::Caller;
+use super::capacity::{Full, Place};
 use super::shared::{Client, Shared};
 use super::socket::{Socket, WriteLimit};
+use super::unhandled;
 
 impl Shared {
     /// Serves the whole connection on the application's runtime, so that its requests need no change of thread.
@@ -122,9 +124,9 @@ impl Shared {
             Box::pin(place.admit(Caller::of(&request))).await
         };
         let router = match admitted {
-            Ok(()) if place.sheds(&request) => Router::new().fallback(async || capacity::busy()),
+            Ok(()) if place.sheds(&request) => Router::new().fallback(async || unhandled::busy()),
             Ok(()) => self.router.clone(),
-            Err(Full) => Router::new().fallback(async || capacity::full()),
+            Err(Full) => Router::new().fallback(async || unhandled::full()),
         };
 
         let mut response = respond(router, request, self.budget.buffers(), idle_timeout).await;

@@ -4,7 +4,7 @@
 //! | step of a request | module |
 //! |---|---|
 //! | the connection is accepted, and gets TLS | `server`, `socket`, `trusted` |
-//! | it gets a place, or is rejected | `capacity`, `activity` |
+//! | it gets a place, or is rejected | `capacity`, `caller`, `activity`, `overload`, `unhandled` |
 //! | the request is read | `http1`, `http2` and `grpc` |
 //! | its body and its stream are bounded | `body`, `buffers`, `streams` |
 //! | its permission is checked | [`access`], `local` |
@@ -19,6 +19,7 @@ pub mod access;
 mod activity;
 mod body;
 mod buffers;
+mod caller;
 mod capacity;
 mod client;
 mod connector;
@@ -42,6 +43,7 @@ pub mod signals;
 mod socket;
 mod streams;
 mod trusted;
+mod unhandled;
 #[doc(hidden)]
 pub mod watchdog;
 
@@ -61,12 +63,13 @@ pub use streams::{OpenStream, Streams, TooManyStreams};
 /// The items that only `raft-admin` uses.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::capacity::{HOPS, UNHANDLED};
+    pub use crate::caller::HOPS;
     pub use crate::client::{ConnectTo, Proxied};
     pub use crate::connector::host_and_port;
     pub use crate::local::{KnownLocalOperator, LocalToken, TokenOffer};
     pub use crate::operate_probe::{Probed, is_from_older_node};
     pub use crate::shared::ServerAddress;
     pub use crate::streams::StreamCounts;
+    pub use crate::unhandled::UNHANDLED;
     pub use crate::watchdog;
 }

@@ -11,7 +11,8 @@ use raft_core::state_machine::{
 };
 
 use super::command::{Done, Effect};
-use super::state::{KvState, SharedState};
+use super::shared_state::SharedState;
+use super::state::KvState;
 use super::transaction::{VERSION, version_of};
 
 /// Applies commands to a [`SharedState`]. Wrap it in [`Sessions`](raft_core::sessions::Sessions), as the

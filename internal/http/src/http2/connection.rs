@@ -30,11 +30,13 @@ use super::held::HeldRejections;
 use super::send::Reply;
 use super::turns::Turns;
 use super::wire::{InTurns, Wire};
-use crate::capacity::{self, Caller, FIRST_REQUEST_WITHIN, Place};
+use crate::caller::Caller;
+use crate::capacity::{FIRST_REQUEST_WITHIN, Place};
 use crate::limits::HttpLimits;
 use crate::peers::{Answer, PeerProof};
 use crate::shared::{Client, Shared};
 use crate::socket::Socket;
+use crate::unhandled;
 
 /// The most Raft transport calls on one connection whose callers have not authenticated yet.
 const UNPROVEN_CALLS_MAX: usize = 32;
@@ -153,7 +155,7 @@ impl Connection<'_> {
 
             if !self.is_stale() {
                 for (request, reply) in self.held.release() {
-                    self.reject(request, reply, capacity::full());
+                    self.reject(request, reply, unhandled::full());
                 }
             }
 
@@ -295,7 +297,7 @@ impl Connection<'_> {
         self.has_asked = true;
         // A proxy may put clients on the connection of a peer, which stays open.
         if is_stopping && self.has_peer() {
-            return self.reject(request, reply, capacity::stopping());
+            return self.reject(request, reply, unhandled::stopping());
         }
 
         if self.is_stale() && matches!(Caller::of(&request), Caller::Client) {
@@ -306,7 +308,7 @@ impl Connection<'_> {
         let place = self.place_for_request(&request);
         self.note_request(place.is_none());
         let Some((place, loan)) = place else {
-            return self.reject(request, reply, capacity::full());
+            return self.reject(request, reply, unhandled::full());
         };
 
         let exchange = Exchange {

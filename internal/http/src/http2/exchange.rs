@@ -20,8 +20,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::send::Reply;
 use crate::buffers::Buffers;
-use crate::capacity::{self, Caller, Place};
+use crate::caller::Caller;
+use crate::capacity::Place;
 use crate::streams::Streams;
+use crate::unhandled;
 use crate::{body, grpc};
 
 /// The time that a client has to notice a rejection, or the end of its connection.
@@ -85,7 +87,7 @@ impl Exchange {
                     brief.serve(request, reply).await;
                 }
                 (Some(Ok(())), _) => self.serve(request, reply).await,
-                (Some(Err(_)), _) => reject(request, reply, capacity::full()).await,
+                (Some(Err(_)), _) => reject(request, reply, unhandled::full()).await,
                 (None, _) => {}
             }
         };
@@ -99,7 +101,7 @@ impl Exchange {
 
     async fn serve(self, mut request: Request, reply: &mut Reply) {
         if self.place.sheds(&request) {
-            return reject(request, reply, capacity::busy()).await;
+            return reject(request, reply, unhandled::busy()).await;
         }
 
         // A client can end a rejected stream without losing its connection, so an unwanted body costs little.

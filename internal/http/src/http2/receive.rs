@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, HeaderValue};
 use h2::RecvStream;
 
 use super::inbox::{Collector, receive};
-use crate::capacity::HOPS;
+use crate::caller::HOPS;
 use crate::grpc::has_messages;
 
 /// The request with its authority in `Host`, and its cookies in one line (RFC 9113, sections 8.3.1 and 8.2.3).
