@@ -103,7 +103,10 @@ pub use sections::tls_of_secret;
 pub use sections::{RedbSection, RocksdbSection, TlsSection, WalSection};
 pub use store::{OpenError, StoreConfig};
 #[cfg(feature = "toml")]
-pub use toml_file::{TomlDocument, TomlError, from_toml, read_toml};
+#[doc(hidden)]
+pub use toml_file::TomlDocument;
+#[cfg(feature = "toml")]
+pub use toml_file::{TomlError, from_toml, read_toml};
 pub use transport::BindError;
 
 #[cfg(feature = "grpc")]

@@ -147,6 +147,7 @@ pub fn open_host_read_only(
 ///
 /// # Errors
 /// As [`open_host_read_only`], except [`StoreError::Damaged`].
+#[doc(hidden)]
 pub fn salvage_host(
     directory: impl AsRef<Path>,
     config: &RedbConfig,

@@ -31,6 +31,7 @@ pub fn open_read_only(directory: impl AsRef<Path>) -> Result<ReadOnlyStores, Sto
 ///
 /// # Errors
 /// As [`open_read_only`], and [`StoreError::Misuse`] if the group is not in the log. The error names those that are.
+#[doc(hidden)]
 pub fn open_group_read_only(
     directory: impl AsRef<Path>,
     group: GroupId,

@@ -79,13 +79,17 @@ pub mod tcp;
 pub mod tls;
 mod transport;
 
-pub use auth_failure::{AuthFailure, PeerStopped};
+pub use auth_failure::AuthFailure;
+#[doc(hidden)]
+pub use auth_failure::PeerStopped;
 pub use config::TransportConfig;
 #[doc(hidden)]
 pub use connection::CallCut;
 pub use stats::TransportStats;
+#[doc(hidden)]
 pub use streams::connection_limit::{ConnectionLimit, ConnectionPermit, LimitReached};
 pub use streams::renewal::CredentialExpiry;
+#[doc(hidden)]
 pub use streams::retry::{connect_to_any, hedged};
 pub use streams::tasks::Tasks;
 pub use streams::{ByteStream, Established, IncomingStream, PeerIdentity, Pending, Streams};

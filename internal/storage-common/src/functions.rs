@@ -4,6 +4,7 @@
 /// Defines `open_or_rebuild` and `rebuild` beside a store's `open_with`. `$format` makes the store's
 /// [`Format`](crate::Format) from its settings, and doc comments add to the errors of `rebuild`. `Path`, `StoreError` and
 /// `Stores` must be in scope.
+#[doc(hidden)]
 #[macro_export]
 macro_rules! rebuild_functions {
     ($(#[$more:meta])* $config:ty, $format:expr) => {

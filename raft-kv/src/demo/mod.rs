@@ -10,8 +10,8 @@ mod report;
 mod stream;
 mod verify;
 
-pub use machines::MachinesOptions;
-pub use options::{AnotherDemo, DemoOptions};
+use options::AnotherDemo;
+pub(crate) use options::DemoOptions;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::signals::stop_signal;
@@ -28,7 +28,7 @@ use self::place::Place;
 ///
 /// # Errors
 /// [`Failure`] describes the problem, and names the directory with the data and the servers' logs.
-pub async fn run(options: DemoOptions) -> Result<(), Failure> {
+pub(crate) async fn run(options: DemoOptions) -> Result<(), Failure> {
     if let Some(AnotherDemo::Machines(options)) = options.another {
         let place = Place::choose(options.directory.as_deref())?;
         let outcome = unless_interrupted(machines::run(options, place.path())).await;

@@ -12,41 +12,41 @@ use crate::local::preferred_transport;
 /// The demonstration's options.
 #[derive(Clone, Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
-pub struct DemoOptions {
+pub(crate) struct DemoOptions {
     /// A different demo than the one that kills the leader.
     #[command(subcommand)]
-    pub another: Option<AnotherDemo>,
+    pub(crate) another: Option<AnotherDemo>,
     /// The number of entries to write.
     #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(100..))]
-    pub entries: u64,
+    pub(crate) entries: u64,
     /// A file to stream in. Each line is an entry, and they are repeated under new keys until there are
     /// enough. Default: this workspace's Cargo.lock, with an entry for each package.
     #[arg(long)]
-    pub input: Option<PathBuf>,
+    pub(crate) input: Option<PathBuf>,
     /// The number of concurrent writers. Each waits for its answer before it continues.
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u16).range(1..))]
-    pub writers: u16,
+    pub(crate) writers: u16,
     /// The directory for the data, which must be empty or not exist. Default: a new one among the system's
     /// temporary files, removed after success.
     #[arg(long)]
-    pub directory: Option<PathBuf>,
+    pub(crate) directory: Option<PathBuf>,
     /// The store of the logs: wal, redb, rocksdb or memory. Three names, one for each node, mix them. In
     /// memory the killed node forgets everything: it gets all data from the others, and has no vote any
     /// more.
     #[arg(long, value_delimiter = ',', default_value = "wal")]
-    pub store: Vec<StoreKind>,
+    pub(crate) store: Vec<StoreKind>,
     /// The transport between the nodes: tls, quic, or tcp, which is plain text. Certificates are created
     /// automatically.
     #[arg(long, default_value_t = preferred_transport())]
-    pub transport: TransportKind,
+    pub(crate) transport: TransportKind,
     /// Leave the cluster running, and print how to use it.
     #[arg(long)]
-    pub keep: bool,
+    pub(crate) keep: bool,
 }
 
 /// The other demonstrations.
 #[derive(Clone, Debug, Subcommand)]
-pub enum AnotherDemo {
+pub(crate) enum AnotherDemo {
     /// Replace machines by empty ones, restore one from an old copy, and lose and recover a majority, while
     /// clients write and read. Then check all their results.
     Machines(MachinesOptions),

@@ -11,7 +11,7 @@
 //! be used in the name of a different node, and a certificate for a different cluster of the same CA is
 //! useless here.
 //!
-//! **Protocol.** Only TLS 1.3 is used, with the protocol `raft/1` ([`ALPN`]) on top. No session is resumed
+//! **Protocol.** Only TLS 1.3 is used, with the ALPN protocol `raft/1` on top. No session is resumed
 //! and nothing is sent before the handshake is complete, so every connection is checked against the
 //! certificates that are trusted when it is made. The cryptography comes from `ring`. It is configured for
 //! this library alone, and the default provider of the process is neither used nor set.
@@ -81,14 +81,20 @@ mod x509;
 pub use config::TlsConfig;
 pub use credentials::Credentials;
 pub use error::TlsError;
-pub use explain::{explain, of_alert};
-pub use https::{ClientCertificate, https_client};
+pub use explain::explain;
+#[doc(hidden)]
+pub use explain::of_alert;
+pub use https::ClientCertificate;
+#[doc(hidden)]
+pub use https::https_client;
 pub use material::Material;
 pub use names::{NamePattern, NodeName};
 #[doc(hidden)]
 pub use pem::{PemBlock, pem_blocks};
+#[doc(hidden)]
 pub use verify::verify_chain;
 
 /// The protocol on top of TLS, named in its handshake (ALPN). The handshake fails with a different program, or
 /// with an incompatible later protocol.
+#[doc(hidden)]
 pub const ALPN: &[u8] = b"raft/1";

@@ -27,7 +27,7 @@ use crate::local::preferred_transport;
 
 /// The options of this demonstration.
 #[derive(Clone, Debug, Args)]
-pub struct MachinesOptions {
+pub(crate) struct MachinesOptions {
     /// The number of acknowledged writes between two events.
     #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(1..))]
     writes: u64,
