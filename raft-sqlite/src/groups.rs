@@ -39,11 +39,11 @@ use crate::reader::Reader;
 /// A database that is opened again must be at the applied index at which it was closed. Otherwise its files were removed or replaced,
 /// and it reports corruption. Only a verification finds a file that was changed or swapped and has the same index.
 pub struct Databases<C> {
-    shared: Arc<Shared>,
+    shared: Arc<HostDatabases>,
     commands: PhantomData<fn(C)>,
 }
 
-struct Shared {
+struct HostDatabases {
     directory: PathBuf,
     options: Arc<Options>,
     readers: Mutex<BTreeMap<GroupId, Reader>>,
@@ -52,7 +52,7 @@ struct Shared {
 impl<C: Command> Databases<C> {
     /// Keeps the database of group N in `directory/N/sqlite.db`. Only those in use are open: see [`Options::open_files_max`].
     pub fn new(directory: impl Into<PathBuf>, options: Options) -> Self {
-        let shared = Shared {
+        let shared = HostDatabases {
             directory: directory.into(),
             options: Arc::new(options),
             readers: Mutex::default(),

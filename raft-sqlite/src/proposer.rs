@@ -18,7 +18,7 @@ use rusqlite::Connection;
 
 use crate::command::Command;
 use crate::error::{Error, Rejection};
-use crate::execution::{Effect, Failure, plan};
+use crate::execution::{Effect, MigrationFailure, plan};
 use crate::extensions::Extensions;
 use crate::functions::moment::Moment;
 use crate::migrations::{Script, history};
@@ -32,18 +32,18 @@ pub(crate) struct Proposer {
     latest_format: u16,
     /// Whether a payload has a command that must wait for the migrations.
     needs_migrations: fn(&[u8]) -> bool,
-    state: Mutex<State>,
+    state: Mutex<MigrationStatus>,
 }
 
 #[derive(Default)]
-struct State {
+struct MigrationStatus {
     /// Whether the last survey is still valid: the database has all migrations, or `obstacle` says
     /// why not.
     is_settled: bool,
     /// The reason why the database lacked a migration when it was last settled.
     obstacle: Option<Box<Obstacle>>,
     /// A migration of this program that has failed on the current data.
-    failure: Option<Box<Failure>>,
+    failure: Option<Box<MigrationFailure>>,
     /// Counts the resets, so that a survey from before a reset is discarded.
     generation: u64,
     /// `None` without a service, and after the database is dropped.
@@ -159,7 +159,7 @@ impl Proposer {
         state.reset(None);
     }
 
-    fn would_have(&self, failure: &Failure) -> bool {
+    fn would_have(&self, failure: &MigrationFailure) -> bool {
         let mut scripts = self.scripts().iter();
         failure.had_same_extensions && scripts.any(|script| script.is_same_as(&failure.script))
     }
@@ -310,13 +310,13 @@ impl Stamper for Proposer {
     }
 }
 
-impl State {
+impl MigrationStatus {
     /// Whether a migration is known to be impossible on the current data.
     fn is_blocked(&self) -> bool {
         self.failure.is_some() || (self.is_settled && self.obstacle.is_some())
     }
 
-    fn reset(&mut self, failure: Option<Box<Failure>>) {
+    fn reset(&mut self, failure: Option<Box<MigrationFailure>>) {
         self.is_settled = false;
         self.failure = failure;
         self.generation += 1;

@@ -28,10 +28,10 @@ pub(crate) struct ReadQueue<T> {
     room: Arc<Semaphore>,
     /// Each caller holds a clone until it has its result.
     callers: Arc<()>,
-    state: Mutex<State<T>>,
+    state: Mutex<QueueState<T>>,
 }
 
-struct State<T> {
+struct QueueState<T> {
     jobs: VecDeque<Job<T>>,
     /// The number of jobs that have left the queue, and so the position of its first one.
     taken: u64,
@@ -51,10 +51,10 @@ struct Job<T> {
     run: Run<T>,
 }
 
-type Run<T> = Box<dyn FnOnce(&mut Shared<T>, &ReadQueue<T>) + Send>;
+type Run<T> = Box<dyn FnOnce(&mut WorkerState<T>, &ReadQueue<T>) + Send>;
 
 /// The state that a worker keeps from one read to the next.
-struct Shared<T> {
+struct WorkerState<T> {
     transaction: Option<T>,
     /// The jobs before this position were queued before the transaction began. A later one could miss a commit in it.
     until: u64,
@@ -89,7 +89,7 @@ impl<T: 'static> ReadQueue<T> {
     }
 
     fn with_wait_max(workers_max: usize, wait_max: Duration) -> Arc<Self> {
-        let state = State {
+        let state = QueueState {
             jobs: VecDeque::new(),
             taken: 0,
             workers: 0,
@@ -222,7 +222,7 @@ impl<T: 'static> ReadQueue<T> {
     }
 
     fn work(self: &Arc<Self>, mut was_standby: bool) {
-        let mut shared = Shared {
+        let mut shared = WorkerState {
             transaction: None,
             until: 0,
             running_since: None,
@@ -239,7 +239,7 @@ impl<T: 'static> ReadQueue<T> {
     }
 
     /// Ends the calling worker if there is no job. Both happen under one lock, so that no job is left without a worker.
-    fn next_job(&self, shared: &mut Shared<T>) -> Option<Run<T>> {
+    fn next_job(&self, shared: &mut WorkerState<T>) -> Option<Run<T>> {
         let now = now();
         let mut state = self.lock();
         let may_share = state.taken < shared.until;
@@ -268,12 +268,12 @@ impl<T: 'static> ReadQueue<T> {
         job.map(|job| job.run)
     }
 
-    fn lock(&self) -> MutexGuard<'_, State<T>> {
+    fn lock(&self) -> MutexGuard<'_, QueueState<T>> {
         self.state.lock()
     }
 }
 
-impl<T> State<T> {
+impl<T> QueueState<T> {
     /// The time for which the first job has waited.
     fn waited(&self) -> Option<Duration> {
         self.jobs.front().map(|job| job.queued_at.elapsed())

@@ -17,7 +17,7 @@ use raft_storage_common::{Commit, KeyedDatabase, LONE_KEY, Layout, Paths, Record
 use redb::{Durability, ReadTransaction, ReadableDatabase, StorageBackend};
 
 use crate::config::RedbConfig;
-use crate::error::{Failure, guarded};
+use crate::error::{AccessError, guarded};
 use crate::tables::{self, ENTRIES, RECORDS};
 use crate::verified::Verified;
 
@@ -121,7 +121,7 @@ impl Database {
     fn view<T>(
         &self,
         operation: &'static str,
-        read: impl FnOnce(&ReadTransaction, &str) -> Result<T, Failure>,
+        read: impl FnOnce(&ReadTransaction, &str) -> Result<T, AccessError>,
     ) -> Result<T, StoreError> {
         guarded(&self.place, operation, || {
             let redb = self.redb();
@@ -254,7 +254,7 @@ pub(crate) fn open_verified(
     place: &str,
     backend: impl StorageBackend,
     config: &RedbConfig,
-) -> Result<redb::Database, Failure> {
+) -> Result<redb::Database, AccessError> {
     // redb takes an empty file for a new database.
     if backend.len().map_err(redb::StorageError::Io)? == 0 {
         return Err(StoreError::damaged(place, "the file", &"it is empty").into());

@@ -9,14 +9,14 @@ use raft_core::store::StoreError;
 
 /// The reason why an access to the database failed.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub(crate) enum AccessError {
     /// redb's own error.
     Redb(Box<redb::Error>),
     /// An error that needs no translation.
     Store(StoreError),
 }
 
-impl From<StoreError> for Failure {
+impl From<StoreError> for AccessError {
     fn from(error: StoreError) -> Self {
         Self::Store(error)
     }
@@ -25,7 +25,7 @@ impl From<StoreError> for Failure {
 macro_rules! from_redb {
     ($($error:ty),*) => {
         $(
-            impl From<$error> for Failure {
+            impl From<$error> for AccessError {
                 fn from(error: $error) -> Self {
                     Self::Redb(Box::new(error.into()))
                 }
@@ -45,7 +45,7 @@ from_redb!(
     redb::TransactionError
 );
 
-impl Failure {
+impl AccessError {
     /// Translates the failure.
     pub(crate) fn into_store_error(self, place: &str, operation: &'static str) -> StoreError {
         match self {
@@ -63,7 +63,7 @@ impl Failure {
 pub(crate) fn guarded<T>(
     place: &str,
     operation: &'static str,
-    access: impl FnOnce() -> Result<T, Failure>,
+    access: impl FnOnce() -> Result<T, AccessError>,
 ) -> Result<T, StoreError> {
     match panic::catch_unwind(AssertUnwindSafe(access)) {
         Ok(result) => result.map_err(|failure| failure.into_store_error(place, operation)),

@@ -22,7 +22,7 @@ use redb::backends::FileBackend;
 
 use crate::config::RedbConfig;
 use crate::database::{self, Database};
-use crate::error::{Failure, guarded};
+use crate::error::{AccessError, guarded};
 use crate::overlay::Overlay;
 use crate::pages::Pages;
 use crate::salvage::{salvage, salvage_stable};
@@ -248,7 +248,8 @@ fn overlay(paths: &Paths) -> Result<Overlay, StoreError> {
 fn file_backend(path: &Path, options: &fs::OpenOptions) -> Result<FileBackend, StoreError> {
     let place = path.display().to_string();
     let file = options.open(path).map_err(StoreError::io(&place, "open"))?;
-    FileBackend::new(file).map_err(|error| Failure::from(error).into_store_error(&place, "open"))
+    FileBackend::new(file)
+        .map_err(|error| AccessError::from(error).into_store_error(&place, "open"))
 }
 
 /// The database as it was found. It is never written.

@@ -12,7 +12,7 @@ use redb::{
     WriteTransaction,
 };
 
-use crate::error::Failure;
+use crate::error::AccessError;
 
 /// Group and index to record.
 pub(crate) const ENTRIES: TableDefinition<'_, (u64, u64), &[u8]> = TableDefinition::new("entries");
@@ -39,7 +39,7 @@ pub(crate) fn record(
     transaction: &ReadTransaction,
     place: &str,
     name: &str,
-) -> Result<Vec<u8>, Failure> {
+) -> Result<Vec<u8>, AccessError> {
     let table = transaction.open_table(RECORDS)?;
     let value = records::present(place, name, table.get(name)?)?;
     Ok(value.value().to_vec())
@@ -49,7 +49,7 @@ pub(crate) fn record(
 pub(crate) fn records_in(
     transaction: &ReadTransaction,
     names: Range<&str>,
-) -> Result<Records, Failure> {
+) -> Result<Records, AccessError> {
     let mut found = Records::new();
     for stored in transaction.open_table(RECORDS)?.range(names)? {
         let (name, value) = stored?;
@@ -63,7 +63,7 @@ pub(crate) fn bounds(
     transaction: &ReadTransaction,
     place: &str,
     key: GroupId,
-) -> Result<LogBounds, Failure> {
+) -> Result<LogBounds, AccessError> {
     let sealed = record(transaction, place, &records::log_name(key))?;
     Ok(records::decode_log(place, key, &sealed)?)
 }
@@ -72,7 +72,7 @@ pub(crate) fn bounds(
 pub(crate) fn stable_records(
     transaction: &ReadTransaction,
     place: &str,
-) -> Result<StableRecords, Failure> {
+) -> Result<StableRecords, AccessError> {
     let sealed = record(transaction, place, &records::stable_name(LONE_KEY))?;
     Ok(records::decode_stable(place, LONE_KEY, &sealed)?)
 }
@@ -84,7 +84,7 @@ pub(crate) fn read_range(
     key: GroupId,
     range: Range<LogIndex>,
     bytes_max: usize,
-) -> Result<Vec<Entry>, Failure> {
+) -> Result<Vec<Entry>, AccessError> {
     let bounds = bounds(transaction, place, key)?;
     let from = entry_key(key, range.start);
     let to = entry_key(key, range.end);
@@ -105,7 +105,10 @@ pub(crate) fn read_range(
 }
 
 /// Outlines the log from the records in redb's pages, which is faster than to make entries of them.
-pub(crate) fn outline(transaction: &ReadTransaction, key: GroupId) -> Result<LogOutline, Failure> {
+pub(crate) fn outline(
+    transaction: &ReadTransaction,
+    key: GroupId,
+) -> Result<LogOutline, AccessError> {
     let mut outline = LogOutline::default();
     for stored in transaction.open_table(ENTRIES)?.range(whole_log(key))? {
         let (key, record) = stored?;
@@ -121,19 +124,19 @@ fn read_entry(
     place: &str,
     key: GroupId,
     index: LogIndex,
-) -> Result<Entry, Failure> {
+) -> Result<Entry, AccessError> {
     let record = ReadableTable::get(entries, entry_key(key, index))?;
     let record = record.as_ref().map(redb::AccessGuard::value);
     Ok(stored_entry(place, index, record)?)
 }
 
 /// The number of entries of all logs.
-pub(crate) fn count_all(transaction: &ReadTransaction) -> Result<u64, Failure> {
+pub(crate) fn count_all(transaction: &ReadTransaction) -> Result<u64, AccessError> {
     Ok(transaction.open_table(ENTRIES)?.len()?)
 }
 
 /// The number of entries of one log.
-pub(crate) fn count(transaction: &ReadTransaction, key: GroupId) -> Result<u64, Failure> {
+pub(crate) fn count(transaction: &ReadTransaction, key: GroupId) -> Result<u64, AccessError> {
     let entries = transaction.open_table(ENTRIES)?;
     let mut stored = entries.range(whole_log(key))?;
     stored.try_fold(0, |count, entry| Ok(entry.map(|_| count + 1)?))
@@ -147,7 +150,7 @@ pub(crate) fn cross_check(
     key: GroupId,
     bounds: LogBounds,
     count: u64,
-) -> Result<(), Failure> {
+) -> Result<(), AccessError> {
     let entries = transaction.open_table(ENTRIES)?;
     let range = bounds.range();
     let expected = bounds.last.id.index.distance_from(bounds.purged.id.index);
@@ -169,7 +172,7 @@ pub(crate) fn write(
     transaction: &WriteTransaction,
     commit: &Commit<'_>,
     store: &[u8],
-) -> Result<(), Failure> {
+) -> Result<(), AccessError> {
     let mut table = transaction.open_table(RECORDS)?;
     if !commit.logs.is_empty() || !commit.cleared.is_empty() {
         let mut entries = transaction.open_table(ENTRIES)?;
@@ -193,7 +196,7 @@ fn write_entries(
     entries: &mut EntriesTable<'_>,
     key: GroupId,
     unsynced: &WriteBuffer,
-) -> Result<(), Failure> {
+) -> Result<(), AccessError> {
     for removed in unsynced.removals() {
         if removed.is_empty() {
             continue;

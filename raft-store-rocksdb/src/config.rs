@@ -124,7 +124,7 @@ mod config_tests {
     use super::*;
 
     #[test]
-    fn what_is_not_said_has_its_default_and_what_is_not_known_is_refused() {
+    fn what_is_not_said_has_its_default_and_what_is_not_known_is_rejected() {
         assert_eq!(toml::from_str(""), Ok(RocksdbConfig::default()));
         let given: RocksdbConfig = toml::from_str("block_cache = \"4KiB\"").unwrap();
         assert_eq!(given.block_cache, ByteSize(4096));

@@ -24,10 +24,10 @@ use rocksdb::{
 };
 
 use crate::config::RocksdbConfig;
-use crate::error::{Failure, guarded};
+use crate::error::{AccessError, guarded};
 use crate::transaction::{
-    ENTRIES, Outcome, RECORDS, ReadTransaction, WriteTransaction, bounds, cross_check, entry_key,
-    family, read_range, record, records_in,
+    CommitOutcome, ENTRIES, RECORDS, ReadTransaction, WriteTransaction, bounds, cross_check,
+    entry_key, family, read_range, record, records_in,
 };
 use crate::verified;
 
@@ -73,8 +73,8 @@ pub(crate) fn create(
         let stable = records::encode_stable(&place, LONE_KEY, stable)?;
         transaction.put_record(&records::stable_name(LONE_KEY), &stable);
         match transaction.commit()? {
-            Outcome::Committed => Ok(()),
-            Outcome::Refused => Err(Failure::Background),
+            CommitOutcome::Committed => Ok(()),
+            CommitOutcome::Stalled => Err(AccessError::Background),
         }
     })
 }
@@ -126,7 +126,7 @@ impl Database {
     fn view<T>(
         &self,
         operation: &'static str,
-        read: impl FnOnce(&ReadTransaction<'_>, &str) -> Result<T, Failure>,
+        read: impl FnOnce(&ReadTransaction<'_>, &str) -> Result<T, AccessError>,
     ) -> Result<T, StoreError> {
         guarded(&self.place, operation, || {
             read(
@@ -144,13 +144,13 @@ impl Database {
     )]
     fn when_there_is_room(
         &self,
-        commit: impl Fn() -> Result<Outcome, Failure>,
-    ) -> Result<(), Failure> {
+        commit: impl Fn() -> Result<CommitOutcome, AccessError>,
+    ) -> Result<(), AccessError> {
         // After a commit RocksDB has recovered from everything that failed before it.
         let failures = self.background_failures()?;
-        while commit()? == Outcome::Refused {
+        while commit()? == CommitOutcome::Stalled {
             if self.background_failures()? > self.recovered_failures.load(Ordering::Relaxed) {
-                return Err(Failure::Background);
+                return Err(AccessError::Background);
             }
             thread::sleep(RETRY_INTERVAL);
         }
@@ -159,7 +159,7 @@ impl Database {
     }
 
     /// How often RocksDB has failed to write out a buffer or to merge tables since it was opened.
-    fn background_failures(&self) -> Result<u64, Failure> {
+    fn background_failures(&self) -> Result<u64, AccessError> {
         let failures = self
             .rocks
             .property_int_value(properties::BACKGROUND_ERRORS)?;
@@ -284,7 +284,7 @@ pub(crate) fn open_families(
     path: &Path,
     options: &Options,
     config: &RocksdbConfig,
-) -> Result<DB, Failure> {
+) -> Result<DB, AccessError> {
     let cache = config.cache();
     let families = ["default", ENTRIES, RECORDS]
         .map(|name| ColumnFamilyDescriptor::new(name, config.family_options(&cache)));

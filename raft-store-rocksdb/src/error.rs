@@ -7,7 +7,7 @@ use raft_core::store::StoreError;
 
 /// The reason why an access to the database failed.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub(crate) enum AccessError {
     /// RocksDB's own error.
     Rocks(rocksdb::Error),
     /// A flush or a compaction has failed, and RocksDB accepts no writes until one succeeds.
@@ -16,19 +16,19 @@ pub(crate) enum Failure {
     Store(StoreError),
 }
 
-impl From<StoreError> for Failure {
+impl From<StoreError> for AccessError {
     fn from(error: StoreError) -> Self {
         Self::Store(error)
     }
 }
 
-impl From<rocksdb::Error> for Failure {
+impl From<rocksdb::Error> for AccessError {
     fn from(error: rocksdb::Error) -> Self {
         Self::Rocks(error)
     }
 }
 
-impl Failure {
+impl AccessError {
     /// Translates the failure.
     pub(crate) fn into_store_error(self, place: &str, operation: &'static str) -> StoreError {
         match self {
@@ -46,7 +46,7 @@ impl Failure {
 pub(crate) fn guarded<T>(
     place: &str,
     operation: &'static str,
-    access: impl FnOnce() -> Result<T, Failure>,
+    access: impl FnOnce() -> Result<T, AccessError>,
 ) -> Result<T, StoreError> {
     access().map_err(|failure| failure.into_store_error(place, operation))
 }

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::config::RocksdbConfig;
 use crate::database::open_families;
-use crate::error::{Failure, guarded};
+use crate::error::{AccessError, guarded};
 use crate::transaction::{ReadTransaction, bounds, read_entry, records_in};
 use crate::verified;
 
@@ -46,7 +46,7 @@ impl CorruptCopy {
 
     pub(crate) fn read<T>(
         &self,
-        read: impl FnOnce(&ReadTransaction<'_>, &str) -> Result<T, Failure>,
+        read: impl FnOnce(&ReadTransaction<'_>, &str) -> Result<T, AccessError>,
     ) -> Result<T, StoreError> {
         guarded(&self.place, "read", || {
             read(

@@ -12,7 +12,7 @@ use rocksdb::{
     WriteOptions,
 };
 
-use crate::error::Failure;
+use crate::error::AccessError;
 
 /// Group and index to record.
 pub(crate) const ENTRIES: &str = "entries";
@@ -50,7 +50,7 @@ pub(crate) struct ReadTransaction<'a> {
 }
 
 impl<'a> ReadTransaction<'a> {
-    pub(crate) fn new(rocks: &'a DB, place: &str) -> Result<Self, Failure> {
+    pub(crate) fn new(rocks: &'a DB, place: &str) -> Result<Self, AccessError> {
         Ok(Self {
             rocks,
             snapshot: Some(rocks.snapshot()),
@@ -68,7 +68,11 @@ impl<'a> ReadTransaction<'a> {
     }
 
     /// The record of an entry.
-    fn entry(&self, key: GroupId, index: LogIndex) -> Result<Option<DBPinnableSlice<'_>>, Failure> {
+    fn entry(
+        &self,
+        key: GroupId,
+        index: LogIndex,
+    ) -> Result<Option<DBPinnableSlice<'_>>, AccessError> {
         let key = entry_key(key, index);
         let read = self.read_options();
         Ok(self.rocks.get_pinned_cf_opt(self.entries, key, &read)?)
@@ -83,7 +87,7 @@ impl<'a> ReadTransaction<'a> {
         self.rocks.raw_iterator_cf_opt(self.entries, read)
     }
 
-    fn record(&self, name: &str) -> Result<Option<DBPinnableSlice<'_>>, Failure> {
+    fn record(&self, name: &str) -> Result<Option<DBPinnableSlice<'_>>, AccessError> {
         let read = self.read_options();
         Ok(self.rocks.get_pinned_cf_opt(self.records, name, &read)?)
     }
@@ -109,7 +113,7 @@ pub(crate) struct WriteTransaction<'a> {
 }
 
 impl<'a> WriteTransaction<'a> {
-    pub(crate) fn new(rocks: &'a DB, place: &str) -> Result<Self, Failure> {
+    pub(crate) fn new(rocks: &'a DB, place: &str) -> Result<Self, AccessError> {
         Ok(Self {
             rocks,
             batch: WriteBatch::default(),
@@ -174,13 +178,13 @@ impl<'a> WriteTransaction<'a> {
     }
 
     /// Writes everything to the write-ahead log, and syncs it.
-    pub(crate) fn commit(self) -> Result<Outcome, Failure> {
+    pub(crate) fn commit(self) -> Result<CommitOutcome, AccessError> {
         let mut write = WriteOptions::default();
         write.set_sync(true);
         write.set_no_slowdown(true);
         match self.rocks.write_opt(self.batch, &write) {
-            Err(error) if error.kind() == ErrorKind::Incomplete => Ok(Outcome::Refused),
-            written => Ok(written.map(|()| Outcome::Committed)?),
+            Err(error) if error.kind() == ErrorKind::Incomplete => Ok(CommitOutcome::Stalled),
+            written => Ok(written.map(|()| CommitOutcome::Committed)?),
         }
     }
 }
@@ -188,10 +192,10 @@ impl<'a> WriteTransaction<'a> {
 /// The outcome of a commit.
 #[must_use]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum CommitOutcome {
     Committed,
     /// RocksDB must first write out its buffers or merge its tables. Nothing was written.
-    Refused,
+    Stalled,
 }
 
 /// The value of a record, with its checksum. Every record is written when the database is created.
@@ -199,7 +203,7 @@ pub(crate) fn record(
     transaction: &ReadTransaction<'_>,
     place: &str,
     name: &str,
-) -> Result<Vec<u8>, Failure> {
+) -> Result<Vec<u8>, AccessError> {
     let value = records::present(place, name, transaction.record(name)?)?;
     Ok(value.to_vec())
 }
@@ -208,7 +212,7 @@ pub(crate) fn record(
 pub(crate) fn records_in(
     transaction: &ReadTransaction<'_>,
     names: Range<&str>,
-) -> Result<Records, Failure> {
+) -> Result<Records, AccessError> {
     let mut read = transaction.read_options();
     read.set_iterate_upper_bound(names.end);
     let mut stored = (transaction.rocks).raw_iterator_cf_opt(transaction.records, read);
@@ -227,7 +231,7 @@ pub(crate) fn bounds(
     transaction: &ReadTransaction<'_>,
     place: &str,
     key: GroupId,
-) -> Result<LogBounds, Failure> {
+) -> Result<LogBounds, AccessError> {
     let sealed = record(transaction, place, &records::log_name(key))?;
     Ok(records::decode_log(place, key, &sealed)?)
 }
@@ -236,7 +240,7 @@ pub(crate) fn bounds(
 pub(crate) fn stable_records(
     transaction: &ReadTransaction<'_>,
     place: &str,
-) -> Result<StableRecords, Failure> {
+) -> Result<StableRecords, AccessError> {
     let sealed = record(transaction, place, &records::stable_name(LONE_KEY))?;
     Ok(records::decode_stable(place, LONE_KEY, &sealed)?)
 }
@@ -248,7 +252,7 @@ pub(crate) fn read_range(
     key: GroupId,
     range: Range<LogIndex>,
     bytes_max: usize,
-) -> Result<Vec<Entry>, Failure> {
+) -> Result<Vec<Entry>, AccessError> {
     let bounds = bounds(transaction, place, key)?;
     let start = range.start;
     let mut stored = transaction.entries(key, range.clone());
@@ -281,7 +285,7 @@ pub(crate) fn read_entry(
     place: &str,
     key: GroupId,
     index: LogIndex,
-) -> Result<Entry, Failure> {
+) -> Result<Entry, AccessError> {
     let record = transaction.entry(key, index)?;
     Ok(stored_entry(place, index, record.as_deref())?)
 }
@@ -290,7 +294,7 @@ pub(crate) fn family<'a>(
     rocks: &'a DB,
     place: &str,
     name: &str,
-) -> Result<&'a ColumnFamily, Failure> {
+) -> Result<&'a ColumnFamily, AccessError> {
     let found = rocks.cf_handle(name);
     Ok(found.ok_or_else(|| StoreError::damaged(place, name, &"the column family is missing"))?)
 }
@@ -302,7 +306,7 @@ pub(crate) fn cross_check(
     place: &str,
     key: GroupId,
     bounds: LogBounds,
-) -> Result<(), Failure> {
+) -> Result<(), AccessError> {
     let name = records::log_name(key);
     let end = bounds.last.id.index.next();
     let mut behind = transaction.entries(key, end..END);

@@ -38,7 +38,7 @@ mod config_tests {
     use super::*;
 
     #[test]
-    fn what_is_not_said_has_its_default_and_what_is_not_known_is_refused() {
+    fn what_is_not_said_has_its_default_and_what_is_not_known_is_rejected() {
         assert_eq!(toml::from_str(""), Ok(WalConfig::default()));
         let given: WalConfig = toml::from_str("segment = \"4KiB\"").unwrap();
         assert_eq!(given.segment, ByteSize(4096));

@@ -151,10 +151,10 @@ impl SpanReader {
             Some(open) => open,
             None => {
                 let head = Head::at(directory, number)?;
-                let damaged =
+                let corrupt =
                     || StoreError::damaged(&place, "the header", &"it fails its integrity check");
                 OpenSegment {
-                    head: head.ok_or_else(damaged)?,
+                    head: head.ok_or_else(corrupt)?,
                     file: File::open(&path).map_err(StoreError::reading(&place))?,
                 }
             }
@@ -278,7 +278,7 @@ mod tests {
     /// The log may change between any two calls. The result has the entries from before a truncation or
     /// those from after it, and never a mixture.
     #[test]
-    fn a_truncation_while_entries_are_read_is_no_damage() {
+    fn a_truncation_while_entries_are_read_is_not_corruption() {
         let (directory, mut stores) = with_a_segment_for_each_commit();
         let old = entries_after(ChainLink::ORIGIN, 1, 6);
         for entry in &old {

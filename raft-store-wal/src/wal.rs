@@ -15,7 +15,7 @@ use raft_core::store::{
 use crate::config::WalConfig;
 use crate::reader::{self, SpanReader};
 use crate::state::replay::Replayed;
-use crate::state::{FIRST_GROUP, GroupState, State};
+use crate::state::{FIRST_GROUP, GroupState, LoneLogState};
 use crate::writer::draft::Draft;
 use crate::writer::{Tail, Writer};
 
@@ -26,7 +26,7 @@ pub(crate) struct Wal {
     /// The log store and the stable store commit one at a time.
     committer: Mutex<Committer>,
     /// Readers of entries do not use it, but its [published](GroupState::published) part.
-    state: RwLock<State>,
+    state: RwLock<LoneLogState>,
     /// Dropped last, because the writer may be writing zeros until it is dropped.
     _lock: DirectoryLock,
 }
@@ -220,7 +220,7 @@ impl Wal {
 }
 
 /// Rejects a log with further groups. A lone node would release the segments that hold their entries.
-fn reject_shared(place: &str, state: &State) -> Result<(), StoreError> {
+fn reject_shared(place: &str, state: &LoneLogState) -> Result<(), StoreError> {
     if state.groups().all(|(group, _)| group == FIRST_GROUP) {
         return Ok(());
     }
@@ -244,7 +244,7 @@ pub(crate) fn mark_of(found: &Replayed) -> WatermarkRecord {
 
 /// Checks that the first and the last entry of each group are those that its bounds name. A node checks the chain
 /// between them when it starts.
-pub(crate) fn check(directory: &Path, state: &State) -> Result<(), StoreError> {
+pub(crate) fn check(directory: &Path, state: &LoneLogState) -> Result<(), StoreError> {
     let place = directory.display().to_string();
     state.groups().try_for_each(|(id, group)| {
         check_ends(&place, "the log", &group.log.bounds, |index| {
@@ -292,8 +292,8 @@ mod tests {
         thread::scope(|scope| {
             let _locks = (wal.committer.lock(), wal.state.write());
             scope.spawn(move || sender.send(reader.read(range, usize::MAX).unwrap()));
-            let patience = std::time::Duration::from_secs(60);
-            assert_eq!(read.recv_timeout(patience), Ok(entries));
+            let timeout = std::time::Duration::from_secs(60);
+            assert_eq!(read.recv_timeout(timeout), Ok(entries));
         });
     }
 }

@@ -24,18 +24,18 @@ use crate::stream::{Lease, QuicStream};
 pub(crate) struct Connections {
     settings: Settings,
     credentials: Arc<Credentials>,
-    places: Mutex<BTreeMap<(NodeId, String), Place>>,
+    slots: Mutex<BTreeMap<(NodeId, String), ConnectionSlot>>,
 }
 
 /// The connection to a peer at one address. Locked while it is dialed, so that all lanes share it.
-type Place = Arc<tokio::sync::Mutex<Weak<Lease>>>;
+type ConnectionSlot = Arc<tokio::sync::Mutex<Weak<Lease>>>;
 
 impl Connections {
     pub(crate) fn new(settings: Settings, credentials: Arc<Credentials>) -> Self {
         Self {
             settings,
             credentials,
-            places: Mutex::default(),
+            slots: Mutex::default(),
         }
     }
 
@@ -65,35 +65,35 @@ impl Connections {
         peer: NodeId,
         address: &str,
     ) -> io::Result<Arc<Lease>> {
-        let place = self.place(peer, address);
-        let mut place = place.lock().await;
-        if let Some(lease) = place.upgrade().filter(|lease| lease.serves()) {
+        let slot = self.slot(peer, address);
+        let mut slot = slot.lock().await;
+        if let Some(lease) = slot.upgrade().filter(|lease| lease.serves()) {
             return Ok(lease);
         }
         let lease = Arc::new(self.dial(endpoint, peer, address).await?);
-        *place = Arc::downgrade(&lease);
+        *slot = Arc::downgrade(&lease);
         Ok(lease)
     }
 
-    fn place(&self, peer: NodeId, address: &str) -> Place {
-        let mut places = self.places.lock();
-        if let Some(known) = places.get(&(peer, address.to_owned())) {
+    fn slot(&self, peer: NodeId, address: &str) -> ConnectionSlot {
+        let mut slots = self.slots.lock();
+        if let Some(known) = slots.get(&(peer, address.to_owned())) {
             return Arc::clone(known);
         }
         // Old addresses are removed with their connections.
-        places.retain(|_, place| {
-            Arc::strong_count(place) > 1 || place.try_lock().is_ok_and(|l| l.strong_count() > 0)
+        slots.retain(|_, slot| {
+            Arc::strong_count(slot) > 1 || slot.try_lock().is_ok_and(|l| l.strong_count() > 0)
         });
-        let new = Place::default();
-        places.insert((peer, address.to_owned()), Arc::clone(&new));
+        let new = ConnectionSlot::default();
+        slots.insert((peer, address.to_owned()), Arc::clone(&new));
         new
     }
 
     /// Makes new streams to `peer` use a new connection. Open streams keep theirs.
     pub(crate) fn abandon(&self, peer: NodeId) {
-        for (_, place) in self.places.lock().iter().filter(|((id, _), _)| *id == peer) {
+        for (_, slot) in self.slots.lock().iter().filter(|((id, _), _)| *id == peer) {
             // If the lock is taken, the connection is being dialed and so is new already.
-            if let Ok(mut lease) = place.try_lock() {
+            if let Ok(mut lease) = slot.try_lock() {
                 *lease = Weak::new();
             }
         }

@@ -36,14 +36,14 @@ pub(crate) struct QuicStreams {
     settings: Settings,
     credentials: Arc<Credentials>,
     connections: Connections,
-    state: Mutex<State>,
+    state: Mutex<Lifecycle>,
     /// Passes on incoming streams from the accepting tasks.
     calling: mpsc::Sender<IncomingStream>,
     callers: tokio::sync::Mutex<mpsc::Receiver<IncomingStream>>,
 }
 
 #[derive(Debug)]
-enum State {
+enum Lifecycle {
     /// Bound at once, so that no other program gets the address and errors show early.
     Bound(UdpSocket),
     Running(Running),
@@ -78,7 +78,7 @@ impl QuicStreams {
             connections: Connections::new(settings.clone(), Arc::clone(&credentials)),
             settings,
             credentials,
-            state: Mutex::new(State::Bound(socket)),
+            state: Mutex::new(Lifecycle::Bound(socket)),
             calling,
             callers: tokio::sync::Mutex::new(callers),
         })
@@ -126,8 +126,8 @@ impl QuicStreams {
 
     fn endpoint(&self) -> io::Result<Endpoint> {
         match &*self.state.lock() {
-            State::Running(running) => Ok(running.endpoint.clone()),
-            State::Bound(_) | State::Stopped(_) => {
+            Lifecycle::Running(running) => Ok(running.endpoint.clone()),
+            Lifecycle::Bound(_) | Lifecycle::Stopped(_) => {
                 Err(io::Error::other("the transport is not running"))
             }
         }
@@ -152,11 +152,11 @@ impl Streams for QuicStreams {
     fn start(&self, local: Identity, tasks: &Tasks) -> io::Result<()> {
         self.credentials.begin(local, tasks)?;
         let mut state = self.state.lock();
-        let State::Bound(socket) = &*state else {
+        let Lifecycle::Bound(socket) = &*state else {
             return Err(io::Error::other("the transport was started or stopped"));
         };
         let socket = socket.try_clone()?;
-        *state = State::Running(self.run(socket, tasks)?);
+        *state = Lifecycle::Running(self.run(socket, tasks)?);
         Ok(())
     }
 
@@ -181,19 +181,19 @@ impl Streams for QuicStreams {
 
     fn stop(&self) {
         let mut state = self.state.lock();
-        match std::mem::replace(&mut *state, State::Stopped(None)) {
-            State::Bound(_) => {}
-            State::Running(running) => {
+        match std::mem::replace(&mut *state, Lifecycle::Stopped(None)) {
+            Lifecycle::Bound(_) => {}
+            Lifecycle::Running(running) => {
                 let Running {
                     endpoint,
                     drivers,
                     runtime,
                 } = running;
-                *state = State::Stopped(Some(drivers.clone()));
+                *state = Lifecycle::Stopped(Some(drivers.clone()));
                 drop(state);
                 runtime.spawn(close(endpoint, drivers));
             }
-            stopped @ State::Stopped(_) => *state = stopped,
+            stopped @ Lifecycle::Stopped(_) => *state = stopped,
         }
     }
 
@@ -204,8 +204,8 @@ impl Streams for QuicStreams {
             callers.close();
             while callers.try_recv().is_ok() {}
             let drivers = match &*self.state.lock() {
-                State::Stopped(Some(drivers)) => drivers.clone(),
-                State::Bound(_) | State::Running(_) | State::Stopped(None) => return,
+                Lifecycle::Stopped(Some(drivers)) => drivers.clone(),
+                Lifecycle::Bound(_) | Lifecycle::Running(_) | Lifecycle::Stopped(None) => return,
             };
             drivers.ended().await;
         })

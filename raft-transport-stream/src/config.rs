@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_that_no_header_can_announce_is_refused() {
+    fn a_frame_that_no_header_can_announce_is_rejected() {
         let config = |frame_max| TransportConfig {
             frame_max: ByteSize(frame_max),
             ..TransportConfig::default()
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_names_and_bare_numbers_are_refused() {
+    fn unknown_names_and_bare_numbers_are_rejected() {
         let error = |text| {
             serde_json::from_str::<TransportConfig>(text)
                 .unwrap_err()

@@ -27,7 +27,7 @@ use crate::context::Context;
 use crate::context::contacts::Caller;
 use crate::snapshot;
 use crate::streams::connection_limit::{ConnectionLimit, ConnectionPermit, LimitReached};
-use crate::streams::renewal::PATIENCE;
+use crate::streams::renewal::RENEWAL_GRACE;
 use crate::streams::{Established, IncomingStream};
 
 /// Accepts a bounded number of connections, one for each peer and lane.
@@ -367,7 +367,7 @@ impl IncomingStreams {
                 self.take(link, hello, &frame).await?;
             }
         };
-        timeout(PATIENCE, rest)
+        timeout(RENEWAL_GRACE, rest)
             .await
             .unwrap_or(Err(LinkError::TimedOut("a new connection")))
     }

@@ -44,10 +44,10 @@ pub struct StreamTransport {
     config: TransportConfig,
     streams: Arc<dyn Streams>,
     counters: Arc<Counters>,
-    state: Mutex<State>,
+    state: Mutex<Lifecycle>,
 }
 
-enum State {
+enum Lifecycle {
     New,
     Running(Running),
     Stopped(Option<Tasks>),
@@ -76,7 +76,7 @@ impl StreamTransport {
             config,
             streams,
             counters: Arc::default(),
-            state: Mutex::new(State::New),
+            state: Mutex::new(Lifecycle::New),
         })
     }
 
@@ -91,15 +91,15 @@ impl StreamTransport {
     /// once if it was never started.
     pub async fn ended(&self) {
         let tasks = match &*self.state() {
-            State::New | State::Stopped(None) => return,
-            State::Running(running) => running.context.tasks.clone(),
-            State::Stopped(Some(tasks)) => tasks.clone(),
+            Lifecycle::New | Lifecycle::Stopped(None) => return,
+            Lifecycle::Running(running) => running.context.tasks.clone(),
+            Lifecycle::Stopped(Some(tasks)) => tasks.clone(),
         };
         tasks.ended().await;
         self.streams.ended().await;
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, Lifecycle> {
         // No code panics while it holds the lock and has changed half of the state.
         self.state.lock()
     }
@@ -108,7 +108,7 @@ impl StreamTransport {
         let misuse = |text: String| io::Error::new(io::ErrorKind::InvalidInput, text);
         let runtime = Handle::try_current().map_err(|error| misuse(error.to_string()))?;
         let mut state = self.state();
-        if !matches!(*state, State::New) {
+        if !matches!(*state, Lifecycle::New) {
             return Err(misuse("a transport can be started only once".into()));
         }
 
@@ -117,7 +117,7 @@ impl StreamTransport {
             // Frees the port, even if the caller keeps a clone of the transport.
             tasks.stop();
             self.streams.stop();
-            *state = State::Stopped(Some(tasks));
+            *state = Lifecycle::Stopped(Some(tasks));
             return Err(error);
         }
 
@@ -138,7 +138,7 @@ impl StreamTransport {
         let accept = move || Arc::clone(&callers).run();
         context.tasks.spawn(keep_running("listener", accept, drop));
 
-        *state = State::Running(Running {
+        *state = Lifecycle::Running(Running {
             context,
             queues: BTreeMap::new(),
             routes: Routes::default(),
@@ -169,7 +169,7 @@ impl Transport for StreamTransport {
     }
 
     fn send_envelope(&self, to: &Peer, envelope: Envelope) {
-        if let State::Running(running) = &mut *self.state()
+        if let Lifecycle::Running(running) = &mut *self.state()
             && running.context.is_host
         {
             match envelope {
@@ -188,32 +188,32 @@ impl Transport for StreamTransport {
     }
 
     fn send(&self, to: &Peer, message: Message) {
-        if let State::Running(running) = &mut *self.state() {
+        if let Lifecycle::Running(running) = &mut *self.state() {
             running.send(to, running.context.identity().epoch, message);
         }
     }
 
     fn connect(&self, to: &Peer) {
-        if let State::Running(running) = &mut *self.state() {
+        if let Lifecycle::Running(running) = &mut *self.state() {
             running.with_queue((to, None), Lane::Control, Queue::connect);
         }
     }
 
     fn set_members(&self, members: &[Peer]) {
-        if let State::Running(running) = &mut *self.state() {
+        if let Lifecycle::Running(running) = &mut *self.state() {
             running.knows_members = true;
             running.context.contacts.set_members(members);
         }
     }
 
     fn set_fallback_addresses(&self, configured: &[Peer]) {
-        if let State::Running(running) = &*self.state() {
+        if let Lifecycle::Running(running) = &*self.state() {
             running.context.contacts.set_fallbacks(configured);
         }
     }
 
     fn probe_address(&self, probe: AddressProbe) {
-        if let State::Running(running) = &*self.state() {
+        if let Lifecycle::Running(running) = &*self.state() {
             let context = Arc::clone(&running.context);
             let probing = async move { context.probe_address(probe).await };
             running.context.tasks.spawn(probing);
@@ -221,14 +221,14 @@ impl Transport for StreamTransport {
     }
 
     fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {
-        if let State::Running(running) = &*self.state() {
+        if let Lifecycle::Running(running) = &*self.state() {
             let replica = (running.context.identity(), running.context.inbox.clone());
             running.send_snapshot(replica, to, snapshot);
         }
     }
 
     fn set_snapshot_rate(&self, bytes_per_second: Option<u64>) {
-        if let State::Running(running) = &*self.state() {
+        if let Lifecycle::Running(running) = &*self.state() {
             running.context.snapshots.pace.set_rate(bytes_per_second);
         }
     }
@@ -236,15 +236,15 @@ impl Transport for StreamTransport {
     fn stop(&self) {
         let mut state = self.state();
         let tasks = match &*state {
-            State::New => None,
-            State::Stopped(_) => return,
-            State::Running(running) => {
+            Lifecycle::New => None,
+            Lifecycle::Stopped(_) => return,
+            Lifecycle::Running(running) => {
                 running.context.tasks.stop();
                 Some(running.context.tasks.clone())
             }
         };
         self.streams.stop();
-        *state = State::Stopped(tasks);
+        *state = Lifecycle::Stopped(tasks);
     }
 
     fn message_bytes_max(&self) -> Option<usize> {

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-use super::capacity::{IDLE_MIN, Place};
+use super::capacity::{ConnectionSlot, IDLE_MIN};
 
 #[derive(Default)]
 pub(crate) struct Activity {
@@ -43,7 +43,7 @@ impl Activity {
     }
 
     /// Waits until the connection is idle, and must give up its slot.
-    pub(crate) async fn must_make_room(&self, place: &Place) {
+    pub(crate) async fn must_make_room(&self, slot: &ConnectionSlot) {
         loop {
             let idle_since = *self.idle_since.lock();
             match idle_since {
@@ -54,7 +54,7 @@ impl Activity {
                 Some(since) => tokio::select! {
                     biased;
                     () = self.changed.notified() => {}
-                    () = place.must_make_room(since) => return,
+                    () = slot.must_make_room(since) => return,
                 },
             }
         }

@@ -68,7 +68,7 @@ pub(crate) struct Capacity {
     /// The number of connections, including the reserve, that have not been told to close. For each
     /// beyond `connections_max`, an idle connection must close.
     staying: AtomicUsize,
-    place_missing: Notify,
+    slot_missing: Notify,
     /// Held by the connection that has been idle for longest. The lock is fair.
     longest_idle: Mutex<()>,
     /// Held by the connection that gets the next regular slot. The lock is fair.
@@ -85,7 +85,7 @@ pub(crate) struct Capacity {
 }
 
 /// The slot of one connection, or of a further concurrent request on an HTTP/2 connection.
-pub(crate) struct Place {
+pub(crate) struct ConnectionSlot {
     capacity: Arc<Capacity>,
     since: Instant,
     began_as_surplus: bool,
@@ -103,7 +103,7 @@ pub(crate) struct Unanswered<'a> {
     stage: Stage,
 }
 
-/// Counts a request that waits for a regular place.
+/// Counts a request that waits for a regular slot.
 struct Waiting<'a>(&'a Capacity);
 
 #[derive(Clone, Copy)]
@@ -116,7 +116,7 @@ enum Stage {
     Served,
 }
 
-/// The server has no place for a request.
+/// The server has no slot for a request.
 pub(crate) struct Full;
 
 impl Capacity {
@@ -127,7 +127,7 @@ impl Capacity {
             in_reserve: watch::Sender::new(0),
             waiting: AtomicUsize::new(0),
             staying: AtomicUsize::new(0),
-            place_missing: Notify::new(),
+            slot_missing: Notify::new(),
             longest_idle: Mutex::new(()),
             turn: Mutex::new(()),
             for_cluster: Arc::new(Semaphore::new(HALF_RESERVE)),
@@ -143,7 +143,7 @@ impl Capacity {
     /// Connections leave the reserve only when the application's runtime runs them. If that runtime
     /// is stuck, a port with its own runtime accepts up to [`SURPLUS`] more, because a Raft peer
     /// may be among them.
-    pub(crate) async fn make_room(self: &Arc<Self>, takes_surplus: bool) -> Place {
+    pub(crate) async fn make_room(self: &Arc<Self>, takes_surplus: bool) -> ConnectionSlot {
         let mut overflows_since = self.overflows_since.lock().await;
         let mut in_reserve = self.in_reserve.subscribe();
 
@@ -157,24 +157,24 @@ impl Capacity {
 
             let is_stuck = overflows_since.get_or_insert_with(Instant::now).elapsed() > 2 * GRACE;
             if takes_surplus && is_stuck && count < RESERVE + SURPLUS {
-                let mut place = self.enter();
-                place.began_as_surplus = true;
-                return place;
+                let mut slot = self.enter();
+                slot.began_as_surplus = true;
+                return slot;
             }
             let _ = timeout(RECHECK_EVERY, in_reserve.changed()).await;
         }
     }
 
     /// Counts a new connection.
-    pub(crate) fn enter(self: &Arc<Self>) -> Place {
+    pub(crate) fn enter(self: &Arc<Self>) -> ConnectionSlot {
         let waiting = *self.in_reserve.borrow();
-        let is_regular = self.take_regular_place(waiting);
+        let is_regular = self.take_regular_slot(waiting);
         if !is_regular {
             self.in_reserve.send_modify(|count| *count += 1);
         }
         self.count_staying();
 
-        Place {
+        ConnectionSlot {
             capacity: Arc::clone(self),
             since: Instant::now(),
             began_as_surplus: false,
@@ -186,7 +186,7 @@ impl Capacity {
 
     /// Counts a further request of an HTTP/2 connection. `None` unless half of the reserve stays free for new connections.
     #[cfg(feature = "http2")]
-    pub(crate) fn enter_stream(self: &Arc<Self>, caller: Caller) -> Option<Place> {
+    pub(crate) fn enter_stream(self: &Arc<Self>, caller: Caller) -> Option<ConnectionSlot> {
         // A client that has reached its limit of streams queues the further ones itself, where the server cannot reject them.
         if matches!(caller, Caller::Client)
             && self.is_nearly_full_of_requests()
@@ -199,24 +199,24 @@ impl Capacity {
         has_room.then(|| self.enter())
     }
 
-    /// Waits until no place is taken.
+    /// Waits until no slot is taken.
     pub(crate) async fn emptied(&self) {
         // In this order, because connections move up from the reserve.
-        for places in [&self.in_reserve, &self.regular] {
+        for slots in [&self.in_reserve, &self.regular] {
             // It cannot fail, because `self` has the sender.
-            let _ = places.subscribe().wait_for(|count| *count == 0).await;
+            let _ = slots.subscribe().wait_for(|count| *count == 0).await;
         }
     }
 
     /// Whether a connection in use must close after its response.
-    pub(crate) fn is_place_wanted(&self) -> bool {
+    pub(crate) fn is_slot_wanted(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0 || *self.in_reserve.borrow() >= HALF_RESERVE
     }
 
     fn count_staying(&self) {
         let others = self.staying.fetch_add(1, Ordering::Relaxed);
         if others >= self.connections_max() {
-            self.place_missing.notify_one();
+            self.slot_missing.notify_one();
         }
     }
 
@@ -234,16 +234,16 @@ impl Capacity {
         self.unanswered.load(Ordering::Relaxed) >= connections_max - connections_max / 8
     }
 
-    async fn await_regular_place(&self, ahead: impl Fn() -> usize) {
+    async fn await_regular_slot(&self, ahead: impl Fn() -> usize) {
         let mut regular = self.regular.subscribe();
-        while !self.take_regular_place(ahead()) {
+        while !self.take_regular_slot(ahead()) {
             let _ = timeout(RECHECK_EVERY, regular.changed()).await;
         }
     }
 
     /// Takes a regular slot, if one is left after the `ahead` connections that were waiting
     /// earlier.
-    fn take_regular_place(&self, ahead: usize) -> bool {
+    fn take_regular_slot(&self, ahead: usize) -> bool {
         let connections_max = self.connections_max();
         self.regular.send_if_modified(|count| {
             let has_room = *count + ahead < connections_max;
@@ -253,7 +253,7 @@ impl Capacity {
     }
 }
 
-impl Place {
+impl ConnectionSlot {
     pub(crate) fn is_regular(&self) -> bool {
         *self.is_regular.borrow()
     }
@@ -283,7 +283,7 @@ impl Place {
             let capacity = &self.capacity;
             let in_turn = async {
                 let _turn = capacity.turn.lock().await;
-                capacity.await_regular_place(|| 0).await;
+                capacity.await_regular_slot(|| 0).await;
             };
             // The lock admits only one connection per pass of the runtime, which is too few for a
             // busy server. So skip the queue if there is room for all.
@@ -291,7 +291,7 @@ impl Place {
             tokio::select! {
                 biased;
                 () = in_turn => {}
-                () = capacity.await_regular_place(others) => {}
+                () = capacity.await_regular_slot(others) => {}
             }
 
             capacity.in_reserve.send_modify(|count| *count -= 1);
@@ -361,7 +361,7 @@ impl Place {
         let capacity = &self.capacity;
         let _longest_idle = capacity.longest_idle.lock().await;
         while capacity.staying.load(Ordering::Relaxed) <= capacity.connections_max() {
-            capacity.place_missing.notified().await;
+            capacity.slot_missing.notified().await;
         }
 
         if !self.is_leaving.send_replace(true) {
@@ -399,7 +399,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         if !*self.is_leaving.borrow() {
             self.capacity.staying.fetch_sub(1, Ordering::Relaxed);
@@ -466,26 +466,26 @@ mod tests {
     use super::*;
     use crate::overload::{LASTS, LOST_MIN};
 
-    /// A server with 16 places, of which this many are taken.
-    fn server(taken: usize) -> (Arc<Capacity>, Vec<Place>) {
+    /// A server with 16 slots, of which this many are taken.
+    fn server(taken: usize) -> (Arc<Capacity>, Vec<ConnectionSlot>) {
         let limits = HttpLimits {
             connections_max: 16,
             ..HttpLimits::default()
         };
         let capacity = Capacity::new(watch::channel(limits).1);
-        let places = (0..taken).map(|_| capacity.enter()).collect();
-        (capacity, places)
+        let slots = (0..taken).map(|_| capacity.enter()).collect();
+        (capacity, slots)
     }
 
-    /// A request on each place. Their ends would count as losses, so keep them.
-    fn run_requests(places: &[Place]) -> Vec<Unanswered<'_>> {
-        places.iter().map(Place::begin_request).collect()
+    /// A request on each slot. Their ends would count as losses, so keep them.
+    fn run_requests(slots: &[ConnectionSlot]) -> Vec<Unanswered<'_>> {
+        slots.iter().map(ConnectionSlot::begin_request).collect()
     }
 
     /// These clients leave after their handlers have begun.
-    fn give_up(place: &Place, clients: usize) {
+    fn give_up(slot: &ConnectionSlot, clients: usize) {
         for _ in 0..clients {
-            let answered = place.begin_request().answer(pending::<()>());
+            let answered = slot.begin_request().answer(pending::<()>());
             assert!(answered.now_or_never().is_none());
         }
     }
@@ -498,16 +498,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn clients_wait_unless_many_others_have_just_given_up() {
-        let (capacity, places) = server(16);
-        let _running = run_requests(&places);
+        let (capacity, slots) = server(16);
+        let _running = run_requests(&slots);
         for _ in 0..3 {
-            give_up(&places[0], LOST_MIN - 1);
-            places[0].begin_request().answer(async {}).await;
+            give_up(&slots[0], LOST_MIN - 1);
+            slots[0].begin_request().answer(async {}).await;
             assert_eq!(admits(&capacity, Caller::Client), None);
             advance(Duration::from_secs(1)).await;
         }
 
-        give_up(&places[0], LOST_MIN);
+        give_up(&slots[0], LOST_MIN);
         assert_eq!(admits(&capacity, Caller::Client), Some(false));
         assert_eq!(admits(&capacity, Caller::Probe), Some(true));
         assert_eq!(admits(&capacity, Caller::Cluster), Some(true));
@@ -518,43 +518,43 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn clients_that_leave_requests_which_have_not_waited_are_no_overload() {
-        // Idle connections have taken all places.
-        let (capacity, places) = server(16);
-        give_up(&places[0], LOST_MIN);
+        // Idle connections have taken all slots.
+        let (capacity, slots) = server(16);
+        give_up(&slots[0], LOST_MIN);
 
         assert_eq!(admits(&capacity, Caller::Client), None);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_in_use_makes_room_for_a_request_that_waits_but_not_for_a_probe() {
-        let (capacity, places) = server(17);
+        let (capacity, slots) = server(17);
         for caller in [Caller::Probe, Caller::Cluster] {
-            assert!(places[16].admit(caller).await.is_ok());
-            assert!(!capacity.is_place_wanted());
+            assert!(slots[16].admit(caller).await.is_ok());
+            assert!(!capacity.is_slot_wanted());
         }
 
-        let mut waiting = Box::pin(places[16].admit(Caller::Client));
+        let mut waiting = Box::pin(slots[16].admit(Caller::Client));
         assert!(waiting.as_mut().now_or_never().is_none());
-        assert!(capacity.is_place_wanted());
+        assert!(capacity.is_slot_wanted());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_in_use_makes_room_when_the_reserve_is_half_full_without_a_request() {
-        let (capacity, _places) = server(16 + HALF_RESERVE - 1);
-        assert!(!capacity.is_place_wanted());
+        let (capacity, _slots) = server(16 + HALF_RESERVE - 1);
+        assert!(!capacity.is_slot_wanted());
 
         let _in_handshake = capacity.enter();
-        assert!(capacity.is_place_wanted());
+        assert!(capacity.is_slot_wanted());
     }
 
-    /// Lets the connections become idle, the last one first. Each ends with its number when it must make room, but keeps its place.
-    async fn become_idle(places: Vec<Place>) -> JoinSet<(usize, Place)> {
+    /// Lets the connections become idle, the last one first. Each ends with its number when it must make room, but keeps its slot.
+    async fn become_idle(slots: Vec<ConnectionSlot>) -> JoinSet<(usize, ConnectionSlot)> {
         let mut idle = JoinSet::new();
-        for (number, place) in places.into_iter().enumerate().rev() {
+        for (number, slot) in slots.into_iter().enumerate().rev() {
             let since = Instant::now();
             idle.spawn(async move {
-                place.must_make_room(since).await;
-                (number, place)
+                slot.must_make_room(since).await;
+                (number, slot)
             });
             advance(Duration::from_millis(10)).await;
         }
@@ -562,15 +562,17 @@ mod tests {
     }
 
     /// The next connection that must make room.
-    async fn next_of(idle: &mut JoinSet<(usize, Place)>) -> Option<(usize, Place)> {
+    async fn next_of(
+        idle: &mut JoinSet<(usize, ConnectionSlot)>,
+    ) -> Option<(usize, ConnectionSlot)> {
         let next = timeout(10 * IDLE_MIN, idle.join_next()).await.ok()?;
         Some(next.unwrap().unwrap())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_longest_idle_connection_closes_for_each_missing_place() {
-        let (capacity, places) = server(16);
-        let mut idle = become_idle(places).await;
+    async fn the_longest_idle_connection_closes_for_each_missing_slot() {
+        let (capacity, slots) = server(16);
+        let mut idle = become_idle(slots).await;
         assert!(next_of(&mut idle).await.is_none());
 
         let _newcomers = [capacity.enter(), capacity.enter()];
@@ -581,8 +583,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_that_is_slow_to_close_lets_the_next_one_make_room() {
-        let (capacity, places) = server(16);
-        let mut idle = become_idle(places).await;
+        let (capacity, slots) = server(16);
+        let mut idle = become_idle(slots).await;
         let _newcomer = capacity.enter();
         let (_, slow) = next_of(&mut idle).await.unwrap();
 
@@ -594,18 +596,18 @@ mod tests {
         assert_eq!(told_at.elapsed(), LEAVES_WITHIN);
 
         drop(slow);
-        let _in_its_place = capacity.enter();
+        let _in_its_slot = capacity.enter();
         assert!(next_of(&mut idle).await.is_none());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_in_the_reserve_keeps_only_one_free_place_from_others() {
-        let (capacity, mut places) = server(18);
-        let waiting = places.split_off(16);
+    async fn a_connection_in_the_reserve_keeps_only_one_free_slot_from_others() {
+        let (capacity, mut slots) = server(18);
+        let waiting = slots.split_off(16);
 
-        places.truncate(14);
+        slots.truncate(14);
         assert!(!capacity.enter().is_regular());
-        places.truncate(13);
+        slots.truncate(13);
         assert!(capacity.enter().is_regular());
 
         // The connection whose turn it is may not be polled for a while.
@@ -616,9 +618,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn clients_that_leave_before_their_handlers_begin_overload_a_server_with_room() {
-        let (capacity, places) = server(1);
+        let (capacity, slots) = server(1);
         for _ in 0..LOST_MIN {
-            drop(places[0].begin_request().answer(async {}));
+            drop(slots[0].begin_request().answer(async {}));
         }
 
         assert!(capacity.overload.is_current());
@@ -627,11 +629,11 @@ mod tests {
     #[cfg(feature = "http2")]
     #[tokio::test(start_paused = true)]
     async fn an_overload_rejects_streams_before_their_client_has_to_queue_them() {
-        let (capacity, places) = server(14);
-        let _running = run_requests(&places);
+        let (capacity, slots) = server(14);
+        let _running = run_requests(&slots);
         assert!(capacity.enter_stream(Caller::Client).is_some());
 
-        give_up(&places[0], LOST_MIN);
+        give_up(&slots[0], LOST_MIN);
         assert!(capacity.enter_stream(Caller::Client).is_none());
         assert!(capacity.enter_stream(Caller::Probe).is_some());
     }

@@ -22,25 +22,25 @@ use tokio::task::JoinSet;
 use super::activity::Activity;
 use super::body::respond;
 use super::caller::Caller;
-use super::capacity::{Full, Place};
-use super::shared::{Client, Shared};
+use super::capacity::{ConnectionSlot, Full};
+use super::server_state::{Client, ServerState};
 use super::socket::{Socket, WriteLimit};
 use super::unhandled;
 
-impl Shared {
+impl ServerState {
     /// Serves the whole connection on the application's runtime, so that its requests need no change of thread.
     pub(crate) async fn serve_http1(
         self: Arc<Self>,
         stream: Box<dyn Socket>,
         client: Client,
-        place: Place,
+        slot: ConnectionSlot,
     ) -> io::Result<()> {
         let elsewhere = self.has_port_runtime.then(|| self.application.clone());
         let served = Box::pin(async move {
             tokio::select! {
                 biased;
-                never = place.maintain() => match never {},
-                ended = self.converse(stream, &client, &place) => ended,
+                never = slot.maintain() => match never {},
+                ended = self.converse(stream, &client, &slot) => ended,
             }
         });
 
@@ -60,7 +60,7 @@ impl Shared {
         self: &Arc<Self>,
         stream: Box<dyn Socket>,
         client: &Client,
-        place: &Place,
+        slot: &ConnectionSlot,
     ) -> io::Result<()> {
         let limits = self.limits.borrow().clone();
         let stream = WriteLimit::new(stream, limits.unread_timeout.0);
@@ -72,8 +72,8 @@ impl Shared {
             self.describe(&mut request, client);
 
             // If the client has left already, hyper never polls the future.
-            let unanswered = place.begin_request();
-            let answered = self.answer(request, client, place, limits.idle_timeout.0);
+            let unanswered = slot.begin_request();
+            let answered = self.answer(request, client, slot, limits.idle_timeout.0);
             let reusable = reusable.clone();
             unanswered.answer(answered).map(|mut answer| {
                 answer.headers_mut().insert(KEEP_ALIVE, reusable);
@@ -95,13 +95,13 @@ impl Shared {
             biased;
             ended = connection.as_mut() => return ended.map_err(io::Error::other),
             () = activity.first_request() => {}
-            () = self.gives_up_on(place) => return Ok(()),
+            () = self.gives_up_on(slot) => return Ok(()),
         }
 
         tokio::select! {
             biased;
             ended = connection.as_mut() => return ended.map_err(io::Error::other),
-            () = activity.must_make_room(place) => {}
+            () = activity.must_make_room(slot) => {}
             () = self.stops() => {}
         }
 
@@ -115,16 +115,16 @@ impl Shared {
         &self,
         request: Request<Incoming>,
         client: &Client,
-        place: &Place,
+        slot: &ConnectionSlot,
         idle_timeout: Duration,
     ) -> Response {
-        let admitted = if place.is_regular() {
+        let admitted = if slot.is_regular() {
             Ok(())
         } else {
-            Box::pin(place.admit(Caller::of(&request))).await
+            Box::pin(slot.admit(Caller::of(&request))).await
         };
         let router = match admitted {
-            Ok(()) if place.sheds(&request) => Router::new().fallback(async || unhandled::busy()),
+            Ok(()) if slot.sheds(&request) => Router::new().fallback(async || unhandled::busy()),
             Ok(()) => self.router.clone(),
             Err(Full) => Router::new().fallback(async || unhandled::full()),
         };
@@ -133,7 +133,7 @@ impl Shared {
         // Announce the close in the response. Otherwise the client's next request could race with
         // it.
         let must_close =
-            || !place.is_regular() || self.capacity.is_place_wanted() || client.must_reconnect();
+            || !slot.is_regular() || self.capacity.is_slot_wanted() || client.must_reconnect();
         if response.status() != StatusCode::SWITCHING_PROTOCOLS && must_close() {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
@@ -164,10 +164,10 @@ mod tests {
 
     use super::*;
     use crate::capacity::{Capacity, IDLE_MIN};
-    use crate::shared::ServerAddress;
+    use crate::server_state::ServerAddress;
     use crate::{HttpLimits, PeerRoute};
 
-    /// The client of a server's only place, which has just got a response.
+    /// The client of a server's only slot, which has just got a response.
     async fn connect() -> (DuplexStream, Arc<Capacity>) {
         let limits = HttpLimits {
             connections_max: 1,
@@ -181,7 +181,7 @@ mod tests {
             .route("/", get(async || ()))
             .route("/slow-body", get(slow_body));
         let limits = watch::channel(limits).1;
-        let server = Shared::new(router, PeerRoute::default(), None, limits, false);
+        let server = ServerState::new(router, PeerRoute::default(), None, limits, false);
         let capacity = Arc::clone(&server.capacity);
 
         let address = SocketAddr::from(([127, 0, 0, 1], 1));
@@ -201,10 +201,10 @@ mod tests {
         (stream, capacity)
     }
 
-    /// Adds connections until a place is wanted.
-    fn crowd(capacity: &Arc<Capacity>) -> Vec<Place> {
+    /// Adds connections until a slot is wanted.
+    fn crowd(capacity: &Arc<Capacity>) -> Vec<ConnectionSlot> {
         let mut others = Vec::new();
-        while !capacity.is_place_wanted() {
+        while !capacity.is_slot_wanted() {
             others.push(capacity.enter());
         }
         others
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_busy_client_learns_from_a_response_that_it_loses_its_place() {
+    async fn a_busy_client_learns_from_a_response_that_it_loses_its_slot() {
         let (mut stream, capacity) = connect().await;
         let _others = crowd(&capacity);
 
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_pauses_loses_its_place_without_a_response() {
+    async fn a_client_that_pauses_loses_its_slot_without_a_response() {
         let (mut stream, capacity) = connect().await;
         let answered_at = Instant::now();
         let _others = crowd(&capacity);

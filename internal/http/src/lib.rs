@@ -4,7 +4,7 @@
 //! | step of a request | module |
 //! |---|---|
 //! | the connection is accepted, and gets TLS | `server`, `socket`, `trusted` |
-//! | it gets a place, or is rejected | `capacity`, `caller`, `activity`, `overload`, `unhandled` |
+//! | it gets a slot, or is rejected | `capacity`, `caller`, `activity`, `overload`, `unhandled` |
 //! | the request is read | `http1`, `http2` and `grpc` |
 //! | its body and its stream are bounded | `body`, `buffers`, `streams` |
 //! | its permission is checked | [`access`], `local` |
@@ -38,7 +38,7 @@ mod port_runtime;
 mod preconditions;
 mod retry;
 mod server;
-mod shared;
+mod server_state;
 pub mod signals;
 mod socket;
 mod streams;
@@ -57,7 +57,7 @@ pub use preconditions::without_entity_tags;
 pub use raft_transport_stream::tls::{ClientCertificate, Credentials, TlsConfig, TlsError};
 pub use retry::Retry;
 pub use server::HttpServer;
-pub use shared::OpenConnections;
+pub use server_state::OpenConnections;
 pub use streams::{OpenStream, Streams, TooManyStreams};
 
 /// The items that only `raft-admin` uses.
@@ -68,7 +68,7 @@ pub mod internal {
     pub use crate::connector::host_and_port;
     pub use crate::local::{KnownLocalOperator, LocalToken, TokenOffer};
     pub use crate::operate_probe::{Probed, is_from_older_node};
-    pub use crate::shared::ServerAddress;
+    pub use crate::server_state::ServerAddress;
     pub use crate::streams::StreamCounts;
     pub use crate::unhandled::UNHANDLED;
     pub use crate::watchdog;

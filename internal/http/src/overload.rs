@@ -33,10 +33,10 @@ const LAG_MAX: Duration = Duration::from_millis(100);
 const WAKE_EVERY: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
-pub(crate) struct Overload(Arc<Mutex<State>>);
+pub(crate) struct Overload(Arc<Mutex<Losses>>);
 
 #[derive(Default)]
-struct State {
+struct Losses {
     lost: usize,
     counted_since: Option<Instant>,
     /// Set while a task wakes regularly, and so measures the wait for the runtime.
@@ -97,7 +97,7 @@ impl Overload {
     }
 }
 
-async fn wake_regularly(state: Arc<Mutex<State>>) {
+async fn wake_regularly(state: Arc<Mutex<Losses>>) {
     loop {
         sleep(WAKE_EVERY).await;
 

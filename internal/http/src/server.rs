@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use super::capacity::Place;
+use super::capacity::ConnectionSlot;
 use super::connector::ALPN_HTTP2;
 #[cfg(feature = "http2")]
 use super::http2;
@@ -27,7 +27,7 @@ use super::limits::HttpLimits;
 use super::local::TokenOffer;
 use super::peers::PeerRoute;
 use super::port_runtime::{self, PortRuntime};
-use super::shared::{Client, ServerAddress, ServerTls, Shared};
+use super::server_state::{Client, ServerAddress, ServerState, ServerTls};
 use super::socket::{self, Socket};
 use super::trusted::WhileTrusted;
 
@@ -125,7 +125,7 @@ impl HttpServer {
         let port = self.start_port_runtime();
         let tls = self.tls.as_ref().map(|tls| Arc::clone(&tls.credentials));
         let peers = self.peers.clone();
-        let shared = Shared::new(router, self.peers, self.tls, self.limits, port.is_some());
+        let shared = ServerState::new(router, self.peers, self.tls, self.limits, port.is_some());
 
         let (tell, told) = oneshot::channel();
         let listens = listen(self.listener, self.offer, shared, told);
@@ -181,7 +181,7 @@ async fn follow_files(tls: Option<Arc<Credentials>>) {
 async fn listen(
     listener: TcpListener,
     offer: TokenOffer,
-    shared: Arc<Shared>,
+    shared: Arc<ServerState>,
     stop: oneshot::Receiver<()>,
 ) -> JoinSet<()> {
     let mut open = JoinSet::new();
@@ -208,7 +208,7 @@ async fn listen(
 async fn accept_until(
     mut stop: oneshot::Receiver<()>,
     listener: &TcpListener,
-    shared: &Arc<Shared>,
+    shared: &Arc<ServerState>,
     open: &mut JoinSet<()>,
 ) {
     loop {
@@ -221,8 +221,8 @@ async fn accept_until(
 
         tokio::select! {
             biased;
-            place = shared.capacity.make_room(shared.has_port_runtime) => {
-                shared.serve(stream, address, place, open);
+            slot = shared.capacity.make_room(shared.has_port_runtime) => {
+                shared.serve(stream, address, slot, open);
             }
             _ = &mut stop => {
                 shared.serve(stream, address, shared.capacity.enter(), open);
@@ -269,17 +269,17 @@ async fn finish(mut open: JoinSet<()>, within: Duration) {
     let _ = timeout(within, ended).await;
 }
 
-impl Shared {
+impl ServerState {
     fn serve(
         self: &Arc<Self>,
         stream: TcpStream,
         address: SocketAddr,
-        place: Place,
+        slot: ConnectionSlot,
         open: &mut JoinSet<()>,
     ) {
         let shared = Arc::clone(self);
         open.spawn(boxed(async move {
-            if let Err(error) = shared.connected(stream, address, place).await {
+            if let Err(error) = shared.connected(stream, address, slot).await {
                 tracing::debug!(%address, %error, "an HTTP connection failed");
             }
         }));
@@ -289,24 +289,24 @@ impl Shared {
         self: Arc<Self>,
         stream: TcpStream,
         address: SocketAddr,
-        place: Place,
+        slot: ConnectionSlot,
     ) -> io::Result<()> {
         let next = tokio::select! {
             biased;
-            never = place.maintain() => match never {},
-            next = self.negotiate(stream, address, &place) => next?,
+            never = slot.maintain() => match never {},
+            next = self.negotiate(stream, address, &slot) => next?,
         };
 
         match next {
             Next::Close => Ok(()),
             // It only gets a rejection.
-            Next::Http1(stream, client) if place.is_surplus() => {
-                Box::pin(self.converse(stream, &client, &place)).await
+            Next::Http1(stream, client) if slot.is_surplus() => {
+                Box::pin(self.converse(stream, &client, &slot)).await
             }
-            Next::Http1(stream, client) => self.serve_http1(stream, *client, place).await,
+            Next::Http1(stream, client) => self.serve_http1(stream, *client, slot).await,
             #[cfg(feature = "http2")]
             Next::Http2(stream, client) => {
-                Box::pin(http2::serve(&self, stream, *client, place)).await
+                Box::pin(http2::serve(&self, stream, *client, slot)).await
             }
         }
     }
@@ -316,7 +316,7 @@ impl Shared {
         &self,
         mut stream: TcpStream,
         address: SocketAddr,
-        place: &Place,
+        slot: &ConnectionSlot,
     ) -> io::Result<Next> {
         socket::prepare(&stream, self.limits.borrow().unread_timeout.0)?;
         let mut client = Client {
@@ -329,7 +329,7 @@ impl Shared {
         let credentials = tokio::select! {
             biased;
             credentials = self.credentials_for(&stream) => credentials?,
-            () = self.gives_up_on(place) => return Ok(Next::Close),
+            () = self.gives_up_on(slot) => return Ok(Next::Close),
         };
         let Some(credentials) = credentials else {
             #[cfg(feature = "http2")]
@@ -338,9 +338,9 @@ impl Shared {
                 is_http2 = http2::has_preface(&stream) => if is_http2? {
                     return Ok(Next::Http2(Box::new(stream), Box::new(client)));
                 },
-                () = self.gives_up_on(place) => return Ok(Next::Close),
+                () = self.gives_up_on(slot) => return Ok(Next::Close),
             }
-            self.prepare_http1(&mut stream, place)?;
+            self.prepare_http1(&mut stream, slot)?;
             return Ok(Next::Http1(Box::new(stream), Box::new(client)));
         };
 
@@ -349,7 +349,7 @@ impl Shared {
         let secured = tokio::select! {
             biased;
             secured = timeout(within, secure(stream, credentials)) => secured,
-            () = place.must_give_way() => return Ok(Next::Close),
+            () = slot.must_give_way() => return Ok(Next::Close),
             () = self.overdue.cancelled() => return Ok(Next::Close),
         };
         let Some(mut stream) = secured.map_err(|_| io::ErrorKind::TimedOut)?? else {
@@ -371,7 +371,7 @@ impl Shared {
             return Ok(Next::Http2(Box::new(stream), Box::new(client)));
         }
 
-        self.prepare_http1(stream.get_mut().0, place)?;
+        self.prepare_http1(stream.get_mut().0, slot)?;
         let stream = WhileTrusted::new(stream, distrusted);
         Ok(Next::Http1(Box::new(stream), Box::new(client)))
     }
@@ -389,8 +389,8 @@ impl Shared {
         Ok((!tls.takes_plain_text || first == [HANDSHAKE]).then_some(&tls.credentials))
     }
 
-    fn prepare_http1(&self, stream: &mut TcpStream, place: &Place) -> io::Result<()> {
-        if self.has_port_runtime && !place.is_surplus() {
+    fn prepare_http1(&self, stream: &mut TcpStream, slot: &ConnectionSlot) -> io::Result<()> {
+        if self.has_port_runtime && !slot.is_surplus() {
             port_runtime::move_to(&self.application, stream)?;
         }
         Ok(())
@@ -404,7 +404,7 @@ async fn secure(
 ) -> io::Result<Option<tokio_rustls::server::TlsStream<TcpStream>>> {
     let mut first = [0];
     if stream.peek(&mut first).await? == 1 && first != [HANDSHAKE] {
-        stream.write_all(PLAIN_TEXT_REFUSED).await?;
+        stream.write_all(PLAIN_TEXT_REJECTION).await?;
         return Ok(None);
     }
 
@@ -417,5 +417,5 @@ async fn secure(
     TlsAcceptor::from(config).accept(stream).await.map(Some)
 }
 
-const PLAIN_TEXT_REFUSED: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\n\
+const PLAIN_TEXT_REJECTION: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\n\
     connection: close\r\ncontent-length: 36\r\n\r\nuse https:// here, and not http://\r\n";

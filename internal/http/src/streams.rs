@@ -22,7 +22,7 @@ use super::limits::HttpLimits;
 pub struct Streams {
     server: Option<Arc<Server>>,
     /// Set for a gRPC call, which counts once, although its two bodies and its handler each begin a stream.
-    of_call: Option<Arc<Mutex<Weak<Slot>>>>,
+    of_call: Option<Arc<Mutex<Weak<StreamPermit>>>>,
 }
 
 #[derive(Debug)]
@@ -36,11 +36,11 @@ struct Server {
 
 /// An open stream. Its handler keeps this until the response has ended.
 #[derive(Debug)]
-pub struct OpenStream(Option<Arc<Slot>>);
+pub struct OpenStream(Option<Arc<StreamPermit>>);
 
 /// Counts as one open stream.
 #[derive(Debug)]
-struct Slot(Arc<Server>);
+struct StreamPermit(Arc<Server>);
 
 /// The figures for the metrics.
 #[derive(Clone, Copy, Debug, Default)]
@@ -103,27 +103,27 @@ impl Streams {
             return Ok(OpenStream(None));
         };
         let Some(of_call) = &self.of_call else {
-            return Ok(OpenStream(Some(server.take_slot()?)));
+            return Ok(OpenStream(Some(server.take_permit()?)));
         };
 
         let mut of_call = of_call.lock();
-        let slot = of_call.upgrade().map_or_else(|| server.take_slot(), Ok)?;
-        *of_call = Arc::downgrade(&slot);
-        Ok(OpenStream(Some(slot)))
+        let permit = of_call.upgrade().map_or_else(|| server.take_permit(), Ok)?;
+        *of_call = Arc::downgrade(&permit);
+        Ok(OpenStream(Some(permit)))
     }
 }
 
 impl Server {
-    fn take_slot(self: &Arc<Self>) -> Result<Arc<Slot>, TooManyStreams> {
+    fn take_permit(self: &Arc<Self>) -> Result<Arc<StreamPermit>, TooManyStreams> {
         let others = self.open.fetch_add(1, Ordering::Relaxed);
-        let slot = Slot(Arc::clone(self));
+        let permit = StreamPermit(Arc::clone(self));
 
         let max = self.limits.borrow().connections_max * 3 / 4;
         if others >= max.max(1) {
             self.rejected.fetch_add(1, Ordering::Relaxed);
             return Err(TooManyStreams);
         }
-        Ok(Arc::new(slot))
+        Ok(Arc::new(permit))
     }
 }
 
@@ -132,8 +132,8 @@ impl OpenStream {
     pub async fn server_stops(&self) {
         match &self.0 {
             // Fails if the server has ended.
-            Some(slot) => {
-                let mut stopping = slot.0.stopping.clone();
+            Some(permit) => {
+                let mut stopping = permit.0.stopping.clone();
                 let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
             }
             None => std::future::pending().await,
@@ -141,7 +141,7 @@ impl OpenStream {
     }
 }
 
-impl Drop for Slot {
+impl Drop for StreamPermit {
     fn drop(&mut self) {
         self.0.open.fetch_sub(1, Ordering::Relaxed);
     }

@@ -105,8 +105,8 @@ pub(crate) fn stores_in<E: Engine>(
 ) -> Result<Stores, StoreError> {
     let (bounds, records) = engine.load()?;
     let pending = Mutex::default();
-    let shared = Arc::new(Shared { engine, pending });
-    let log = Log {
+    let shared = Arc::new(SharedEngine { engine, pending });
+    let log = EngineLog {
         shared: Arc::clone(&shared),
         unsynced: WriteBuffer::new(bounds),
         directory: directory.map(Path::to_owned),
@@ -114,7 +114,7 @@ pub(crate) fn stores_in<E: Engine>(
     };
     Ok(Stores {
         log: Box::new(log),
-        stable: Box::new(Stable { shared, records }),
+        stable: Box::new(EngineStable { shared, records }),
         snapshots,
     })
 }
@@ -154,13 +154,13 @@ pub fn upgrade<T>(store: &Weak<T>) -> Result<Arc<T>, StoreError> {
 }
 
 #[derive(Debug)]
-struct Shared<E> {
+struct SharedEngine<E> {
     engine: Arc<E>,
     /// New stable records, which the next commit makes durable.
     pending: Mutex<Option<StableUpdate>>,
 }
 
-impl<E: Engine> Shared<E> {
+impl<E: Engine> SharedEngine<E> {
     /// Commits the changes of the log and the pending stable records, if there are any.
     fn commit(&self, operation: &'static str, log: Option<&WriteBuffer>) -> Result<(), StoreError> {
         // Locked during the commit, so that older records never overtake newer ones.
@@ -192,15 +192,15 @@ impl<E: Engine> Shared<E> {
 
 /// The [`LogStore`]. Buffers writes in memory until `sync`, which is one commit.
 #[derive(Debug)]
-struct Log<E> {
-    shared: Arc<Shared<E>>,
+struct EngineLog<E> {
+    shared: Arc<SharedEngine<E>>,
     unsynced: WriteBuffer,
     directory: Option<PathBuf>,
     /// The last purged entry when space was last reclaimed.
     reclaimed_through: Option<LogIndex>,
 }
 
-impl<E: Engine> LogStore for Log<E> {
+impl<E: Engine> LogStore for EngineLog<E> {
     fn bounds(&self) -> Result<LogBounds, StoreError> {
         Ok(self.unsynced.bounds())
     }
@@ -260,12 +260,12 @@ impl<E: Engine> LogStore for Log<E> {
 }
 
 #[derive(Debug)]
-struct Stable<E> {
-    shared: Arc<Shared<E>>,
+struct EngineStable<E> {
+    shared: Arc<SharedEngine<E>>,
     records: StableRecords,
 }
 
-impl<E: Engine> StableStore for Stable<E> {
+impl<E: Engine> StableStore for EngineStable<E> {
     fn get(&self, key: StableKey) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.records.get(key.name()).cloned())
     }

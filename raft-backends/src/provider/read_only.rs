@@ -69,18 +69,18 @@ pub(super) fn host(
     let copy = ScratchCopy::of(files)?;
 
     let opened = copy.open(|folder| {
-        let mut damage = None;
+        let mut corruption = None;
         if DirectoryPerGroup::is_in(folder) {
-            damage = give_up_corrupt_records(folder)?.pop();
+            corruption = give_up_corrupt_records(folder)?.pop();
         }
         let store = open(folder)?;
-        Ok((store.catalog()?, Some(store), damage))
+        Ok((store.catalog()?, Some(store), corruption))
     });
-    let (catalog, store, damage) = match opened {
+    let (catalog, store, corruption) = match opened {
         Err(error) if error.is_damage() => (Vec::new(), None, Some(error)),
         opened => opened?,
     };
-    let damage = damage.map(|error| copy.name_original(error));
+    let corruption = corruption.map(|error| copy.name_original(error));
 
     let copied = Arc::new(CopiedHost {
         store: Mutex::new(store),
@@ -94,7 +94,7 @@ pub(super) fn host(
     });
 
     let files = files.clone();
-    Ok(with_salvage(host.with_damage(damage), move |group| {
+    Ok(with_salvage(host.with_damage(corruption), move |group| {
         // An entry does not name its group, so only a directory of the group's own can be scanned.
         let directory = files.directory.join(GROUPS).join(group.get().to_string());
         salvage(copied.open(group), &files.at(&directory))

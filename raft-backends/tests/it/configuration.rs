@@ -70,7 +70,7 @@ fn the_words_have_defaults_and_plain_text_is_none_of_them() {
 }
 
 #[test]
-fn an_unknown_key_is_refused_with_its_line_and_the_nearest_key() {
+fn an_unknown_key_is_rejected_with_its_line_and_the_nearest_key() {
     let error = error_after("directory =", "directroy =");
     assert_says(
         &error,
@@ -106,7 +106,7 @@ fn the_value_of_an_unknown_key_is_not_quoted() {
 }
 
 #[test]
-fn a_bad_value_is_refused_with_its_line_and_an_example() {
+fn a_bad_value_is_rejected_with_its_line_and_an_example() {
     let error = error_after("127.0.0.1:7001", "127.0.0.1");
     assert_says(&error, "line 7", "HOST:PORT");
     let error = error_after("500ms", "500");
@@ -114,7 +114,7 @@ fn a_bad_value_is_refused_with_its_line_and_an_example() {
 }
 
 #[test]
-fn settings_that_contradict_each_other_are_refused_with_the_section_and_the_fix() {
+fn settings_that_contradict_each_other_are_rejected_with_the_section_and_the_fix() {
     let error = error_after("500ms\"", "10ms\"\nheartbeat_interval = '50ms'");
     assert_says(
         &error,

@@ -80,7 +80,7 @@ impl Cas {
             Some(entry) if entry.value.as_ref() == Some(expected) => {
                 Ok(Condition::ChangedBy(entry.changed_by))
             }
-            Some(_) => Err(ClientError::Refused(
+            Some(_) => Err(ClientError::Rejected(
                 "the condition was not met: the key has a different value".into(),
             )),
             None => Err(ClientError::ConditionFailed { changed_by: None }),
@@ -149,7 +149,7 @@ fn not_done(error: &ClientError) -> ExitCode {
     complain(format_args!("kv: {error}"));
     match error {
         ClientError::Unknown { .. } => ExitCode::from(OUTCOME_UNKNOWN),
-        ClientError::Refused(_)
+        ClientError::Rejected(_)
         | ClientError::ConditionFailed { .. }
         | ClientError::NotDone { .. } => ExitCode::FAILURE,
     }

@@ -53,7 +53,7 @@ impl Changes {
         within: Duration,
     ) -> Result<Changed, ClientError> {
         let command = Command(vec![change]).encode().map_err(|_| {
-            ClientError::Refused(format!("a key must have from 1 to {KEY_BYTES_MAX} bytes"))
+            ClientError::Rejected(format!("a key must have from 1 to {KEY_BYTES_MAX} bytes"))
         })?;
 
         let executed = match self.has_begun.swap(true, Ordering::Relaxed) {
@@ -75,7 +75,7 @@ impl Changes {
                 effect: Effect::ConditionFailed { changed_by, .. },
                 ..
             }) => Err(ClientError::ConditionFailed { changed_by }),
-            other => Err(ClientError::Refused(format!(
+            other => Err(ClientError::Rejected(format!(
                 "the store cannot decode the command: {other:?}"
             ))),
         }
@@ -121,7 +121,7 @@ impl Changes {
             SessionError::Unanswered {
                 outcome: Outcome::NeverApplied,
                 cause,
-            } if !cause.is_retryable() => ClientError::Refused(last),
+            } if !cause.is_retryable() => ClientError::Rejected(last),
             _ if error.outcome() == Outcome::NeverApplied => ClientError::NotDone { within, last },
             _ => ClientError::Unknown { within, last },
         }
@@ -135,7 +135,7 @@ async fn time(sender: &Sender, deadline: Instant) -> ClusterTime {
         match server.status(deadline).await {
             Ok(report) => return ClusterTime::from_micros(report.time),
             // Any time will do: the write itself will be rejected, or not be sent.
-            Err(error) if error.is_refused() || Instant::now() >= deadline => {
+            Err(error) if error.is_rejected() || Instant::now() >= deadline => {
                 return ClusterTime::ZERO;
             }
             Err(error) => {

@@ -219,7 +219,7 @@ async fn json<T: DeserializeOwned>(
 ) -> Result<T, ClientError> {
     let body = ask(servers, path, within).await?;
     let answer = serde_json::from_slice(&body.unwrap_or_default());
-    answer.map_err(|error| ClientError::Refused(error.to_string()))
+    answer.map_err(|error| ClientError::Rejected(error.to_string()))
 }
 
 /// Asks one server after the other until one answers. `None` if there is no such key.
@@ -238,12 +238,12 @@ async fn ask(
             {
                 Ok(answer) => return Ok(Some(answer.body)),
                 Err(error) if error.is("no_key") => return Ok(None),
-                Err(error) if error.is_refused() => {
-                    return Err(ClientError::Refused(error.to_string()));
+                Err(error) if error.is_rejected() => {
+                    return Err(ClientError::Rejected(error.to_string()));
                 }
                 // This will not change, and there is no other server to ask.
                 Err(error @ CallError::Outdated { .. }) if servers.len() == 1 => {
-                    return Err(ClientError::Refused(error.to_string()));
+                    return Err(ClientError::Rejected(error.to_string()));
                 }
                 // The deadline has cut this attempt short, so the failure before it says more.
                 Err(_) if Instant::now() >= deadline && !last.is_empty() => break,

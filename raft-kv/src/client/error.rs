@@ -42,7 +42,7 @@ pub enum CallError {
 pub enum ClientError {
     /// Nothing was done, and another attempt will not help.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// The change's condition was not met. Nothing was changed.
     #[error("the condition was not met: {}", match .changed_by {
         Some(version) => format!("the key has version {version}"),
@@ -94,7 +94,7 @@ impl CallError {
     }
 
     /// Whether the server will not carry the request out later either.
-    pub fn is_refused(&self) -> bool {
+    pub fn is_rejected(&self) -> bool {
         let temporary = ["unavailable", "unknown", "stopped", "not_leader"];
         matches!(self, Self::Problem(problem) if !temporary.contains(&problem.code.as_str()))
     }

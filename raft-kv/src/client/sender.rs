@@ -23,10 +23,10 @@ use crate::api::{CommandAnswer, join_commands};
 /// The proposer of the client's session. It makes one attempt for each command; the session
 /// retries.
 #[derive(Clone, Debug)]
-pub(super) struct Sender(Arc<Shared>);
+pub(super) struct Sender(Arc<SendQueue>);
 
 #[derive(Debug)]
-struct Shared {
+struct SendQueue {
     servers: Arc<Servers>,
     waiting: Mutex<Waiting>,
     next_number: AtomicU64,
@@ -51,7 +51,7 @@ const NOBODY: ProposeError = ProposeError::NotLeader { leader: None };
 
 impl Sender {
     pub(super) fn new(servers: Arc<Servers>) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(SendQueue {
             servers,
             waiting: Mutex::default(),
             next_number: AtomicU64::new(0),
@@ -121,7 +121,7 @@ impl Sender {
         match error {
             _ if error.is_unknown() => ProposeError::ForwardLost,
             // The server has said why.
-            _ if error.is_refused() => ProposeError::TooLarge {
+            _ if error.is_rejected() => ProposeError::TooLarge {
                 bytes,
                 bytes_max: bytes,
             },

@@ -115,13 +115,13 @@ impl Servers {
         }
 
         let mut found: Option<(u64, Best)> = None;
-        let mut refusals = 0;
+        let mut rejections = 0;
         let (mut end, mut trouble) = (deadline, "no server knows a leader".to_owned());
         while let Ok(Some(answer)) = timeout_at(end, answers.join_next()).await {
             let (server, report) = match answer {
                 Ok((server, Ok(report))) => (server, report),
                 Ok((_, Err(error))) => {
-                    refusals += usize::from(error.is_refused());
+                    rejections += usize::from(error.is_rejected());
                     trouble = error.to_string();
                     continue;
                 }
@@ -149,7 +149,7 @@ impl Servers {
         if found.is_none() {
             self.note(trouble);
         }
-        if refusals == self.all.len() {
+        if rejections == self.all.len() {
             // A client without permission never finds a leader. Use any server, which rejects the
             // request at once with the reason.
             let server = Arc::clone(self.all.first()?);

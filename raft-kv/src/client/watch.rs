@@ -63,7 +63,7 @@ impl Watch {
         let (mut since, mut failed, mut rejected) = (None, 0, Vec::new());
         loop {
             let server = servers.get(self.failures % servers.len().max(1));
-            let server = server.ok_or(ClientError::Refused("no server was given".into()))?;
+            let server = server.ok_or(ClientError::Rejected("no server was given".into()))?;
             let error = match self.line(server).await {
                 Ok(Some(made)) if !made.changes.is_empty() => return Ok(made),
                 Ok(_) => {
@@ -75,11 +75,11 @@ impl Watch {
             (self.open, self.failures, failed) = (None, self.failures + 1, failed + 1);
             let last = error.to_string();
             // A different server may have a longer history.
-            rejected.extend(error.is_refused().then(|| last.clone()));
+            rejected.extend(error.is_rejected().then(|| last.clone()));
             let is_late = since.get_or_insert_with(Instant::now).elapsed() >= within;
             if rejected.len() == servers.len() || is_late && failed >= servers.len() {
                 let not_done = ClientError::NotDone { within, last };
-                return Err(rejected.pop().map_or(not_done, ClientError::Refused));
+                return Err(rejected.pop().map_or(not_done, ClientError::Rejected));
             }
             sleep(RETRY_PAUSE).await;
         }

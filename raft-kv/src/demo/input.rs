@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_by_lines_and_an_empty_one_is_refused() {
+    fn a_file_is_read_by_lines_and_an_empty_one_is_rejected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("input");
         std::fs::write(&path, "one\n\nthree\n").unwrap();

@@ -1,12 +1,12 @@
 //! `kv demo`: runs three nodes as three processes, writes a real file's lines, kills the leader
 //! half way, and verifies the result. `kv demo machines` replaces and loses whole machines instead.
 
-mod course;
+mod directory;
 mod input;
 mod machines;
 mod options;
-mod place;
 mod report;
+mod steps;
 mod stream;
 mod verify;
 
@@ -17,9 +17,9 @@ use raft_admin::failure::{Failure, OrFail};
 use raft_admin::signals::stop_signal;
 use raft_admin::terminal::say;
 
-use self::course::Course;
+use self::directory::DemoDirectory;
 use self::input::Input;
-use self::place::Place;
+use self::steps::Demo;
 
 /// Runs the demonstration.
 ///
@@ -30,15 +30,15 @@ use self::place::Place;
 /// [`Failure`] describes the problem, and names the directory with the data and the servers' logs.
 pub(crate) async fn run(options: DemoOptions) -> Result<(), Failure> {
     if let Some(AnotherDemo::Machines(options)) = options.another {
-        let place = Place::choose(options.directory.as_deref())?;
-        let outcome = unless_interrupted(machines::run(options, place.path())).await;
-        return end(place, outcome, false);
+        let directory = DemoDirectory::choose(options.directory.as_deref())?;
+        let outcome = unless_interrupted(machines::run(options, directory.path())).await;
+        return end(directory, outcome, false);
     }
     let input = Input::read(options.input.as_deref(), options.entries)?;
-    let place = Place::choose(options.directory.as_deref())?;
+    let directory = DemoDirectory::choose(options.directory.as_deref())?;
     let keep = options.keep;
-    let outcome = unless_interrupted(Course::run(options, input, place.path())).await;
-    end(place, outcome, keep)
+    let outcome = unless_interrupted(Demo::run(options, input, directory.path())).await;
+    end(directory, outcome, keep)
 }
 
 /// The outcome; `None` if the user has interrupted it.
@@ -56,21 +56,25 @@ async fn unless_interrupted(
 }
 
 /// Removes the data, or tells where it is.
-fn end(place: Place, outcome: Option<Result<(), Failure>>, keep: bool) -> Result<(), Failure> {
+fn end(
+    directory: DemoDirectory,
+    outcome: Option<Result<(), Failure>>,
+    keep: bool,
+) -> Result<(), Failure> {
     match outcome {
-        None => Err(place.interrupted()),
+        None => Err(directory.interrupted()),
         Some(Ok(())) if keep => {
-            place.keep();
+            directory.keep();
             Ok(())
         }
         Some(Ok(())) => {
-            if let Some(removed) = place.remove() {
+            if let Some(removed) = directory.remove() {
                 say(format_args!("{removed}"));
             }
             Ok(())
         }
         Some(Err(failure)) => {
-            let kept = place.keep();
+            let kept = directory.keep();
             Err(Failure::new(format!(
                 "{failure}\nthe data and the servers' logs are in {}",
                 kept.display()

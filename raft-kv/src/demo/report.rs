@@ -14,14 +14,14 @@ use crate::api::DigestReport;
 pub(super) struct Report<'a> {
     pub(super) input: &'a Input,
     pub(super) measured: &'a Measured,
-    pub(super) casualty: &'a Casualty,
+    pub(super) killed: &'a KilledLeader,
     /// The time that reading everything back took.
     pub(super) reading: Duration,
     pub(super) digests: &'a [DigestReport],
 }
 
 /// The leader that was killed, and the time that it took to catch up after its restart.
-pub(super) struct Casualty {
+pub(super) struct KilledLeader {
     pub(super) id: u64,
     pub(super) acknowledged: u64,
     /// The leader after the kill.
@@ -55,7 +55,7 @@ impl Report<'_> {
 
 impl fmt::Display for Report<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (input, measured, casualty) = (self.input, self.measured, self.casualty);
+        let (input, measured, killed) = (self.input, self.measured, self.killed);
         let entries = input.entries();
         let mut table = Table::plain();
         table.row(["entries", &thousands(entries)]);
@@ -81,14 +81,14 @@ impl fmt::Display for Report<'_> {
             Some(outage) => format!(
                 "{} (node {} killed after {} writes; node {} took over)",
                 millis(outage),
-                casualty.id,
-                thousands(casualty.acknowledged),
-                casualty.successor
+                killed.id,
+                thousands(killed.acknowledged),
+                killed.successor
             ),
             None => "not measured".to_owned(),
         };
         table.row(["time without a leader", &outage]);
-        let caught_up = format!("{} after its restart", seconds(casualty.caught_up_after));
+        let caught_up = format!("{} after its restart", seconds(killed.caught_up_after));
         table.row(["killed node caught up", &caught_up]);
 
         let reads = entries * self.digests.len() as u64;

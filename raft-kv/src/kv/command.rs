@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_command_are_refused() {
+    fn bytes_that_are_no_command_are_rejected() {
         let bytes = command().encode().unwrap();
         for end in 0..bytes.len() {
             assert_eq!(Command::decode(&bytes[..end]), Err(CommandError), "{end}");
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_empty_or_too_long_is_refused() {
+    fn a_key_that_is_empty_or_too_long_is_rejected() {
         for key in [String::new(), "k".repeat(KEY_BYTES_MAX + 1)] {
             let command = Command(vec![Change::delete(key)]);
             assert_eq!(command.encode(), Err(CommandError));

@@ -82,22 +82,22 @@ impl History {
         Ok(self.watchers.add(prefix, unread))
     }
 
-    /// Reads the next commands for a watcher that has all its changes through `place`. Advances
-    /// `place` past commands for other keys, up to the first one returned.
-    pub(super) fn look(&mut self, id: &WatcherId, place: &mut u64) -> Result<News, HistoryGone> {
+    /// Reads the next commands for a watcher that has all its changes through `position`. Advances
+    /// `position` past commands for other keys, up to the first one returned.
+    pub(super) fn look(&mut self, id: &WatcherId, position: &mut u64) -> Result<News, HistoryGone> {
         let inbox = self.watchers.inbox(id);
         let is_progress_due = std::mem::take(&mut inbox.is_progress_due);
 
         let mut commands = Vec::new();
         if let Some((first, last)) = inbox.unread.clone().map(RangeInclusive::into_inner) {
-            *place = (*place).max(first.saturating_sub(1));
-            commands = self.between(*place, last)?;
+            *position = (*position).max(first.saturating_sub(1));
+            commands = self.between(*position, last)?;
 
             let read = commands.last().map_or(last, |(index, _)| *index);
             self.watchers.inbox(id).unread = (read < last).then(|| read + 1..=last);
         }
         if commands.is_empty() {
-            *place = (*place).max(self.last());
+            *position = (*position).max(self.last());
         }
 
         Ok(News {
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_forgotten_is_refused_and_not_left_out() {
+    fn what_is_forgotten_is_rejected_and_not_left_out() {
         let mut history = History::default();
         for index in 1..=COMMANDS_MAX as u64 + 2 {
             history.add(index, b"command");

@@ -17,10 +17,10 @@ use super::watchers::WatcherId;
 
 /// The state, which the machine writes and clients read.
 #[derive(Clone, Debug, Default)]
-pub struct SharedState(Arc<Shared>);
+pub struct SharedState(Arc<StateAndHistory>);
 
 #[derive(Debug, Default)]
-struct Shared {
+struct StateAndHistory {
     state: RwLock<KvState>,
     history: Mutex<History>,
 }
@@ -84,10 +84,10 @@ impl SharedState {
 }
 
 impl Watch {
-    /// Reads the next commands for a client that has all its changes through `place`. Advances
-    /// `place` past commands for other keys.
-    pub(crate) fn look(&self, place: &mut u64) -> Result<News, HistoryGone> {
-        self.state.0.history.lock().look(&self.id, place)
+    /// Reads the next commands for a client that has all its changes through `position`. Advances
+    /// `position` past commands for other keys.
+    pub(crate) fn look(&self, position: &mut u64) -> Result<News, HistoryGone> {
+        self.state.0.history.lock().look(&self.id, position)
     }
 
     /// Returns when there may be news since the last look that has found none.

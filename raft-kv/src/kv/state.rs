@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_that_is_cut_longer_or_foreign_is_refused() {
+    fn a_snapshot_that_is_cut_longer_or_foreign_is_rejected() {
         let mut state = KvState::default();
         state.apply(at(1), &put("a", b"value"));
         let mut bytes = Vec::new();

@@ -26,12 +26,12 @@ use tokio::time::{Instant, sleep_until};
 #[derive(Debug)]
 pub struct RemoteServer {
     addresses: BTreeMap<u64, Address>,
-    shared: Arc<Shared>,
+    shared: Arc<SlowLink>,
     _tasks: JoinSet<()>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct SlowLink {
     remote: u64,
     delay: Duration,
     /// The link to the remote server, and the link from it.
@@ -73,7 +73,7 @@ impl RemoteServer {
             next: Mutex::new(Instant::now()),
             bytes: AtomicU64::new(0),
         };
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SlowLink {
             remote,
             delay,
             there: direction(),
@@ -133,7 +133,7 @@ impl Direction {
     }
 }
 
-async fn accept(listener: TcpListener, id: u64, shared: Arc<Shared>) {
+async fn accept(listener: TcpListener, id: u64, shared: Arc<SlowLink>) {
     let mut connections = JoinSet::new();
     while let Ok((caller, _)) = listener.accept().await {
         let shared = Arc::clone(&shared);
@@ -145,7 +145,7 @@ async fn accept(listener: TcpListener, id: u64, shared: Arc<Shared>) {
     }
 }
 
-async fn connect(mut caller: TcpStream, id: u64, shared: &Shared) -> io::Result<()> {
+async fn connect(mut caller: TcpStream, id: u64, shared: &SlowLink) -> io::Result<()> {
     let address = shared.servers.lock().get(&id).cloned();
     let address = address.ok_or(io::ErrorKind::NotFound)?;
     let (first, from) = first_frame(&mut caller).await?;

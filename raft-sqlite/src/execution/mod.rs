@@ -52,12 +52,12 @@ pub(crate) enum Effect {
     Unchanged,
     Changed,
     Migrated,
-    MigrationFailed(Failure),
+    MigrationFailed(MigrationFailure),
 }
 
 /// A migration that has failed. With this program, it would fail again on the same data, in the same or an earlier format.
 #[derive(Clone, Debug)]
-pub(crate) struct Failure {
+pub(crate) struct MigrationFailure {
     /// Without its SQL.
     pub(crate) script: Script,
     /// It names the script.
@@ -167,7 +167,7 @@ impl Executor {
         Ok(match applied {
             Applied::Nothing => Effect::Unchanged,
             Applied::All => Effect::Migrated,
-            Applied::Until(script, reason) => Effect::MigrationFailed(Failure {
+            Applied::Until(script, reason) => Effect::MigrationFailed(MigrationFailure {
                 format: SECOND_FORMAT,
                 had_same_extensions: programs.are_same(),
                 ..self.log_failure(script, &reason)
@@ -192,11 +192,11 @@ impl Executor {
     }
 
     /// Returns the failure as one of the first format.
-    fn log_failure(&self, script: &Script, reason: &Rejection) -> Failure {
+    fn log_failure(&self, script: &Script, reason: &Rejection) -> MigrationFailure {
         let reason = script.failure(reason);
         tracing::error!(file = self.path(), "{reason}");
 
-        Failure {
+        MigrationFailure {
             script: script.without_sql(),
             reason,
             format: FIRST_FORMAT,

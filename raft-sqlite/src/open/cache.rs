@@ -2,7 +2,7 @@
 //! and the sessions of each.
 //!
 //! An entry is valid only while the metadata of the database, its WAL and its directory match the
-//! entry's [`Stamp`]s. So the cache need not be durable or current: after a crash, a rollback of
+//! entry's [`FileStamp`]s. So the cache need not be durable or current: after a crash, a rollback of
 //! the program or the loss of this file, a start only opens more databases. But metadata can
 //! survive a power failure without the file's content, so a database must be durable before it gets
 //! an entry.
@@ -26,8 +26,8 @@ use raft_core::codec;
 use raft_core::id::GroupId;
 use serde::{Deserialize, Serialize};
 
+use super::file_stamp::FileStamp;
 use super::files::{Files, ignore_missing, with_suffix};
-use super::stamp::Stamp;
 use crate::records;
 
 pub(super) struct Cache {
@@ -41,12 +41,12 @@ pub(super) struct Cache {
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Entry {
+pub(super) struct CacheEntry {
     /// It changes when a restored state or a scratch file appears.
-    directory: Stamp,
-    main: Stamp,
+    directory: FileStamp,
+    main: FileStamp,
     pub(super) records: records::All,
-    pub(super) wal: Option<Stamp>,
+    pub(super) wal: Option<FileStamp>,
 }
 
 const HEADER: &[u8] = b"raft-sqlite cache 2\n";
@@ -57,32 +57,32 @@ const BODY_BYTES_MAX: u32 = 2 << 20;
 /// The file may exceed twice its live bytes by this much.
 const SLACK_BYTES: u64 = 1 << 20;
 
-impl Entry {
+impl CacheEntry {
     pub(super) fn of(files: &Files, records: records::All) -> io::Result<Self> {
         Ok(Self {
-            directory: Stamp::of(&files.directory)?,
-            main: Stamp::of(&files.main)?,
+            directory: FileStamp::of(&files.directory)?,
+            main: FileStamp::of(&files.main)?,
             records,
-            wal: Stamp::if_exists(&files.wal())?,
+            wal: FileStamp::if_exists(&files.wal())?,
         })
     }
 
     /// Whether a start may use this entry.
     pub(super) fn is_current(&self, files: &Files) -> bool {
-        Stamp::of(&files.directory).is_ok_and(|found| found == self.directory)
+        FileStamp::of(&files.directory).is_ok_and(|found| found == self.directory)
             && self.matches_database(files)
     }
 
-    /// As [`Entry::is_current`], whatever else the directory contains.
+    /// As [`CacheEntry::is_current`], whatever else the directory contains.
     pub(super) fn matches_database(&self, files: &Files) -> bool {
-        Stamp::of(&files.main).is_ok_and(|found| found == self.main)
-            && Stamp::if_exists(&files.wal()).is_ok_and(|found| found == self.wal)
+        FileStamp::of(&files.main).is_ok_and(|found| found == self.main)
+            && FileStamp::if_exists(&files.wal()).is_ok_and(|found| found == self.wal)
     }
 
     /// Makes an entry that matches the database current, until the next change of any file.
     pub(super) fn seal(self, files: &Files) -> io::Result<Self> {
         Ok(Self {
-            directory: Stamp::of(&files.directory)?.seal(&files.directory)?,
+            directory: FileStamp::of(&files.directory)?.seal(&files.directory)?,
             main: self.main.seal(&files.main)?,
             records: self.records,
             wal: self.wal.map(|wal| wal.seal(&files.wal())).transpose()?,
@@ -128,13 +128,13 @@ impl Cache {
     }
 
     /// `None` also if the entry cannot be read.
-    pub(super) fn get(&mut self, group: GroupId) -> Option<Entry> {
+    pub(super) fn get(&mut self, group: GroupId) -> Option<CacheEntry> {
         let body = self.body(group)?;
         codec::decode_grown("cache entry", body.get(size_of::<u64>()..)?).ok()
     }
 
     /// Fails if the entry exceeds 1 MiB.
-    pub(super) fn insert(&mut self, group: GroupId, entry: &Entry) -> io::Result<()> {
+    pub(super) fn insert(&mut self, group: GroupId, entry: &CacheEntry) -> io::Result<()> {
         let mut body = group.get().to_le_bytes().to_vec();
         body.extend(codec::encode("cache entry", entry).map_err(io::Error::other)?);
         self.append(group, &body)
@@ -224,13 +224,13 @@ mod tests {
     const ONE: GroupId = GroupId::new(1);
     const TWO: GroupId = GroupId::new(2);
 
-    fn entry(bytes: usize) -> Entry {
-        let stamp = Stamp {
+    fn entry(bytes: usize) -> CacheEntry {
+        let stamp = FileStamp {
             inode: 1,
             bytes: 2,
             modified: SystemTime::UNIX_EPOCH,
         };
-        Entry {
+        CacheEntry {
             directory: stamp,
             main: stamp,
             records: vec![(0, vec![7; bytes])],
@@ -266,7 +266,7 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap(), expected);
 
         let mut cache = Cache::open(path).unwrap();
-        let of_format_1 = Entry {
+        let of_format_1 = CacheEntry {
             wal: None,
             ..entry(1)
         };

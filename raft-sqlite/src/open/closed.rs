@@ -9,7 +9,7 @@ use std::fs::File;
 
 use raft_core::internal::stores::private_directory;
 
-use super::cache::Entry;
+use super::cache::CacheEntry;
 use super::files::Files;
 use super::writer::{POSITION_KEY, Writer};
 use crate::error::Error;
@@ -20,7 +20,7 @@ pub(super) struct Closed {
     /// The library's record with the applied index. `None` before the first command.
     position: Option<Vec<u8>>,
     /// The database as it was closed, until it has stayed closed long enough to be worth an fsync and a place in the cache.
-    pub(super) uncached: Option<Entry>,
+    pub(super) uncached: Option<CacheEntry>,
 }
 
 /// Each closing reads the records. If there are more, it is cheaper to let a start open the database.
@@ -35,12 +35,12 @@ impl Closed {
 
         // A reader or a full disk can keep SQLite from removing a WAL.
         let uncached = records
-            .and_then(|records| Entry::of(files, records).ok())
+            .and_then(|records| CacheEntry::of(files, records).ok())
             .filter(|entry| keeps_wal || entry.wal.is_none());
         Ok(Self { position, uncached })
     }
 
-    pub(super) fn of_entry(entry: Entry) -> Self {
+    pub(super) fn of_entry(entry: CacheEntry) -> Self {
         let position = entry
             .records
             .into_iter()

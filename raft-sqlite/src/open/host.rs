@@ -17,7 +17,7 @@ use raft_core::id::GroupId;
 use raft_core::internal::tasks::catch_panic;
 use raft_core::store::{create_directory, sync_directory};
 
-use super::cache::{Cache, Entry};
+use super::cache::{Cache, CacheEntry};
 use super::files::{Files, Lock, in_use};
 use super::set::OpenSet;
 use crate::error::Error;
@@ -172,13 +172,13 @@ impl Host {
 
 impl HostLink {
     /// The group's last entry in the cache, unless its files have changed since.
-    pub(super) fn cached(&self, files: &Files) -> Option<Entry> {
+    pub(super) fn cached(&self, files: &Files) -> Option<CacheEntry> {
         let host = self.host.upgrade()?;
         let entry = host.cache.as_ref()?.lock().get(self.group)?;
         entry.is_current(files).then_some(entry)
     }
 
-    pub(super) fn cache(&self, entry: &Entry) -> std::io::Result<()> {
+    pub(super) fn cache(&self, entry: &CacheEntry) -> std::io::Result<()> {
         let host = self.host.upgrade();
         match host.as_ref().and_then(|host| host.cache.as_ref()) {
             Some(cache) => cache.lock().insert(self.group, entry),

@@ -11,10 +11,11 @@
 //! | `files` | names its files |
 //! | `host` | the parts that the databases of a host share |
 //! | `set`, `gate` | bound their open files |
-//! | `cache`, `stamp` | let a start skip the databases whose files are unchanged |
+//! | `cache`, `file_stamp` | let a start skip the databases whose files are unchanged |
 
 mod cache;
 mod closed;
+mod file_stamp;
 pub(crate) mod files;
 mod frozen;
 mod gate;
@@ -22,5 +23,4 @@ pub(crate) mod host;
 pub(crate) mod pool;
 pub(crate) mod set;
 pub(crate) mod slot;
-mod stamp;
 mod writer;

@@ -21,12 +21,12 @@ use crate::statements::cached;
 pub(crate) struct Pool {
     files: Arc<Files>,
     options: Arc<Options>,
-    state: Mutex<State>,
+    state: Mutex<PoolState>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct State {
+struct PoolState {
     mode: Mode,
     idle: Vec<Pooled>,
     /// The reads in progress. Reads are numbered in the order in which they begin.
@@ -68,7 +68,7 @@ struct Pooled {
 }
 
 /// A running read's slot in the pool. It is released on drop, and so also after a panic.
-struct Place {
+struct ReadSlot {
     pool: Arc<Pool>,
     read: u64,
 }
@@ -77,7 +77,7 @@ struct Place {
 pub(crate) struct Transaction {
     /// `None` while a read runs, so that its panic closes the connection.
     pooled: Option<Pooled>,
-    place: Place,
+    slot: ReadSlot,
 }
 
 /// An interrupt has no effect between two statements, so it is repeated.
@@ -115,14 +115,14 @@ impl Pool {
 
     /// Begins a transaction. Waits for a connection, and while the pool is paused.
     pub(crate) fn begin(self: &Arc<Self>, reporter: Reporter) -> Result<Transaction, Error> {
-        let (place, mut pooled) = self.take()?;
+        let (slot, mut pooled) = self.take()?;
         let begun = pooled
             .begin()
-            .map_err(|error| place.on_error(error, reporter));
+            .map_err(|error| slot.on_error(error, reporter));
 
         let transaction = Transaction {
             pooled: Some(pooled),
-            place,
+            slot,
         };
         begun.map(|()| transaction)
     }
@@ -192,7 +192,7 @@ impl Pool {
         }
     }
 
-    fn take(self: &Arc<Self>) -> Result<(Place, Pooled), Error> {
+    fn take(self: &Arc<Self>) -> Result<(ReadSlot, Pooled), Error> {
         let mut state = self.lock();
         state.waiters += 1;
         self.changed
@@ -214,7 +214,7 @@ impl Pool {
             .running
             .insert(read, pooled.sql.get_interrupt_handle());
         let pool = Arc::clone(self);
-        Ok((Place { pool, read }, pooled))
+        Ok((ReadSlot { pool, read }, pooled))
     }
 
     fn connect(&self) -> Result<Pooled, Error> {
@@ -227,7 +227,7 @@ impl Pool {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, PoolState> {
         self.state.lock()
     }
 }
@@ -243,14 +243,14 @@ impl Transaction {
         let (result, _) = pooled.guard.run(|| read(&mut pooled.sql));
         self.pooled = Some(pooled);
 
-        result.map_err(|error| self.place.on_error(error, reporter))
+        result.map_err(|error| self.slot.on_error(error, reporter))
     }
 
     /// Whether a further read may use it: it is still open, its file is the state, and nobody waits for its end.
     pub(crate) fn is_reusable(&self) -> bool {
         let is_open = |pooled: &Pooled| !pooled.sql.is_autocommit();
-        let state = self.place.pool.lock();
-        let is_current = self.place.read >= state.reusable_from.max(state.uninterrupted_from);
+        let state = self.slot.pool.lock();
+        let is_current = self.slot.read >= state.reusable_from.max(state.uninterrupted_from);
 
         state.mode == Mode::Open && is_current && self.pooled.as_ref().is_some_and(is_open)
     }
@@ -259,12 +259,12 @@ impl Transaction {
 impl Drop for Transaction {
     fn drop(&mut self) {
         if let Some(pooled) = self.pooled.take() {
-            self.place.give_back(pooled);
+            self.slot.give_back(pooled);
         }
     }
 }
 
-impl Place {
+impl ReadSlot {
     fn on_error(&self, error: Error, reporter: Reporter) -> Error {
         let mut state = self.pool.lock();
         match error {
@@ -295,7 +295,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ReadSlot {
     fn drop(&mut self) {
         let mut state = self.pool.lock();
         state.running.remove(&self.read);

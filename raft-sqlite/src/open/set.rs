@@ -35,7 +35,7 @@ pub(super) struct OpenSet {
     files_max: usize,
     reads: Arc<Gate>,
     copies: Arc<Gate>,
-    state: Mutex<State>,
+    state: Mutex<Usage>,
     changed: Condvar,
 }
 
@@ -51,9 +51,9 @@ pub(crate) struct Lease {
 type Key = usize;
 
 #[derive(Default)]
-struct State {
+struct Usage {
     /// A closed database keeps its entry until a sweep has cached it.
-    entries: BTreeMap<Key, Entry>,
+    entries: BTreeMap<Key, DatabaseUsage>,
     /// The open databases without a lease, by their last use.
     unused: BTreeMap<u64, Key>,
     /// The sum of the descriptors that the entries have reserved.
@@ -65,7 +65,7 @@ struct State {
     waiting_threads: usize,
 }
 
-struct Entry {
+struct DatabaseUsage {
     member: Arc<dyn Member>,
     leases: Leases,
     /// The most leases at once since the database was opened. SQLite keeps a descriptor of each connection that it has
@@ -162,7 +162,7 @@ impl OpenSet {
         }
     }
 
-    fn make_room(&self, key: Key, purpose: Purpose) -> MutexGuard<'_, State> {
+    fn make_room(&self, key: Key, purpose: Purpose) -> MutexGuard<'_, Usage> {
         let mut state = self.lock();
 
         loop {
@@ -191,10 +191,10 @@ impl OpenSet {
     /// Calls `close` without the lock, while new leases of that database wait.
     fn close<'a>(
         &'a self,
-        mut state: MutexGuard<'a, State>,
+        mut state: MutexGuard<'a, Usage>,
         key: Key,
         close: fn(&dyn Member),
-    ) -> MutexGuard<'a, State> {
+    ) -> MutexGuard<'a, Usage> {
         let entry = state.entry(key);
         entry.is_closing = true;
         let member = Arc::clone(&entry.member);
@@ -213,28 +213,31 @@ impl OpenSet {
         state
     }
 
-    fn wait(&self, state: &mut MutexGuard<'_, State>) {
+    fn wait(&self, state: &mut MutexGuard<'_, Usage>) {
         state.waiting_threads += 1;
         self.changed.wait(state);
         state.waiting_threads -= 1;
     }
 
     /// A notification is a system call even if nobody waits.
-    fn wake(&self, state: &State) {
+    fn wake(&self, state: &Usage) {
         if state.waiting_threads > 0 {
             self.changed.notify_all();
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, Usage> {
         self.state.lock()
     }
 }
 
-impl State {
-    fn begin_lease(&mut self, member: Arc<dyn Member>, purpose: Purpose) -> &mut Entry {
+impl Usage {
+    fn begin_lease(&mut self, member: Arc<dyn Member>, purpose: Purpose) -> &mut DatabaseUsage {
         let key = key_of(member.as_ref());
-        let entry = self.entries.entry(key).or_insert_with(|| Entry::of(member));
+        let entry = self
+            .entries
+            .entry(key)
+            .or_insert_with(|| DatabaseUsage::of(member));
 
         entry.has_clients |= matches!(purpose, Purpose::Write | Purpose::Read);
 
@@ -268,14 +271,14 @@ impl State {
         self.unused.remove(&last_use);
     }
 
-    fn entry(&mut self, key: Key) -> &mut Entry {
+    fn entry(&mut self, key: Key) -> &mut DatabaseUsage {
         self.entries
             .get_mut(&key)
             .expect("an entry stays while it is leased, queued or closing")
     }
 }
 
-impl Entry {
+impl DatabaseUsage {
     fn of(member: Arc<dyn Member>) -> Self {
         Self {
             member,

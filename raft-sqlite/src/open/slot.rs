@@ -38,7 +38,7 @@ pub(crate) struct Slot {
     pub(crate) pool: Arc<Pool>,
     /// `None` for a lone database.
     link: Option<HostLink>,
-    state: Mutex<State>,
+    state: Mutex<Lifecycle>,
     /// Lets a read begin without the state, which a batch of commands keeps locked.
     is_readable: AtomicBool,
     /// Whether this process has fsynced the directories that lead to the files.
@@ -46,7 +46,7 @@ pub(crate) struct Slot {
     scratch: Mutex<Option<ScratchDirectory>>,
 }
 
-enum State {
+enum Lifecycle {
     Open(Box<Writer>),
     Closed(Closed),
     /// Every use fails for this reason.
@@ -84,7 +84,7 @@ impl Owner {
         let slot = match link.cached(&files) {
             Some(entry) => {
                 let slot = Slot::new(files, options, Some(link));
-                *slot.lock() = State::Closed(Closed::of_entry(entry));
+                *slot.lock() = Lifecycle::Closed(Closed::of_entry(entry));
                 slot
             }
             None => Slot::open_or_create(&files.directory, options, link)?,
@@ -115,7 +115,7 @@ impl Drop for Owner {
             self.cache();
         }
 
-        *self.lock() = State::Unusable(STOPPED.into());
+        *self.lock() = Lifecycle::Unusable(STOPPED.into());
     }
 }
 
@@ -127,7 +127,7 @@ impl Slot {
             files,
             options,
             link,
-            state: Mutex::new(State::Unusable(STOPPED.into())),
+            state: Mutex::new(Lifecycle::Unusable(STOPPED.into())),
             is_readable: AtomicBool::new(false),
             has_durable_names: AtomicBool::new(false),
             scratch: Mutex::default(),
@@ -164,12 +164,12 @@ impl Slot {
         self.files.recover()?;
         self.files
             .create_if_missing(|file| Writer::create(file, &self.options))?;
-        *self.lock() = State::Open(Box::new(Writer::open(&self.files, &self.options)?));
+        *self.lock() = Lifecycle::Open(Box::new(Writer::open(&self.files, &self.options)?));
         Ok(())
     }
 
     pub(crate) fn records(self: &Arc<Self>) -> Result<Vec<(u64, Vec<u8>)>, Error> {
-        let is_closed = matches!(*self.lock(), State::Closed(_));
+        let is_closed = matches!(*self.lock(), Lifecycle::Closed(_));
         if is_closed
             && let Some(link) = &self.link
             && let Some(entry) = link.cached(&self.files)
@@ -240,7 +240,7 @@ impl Slot {
         self.pool.pause();
         self.pool.forget_file();
         // The connection must close while the WAL of that name is still its own.
-        *state = State::Unusable(STOPPED.into());
+        *state = Lifecycle::Unusable(STOPPED.into());
 
         let writer = self
             .fsync_names()
@@ -248,7 +248,7 @@ impl Slot {
             .and_then(|()| Writer::open(&self.files, &self.options))
             .inspect_err(|_| self.pool.close())?;
 
-        *state = State::Open(Box::new(writer));
+        *state = Lifecycle::Open(Box::new(writer));
         self.pool.resume();
         Ok(())
     }
@@ -258,24 +258,24 @@ impl Slot {
         Some(host.set.lease(Arc::clone(self) as _, purpose))
     }
 
-    fn opened<'a>(&self, state: &'a mut State) -> Result<&'a mut Writer, Error> {
+    fn opened<'a>(&self, state: &'a mut Lifecycle) -> Result<&'a mut Writer, Error> {
         match state {
-            State::Open(writer) => {
+            Lifecycle::Open(writer) => {
                 self.is_readable.store(true, Ordering::Release);
                 Ok(writer)
             }
-            State::Closed(closed) => {
-                *state = State::Open(Box::new(closed.reopen(&self.files, &self.options)?));
+            Lifecycle::Closed(closed) => {
+                *state = Lifecycle::Open(Box::new(closed.reopen(&self.files, &self.options)?));
                 self.opened(state)
             }
-            State::Unusable(reason) => Err(Error::Failed(reason.as_str().into())),
+            Lifecycle::Unusable(reason) => Err(Error::Failed(reason.as_str().into())),
         }
     }
 
     /// Gives a database that has stayed closed its entry in the cache.
     fn try_cache(&self, link: &HostLink) -> io::Result<()> {
         let mut state = self.lock();
-        let State::Closed(closed) = &mut *state else {
+        let Lifecycle::Closed(closed) = &mut *state else {
             return Ok(());
         };
         let Some(entry) = closed.uncached.take() else {
@@ -297,7 +297,7 @@ impl Slot {
                 .sync_all()
         {
             // The system may have dropped those commits. A later fsync would succeed, and let the node purge them.
-            *state = State::Unusable(format!("cannot fsync the WAL: {error}"));
+            *state = Lifecycle::Unusable(format!("cannot fsync the WAL: {error}"));
             return Err(error);
         }
         link.cache(&entry)
@@ -333,7 +333,7 @@ impl Slot {
         ignore_missing(fs::remove_dir_all(self.files.scratch()))
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, Lifecycle> {
         self.state.lock()
     }
 }
@@ -345,10 +345,10 @@ impl Member for Slot {
         // Only the last connection can remove the WAL, and that must be the writer's.
         self.pool.disconnect();
 
-        *state = match mem::replace(&mut *state, State::Unusable(STOPPED.into())) {
-            State::Open(writer) => match Closed::close(*writer, &self.files) {
-                Ok(closed) => State::Closed(closed),
-                Err(error) => State::Unusable(format!("cannot close the database: {error}")),
+        *state = match mem::replace(&mut *state, Lifecycle::Unusable(STOPPED.into())) {
+            Lifecycle::Open(writer) => match Closed::close(*writer, &self.files) {
+                Ok(closed) => Lifecycle::Closed(closed),
+                Err(error) => Lifecycle::Unusable(format!("cannot close the database: {error}")),
             },
             not_open => not_open,
         };

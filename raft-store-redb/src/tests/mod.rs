@@ -11,7 +11,7 @@ use raft_core::store::records::StableRecords;
 use raft_core::store::{DirectoryLock, StoreError, Stores, Watermark};
 use raft_core::units::ByteSize;
 use raft_storage_common::Layout;
-use raft_test_backends::script::{State, Step};
+use raft_test_backends::script::{Step, StoreContents};
 use tempfile::TempDir;
 
 use self::medium::OnMedium;
@@ -91,20 +91,20 @@ mod suites {
         fn open_on(&mut self, disk: &Medium) -> Result<Stores, StoreError> {
             create_if_new(disk)?;
             self.watermark = directory();
-            let path = self.watermark.path().join(FLOOR);
-            if let Some(watermark) = disk.files().get(FLOOR) {
+            let path = self.watermark.path().join(WATERMARK);
+            if let Some(watermark) = disk.files().get(WATERMARK) {
                 fs::write(&path, watermark).unwrap();
             }
             let store = open(disk, &self.watermark)?;
-            let watermark = FloorOnMedium {
+            let watermark = WatermarkOnMedium {
                 path,
-                medium: disk.file(FLOOR),
+                medium: disk.file(WATERMARK),
             };
             watermark.copy()?;
             let (log, stable) = (store.log, store.stable);
             Ok(Stores {
-                log: Box::new(WithFloor(log, watermark.clone())),
-                stable: Box::new(WithFloor(stable, watermark)),
+                log: Box::new(WithWatermark(log, watermark.clone())),
+                stable: Box::new(WithWatermark(stable, watermark)),
                 snapshots: MemoryStores::new().open().snapshots,
             })
         }
@@ -127,27 +127,27 @@ mod suites {
         }
     }
 
-    const FLOOR: &str = "floor";
+    const WATERMARK: &str = "floor";
 
     /// Puts the watermark's file on the medium, where it can be lost and torn.
     #[derive(Clone)]
-    struct FloorOnMedium {
+    struct WatermarkOnMedium {
         path: std::path::PathBuf,
         medium: MediumFile,
     }
 
-    impl FloorOnMedium {
+    impl WatermarkOnMedium {
         fn copy(&self) -> Result<(), StoreError> {
             let watermark = fs::read(&self.path).unwrap();
             let written = self.medium.write_at(0, &watermark);
             let synced = written.and_then(|()| self.medium.sync());
-            synced.map_err(StoreError::io(FLOOR, "write"))
+            synced.map_err(StoreError::io(WATERMARK, "write"))
         }
     }
 
-    struct WithFloor<S>(S, FloorOnMedium);
+    struct WithWatermark<S>(S, WatermarkOnMedium);
 
-    impl LogStore for WithFloor<Box<dyn LogStore>> {
+    impl LogStore for WithWatermark<Box<dyn LogStore>> {
         fn bounds(&self) -> Result<LogBounds, StoreError> {
             self.0.bounds()
         }
@@ -174,7 +174,7 @@ mod suites {
         }
     }
 
-    impl StableStore for WithFloor<Box<dyn StableStore>> {
+    impl StableStore for WithWatermark<Box<dyn StableStore>> {
         fn get(&self, key: StableKey) -> Result<Option<Vec<u8>>, StoreError> {
             self.0.get(key)
         }

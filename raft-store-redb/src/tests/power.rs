@@ -10,8 +10,8 @@ fn created() -> Medium {
 
 /// Runs the script until it ends or fails. Returns the acknowledged state, and the state after the next
 /// step.
-fn run(store: &mut Stores, steps: &[Step]) -> (State, Option<State>) {
-    let mut state = State::of(store).unwrap();
+fn run(store: &mut Stores, steps: &[Step]) -> (StoreContents, Option<StoreContents>) {
+    let mut state = StoreContents::of(store).unwrap();
     for step in steps {
         let next = step.apply(&state);
         if step.run(store).is_err() {
@@ -28,7 +28,7 @@ fn a_new_database_is_whole_once_its_creation_returns() {
     for seed in 0..8 {
         let cut = medium.power_cut(seed);
         let store = open(&cut, &directory()).unwrap();
-        assert_eq!(State::of(&store).unwrap(), State::default());
+        assert_eq!(StoreContents::of(&store).unwrap(), StoreContents::default());
     }
 }
 
@@ -76,7 +76,7 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_acknowledged() {
             let cut = medium.power_cut(at as u64 * 100 + seed);
             let copy = copied(&watermark);
             let mut store = open(&cut, &copy).unwrap();
-            let found = State::of(&store).unwrap();
+            let found = StoreContents::of(&store).unwrap();
             if Some(&found) == unfinished.as_ref() {
                 unfinished_found += 1;
             } else {
@@ -86,7 +86,7 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_acknowledged() {
             // The store continues from there, and keeps further commits too.
             let more = [Step::Vote(9), Step::Append { term: 9, count: 2 }];
             let (expected, none) = run(&mut store, &more);
-            assert_eq!((State::of(&store).unwrap(), none), (expected, None));
+            assert_eq!((StoreContents::of(&store).unwrap(), none), (expected, None));
         }
     }
 
@@ -115,7 +115,11 @@ fn a_power_cut_while_opening_after_a_power_cut_loses_nothing() {
         for seed in 0..3 {
             let cut = again.power_cut(seed);
             let store = open_copy(&cut, &watermark);
-            assert_eq!(State::of(&store).unwrap(), expected, "operation {at}");
+            assert_eq!(
+                StoreContents::of(&store).unwrap(),
+                expected,
+                "operation {at}"
+            );
         }
     }
 }
@@ -134,7 +138,7 @@ fn a_failed_sync_ends_the_use_of_the_store() {
     }
     drop(store);
     let cut = medium.power_cut(1);
-    let found = State::of(&open(&cut, &watermark).unwrap()).unwrap();
+    let found = StoreContents::of(&open(&cut, &watermark).unwrap()).unwrap();
     assert_eq!(found, before);
 }
 
@@ -169,7 +173,11 @@ fn commits_lost_by_syncs_that_lie_are_noticed() {
         drop(store);
         match open(&cut, &watermark) {
             Ok(store) => {
-                assert_eq!(State::of(&store).unwrap(), acknowledged, "seed {seed}");
+                assert_eq!(
+                    StoreContents::of(&store).unwrap(),
+                    acknowledged,
+                    "seed {seed}"
+                );
                 kept += 1;
             }
             Err(error) => {

@@ -11,7 +11,7 @@ use raft_core::store::records::StableRecords;
 use raft_core::store::{DirectoryLock, StoreError, Stores, Watermark};
 use raft_core::units::ByteSize;
 use raft_storage_common::Layout;
-use raft_test_backends::script::{State, Step};
+use raft_test_backends::script::{Step, StoreContents};
 use tempfile::TempDir;
 
 use crate::config::RocksdbConfig;

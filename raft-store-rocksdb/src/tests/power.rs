@@ -13,8 +13,8 @@ use raft_test_support::sampled;
 struct Commit {
     before: TempDir,
     after: TempDir,
-    had: State,
-    has: State,
+    had: StoreContents,
+    has: StoreContents,
 }
 
 impl Commit {
@@ -35,7 +35,7 @@ fn commits() -> Vec<Commit> {
     let directory = created();
     let mut store = open(directory.path()).unwrap();
     let mut commits = Vec::new();
-    let mut had = State::default();
+    let mut had = StoreContents::default();
     for step in Step::script() {
         let before = copy(directory.path());
         step.run(&mut store).unwrap();
@@ -48,7 +48,7 @@ fn commits() -> Vec<Commit> {
             has,
         });
     }
-    assert_eq!(State::of(&store).unwrap(), had);
+    assert_eq!(StoreContents::of(&store).unwrap(), had);
     commits
 }
 
@@ -57,7 +57,7 @@ fn a_new_database_is_whole_once_its_creation_returns() {
     let directory = created();
     let killed = copy(directory.path());
     let store = open(killed.path()).unwrap();
-    assert_eq!(State::of(&store).unwrap(), State::default());
+    assert_eq!(StoreContents::of(&store).unwrap(), StoreContents::default());
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_power_cut_in_any_commit_loses_nothing_that_was_acknowledged() {
             let image = torn(before, commit.after.path(), added.clone(), tear, chance);
             let opened = open(image.path());
             let mut store = opened.unwrap_or_else(|error| panic!("{number}, {tear:?}: {error}"));
-            let found = State::of(&store).unwrap();
+            let found = StoreContents::of(&store).unwrap();
             if found == commit.has {
                 kept += 1;
             } else {
@@ -96,7 +96,11 @@ fn a_power_cut_in_any_commit_loses_nothing_that_was_acknowledged() {
             }
             drop(store);
             let store = open(image.path()).unwrap();
-            assert_eq!(State::of(&store).unwrap(), expected, "{number}, {tear:?}");
+            assert_eq!(
+                StoreContents::of(&store).unwrap(),
+                expected,
+                "{number}, {tear:?}"
+            );
         }
     }
 
@@ -106,7 +110,7 @@ fn a_power_cut_in_any_commit_loses_nothing_that_was_acknowledged() {
 /// RocksDB alone takes a flipped bit for the end of the log, and the watermark does not count the commits
 /// here, as after a loss of power.
 #[test]
-fn a_flipped_byte_before_the_newest_commit_is_damage_whatever_the_floor_knows() {
+fn a_flipped_byte_before_the_newest_commit_is_corruption_whatever_the_watermark_knows() {
     let commits = commits();
     let (first, last) = (&commits[0], &commits[commits.len() - 1]);
     let end = last.added().start;
@@ -133,7 +137,7 @@ fn a_flipped_byte_of_the_newest_commit_is_never_other_data() {
         let known = with_watermark(image.path(), last.after.path());
         assert!(open(known.path()).err().unwrap().is_damage());
         let store = open(image.path()).unwrap();
-        assert_eq!(State::of(&store).unwrap(), last.had, "byte {at}");
+        assert_eq!(StoreContents::of(&store).unwrap(), last.had, "byte {at}");
     }
 }
 
@@ -152,10 +156,10 @@ fn a_power_cut_while_opening_after_a_power_cut_loses_nothing() {
     let again = copy(image.path());
     let name = old_log.file_name().unwrap();
     fs::write(again.path().join("database").join(name), torn_bytes).unwrap();
-    assert_eq!(State::of(&store).unwrap(), last.had);
+    assert_eq!(StoreContents::of(&store).unwrap(), last.had);
     drop(store);
     let store = open(again.path()).unwrap();
-    assert_eq!(State::of(&store).unwrap(), last.had);
+    assert_eq!(StoreContents::of(&store).unwrap(), last.had);
 }
 
 #[test]
@@ -193,7 +197,7 @@ fn large_commits_are_verified_over_all_their_blocks() {
         match open(image.path()) {
             Ok(store) => {
                 assert!(at >= start, "byte {at} of {start} is not noticed");
-                assert_eq!(State::of(&store).unwrap().entries.len(), 1);
+                assert_eq!(StoreContents::of(&store).unwrap().entries.len(), 1);
             }
             Err(error) => assert!(error.is_damage() && at < start, "byte {at}: {error}"),
         }

@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_version_is_no_damage() {
+    fn a_later_version_is_not_corruption() {
         let mut bytes = b"raftwal4".to_vec();
         bytes.resize(HEAD_BYTES - 8, 0);
         bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());

@@ -28,7 +28,7 @@ use super::snapshot_files::{ROOT, directory_of};
 use crate::config::WalConfig;
 use crate::directory::snapshots_of;
 use crate::reader::{SpanReader, read_range};
-use crate::state::State;
+use crate::state::LoneLogState;
 use crate::state::replay::replay;
 use crate::wal::{check, mark_of};
 
@@ -105,7 +105,7 @@ pub(super) fn adopt(
 /// so the stored identity names the group. Fails for stores that one host cannot run together.
 pub(crate) fn keys_by_group(
     place: &str,
-    state: &State,
+    state: &LoneLogState,
 ) -> Result<BTreeMap<GroupId, GroupId>, StoreError> {
     let rejected = |conflict: String| StoreError::Misuse {
         place: place.to_owned(),
@@ -152,7 +152,10 @@ pub(crate) fn keys_by_group(
 
 /// Rejects a lone node's stores that were migrated away, or are an unfinished copy. After an
 /// adoption, `migrate` could not use them any more.
-fn check_not_migrated(state: &State, keys: &BTreeMap<GroupId, GroupId>) -> Result<(), StoreError> {
+fn check_not_migrated(
+    state: &LoneLogState,
+    keys: &BTreeMap<GroupId, GroupId>,
+) -> Result<(), StoreError> {
     // If there are other groups, the marker stops only its own replica, and the adoption proceeds.
     let (Some(key), 1) = (keys.values().next(), keys.len()) else {
         return Ok(());

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use raft_core::id::LogIndex;
 
-use crate::state::Place;
+use crate::state::FramePosition;
 
 /// Disjoint ranges of entries, sorted by index. Old entries are copied to newer segments, so the
 /// segments are in no particular order. During a replay there are gaps until all segments are read.
@@ -22,7 +22,7 @@ pub(super) struct Extents {
 pub(super) struct Extent {
     pub(super) first: LogIndex,
     pub(super) end: LogIndex,
-    pub(super) place: Place,
+    pub(super) place: FramePosition,
 }
 
 /// Most groups are idle and have few extents, so lists up to this length keep no spare capacity.
@@ -128,7 +128,7 @@ mod tests {
         Extent {
             first: LogIndex::new(entries.start),
             end: LogIndex::new(entries.end),
-            place: Place {
+            place: FramePosition {
                 segment,
                 offset,
                 length,

@@ -16,11 +16,11 @@ use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogId, LogIndex};
 use raft_core::store::{LogBounds, StoreError, StoredRange};
 
-use super::state::{GroupState, State};
+use super::state::{GroupState, HostLogState};
 use crate::format::frame::{self, HEADER_BYTES, Kind};
 use crate::format::segment;
 use crate::reader::entries_in;
-use crate::state::Place;
+use crate::state::FramePosition;
 
 /// The segment files, and the in-memory index of their content.
 #[derive(Debug)]
@@ -28,14 +28,14 @@ pub(super) struct Files {
     pub(super) directory: PathBuf,
     /// The log's name in errors.
     pub(super) place: String,
-    state: RwLock<State>,
+    state: RwLock<HostLogState>,
     open: Mutex<BTreeMap<u64, Arc<File>>>,
 }
 
 const OPEN_FILES_MAX: usize = 32;
 
 impl Files {
-    pub(super) fn new(directory: &Path, state: State) -> Self {
+    pub(super) fn new(directory: &Path, state: HostLogState) -> Self {
         Self {
             directory: directory.to_path_buf(),
             place: directory.display().to_string(),
@@ -44,11 +44,11 @@ impl Files {
         }
     }
 
-    pub(super) fn state(&self) -> RwLockReadGuard<'_, State> {
+    pub(super) fn state(&self) -> RwLockReadGuard<'_, HostLogState> {
         self.state.read()
     }
 
-    pub(super) fn state_mut(&self) -> RwLockWriteGuard<'_, State> {
+    pub(super) fn state_mut(&self) -> RwLockWriteGuard<'_, HostLogState> {
         self.state.write()
     }
 
@@ -175,13 +175,13 @@ impl Files {
     }
 
     /// The verified body of a frame.
-    pub(super) fn body(&self, place: Place) -> Result<Bytes, StoreError> {
+    pub(super) fn body(&self, place: FramePosition) -> Result<Bytes, StoreError> {
         let path = || {
             segment::path_of(&self.directory, place.segment)
                 .display()
                 .to_string()
         };
-        let damaged = |detail: &str| {
+        let corrupt = |detail: &str| {
             StoreError::damaged(
                 path(),
                 format!("the frame at byte {}", place.offset),
@@ -195,7 +195,7 @@ impl Files {
             .and_then(|file| read_at(&file, place.offset, &mut bytes))
         {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                return Err(damaged("the file is truncated"));
+                return Err(corrupt("the file is truncated"));
             }
             Err(error) => return Err(StoreError::reading(path())(error)),
             Ok(()) => {}
@@ -206,7 +206,7 @@ impl Files {
         let length = head
             .and_then(|head| head.frame(&bytes))
             .map(|it| it.1.len());
-        let length = length.ok_or_else(|| damaged("it fails its integrity check"))?;
+        let length = length.ok_or_else(|| corrupt("it fails its integrity check"))?;
         Ok(Bytes::from(bytes).slice(HEADER_BYTES..HEADER_BYTES + length))
     }
 

@@ -82,19 +82,18 @@ fn open(
     may_rebuild: bool,
 ) -> Result<WalHostStore, StoreError> {
     let (paths, lock) = prepare(directory, config)?;
-    let (mut found, mut damage) = verify(&paths)?;
-    if may_rebuild && let Some(error) = damage.take() {
+    let (mut found, mut corruption) = verify(&paths)?;
+    if may_rebuild && let Some(error) = corruption.take() {
         rebuild(directory, &paths.main, found, &error.to_string(), config)
             .inspect_err(|_| abandon(&paths.main))?;
         finish_replacing(&paths, &lock)?;
-        (found, damage) = verify(&paths)?;
+        (found, corruption) = verify(&paths)?;
     }
 
     let place = paths.place();
-    let (Some(tail), None) = (found.tail, &damage) else {
-        return Err(
-            damage.unwrap_or_else(|| StoreError::damaged(place, "the log", &"it has no commits"))
-        );
+    let (Some(tail), None) = (found.tail, &corruption) else {
+        return Err(corruption
+            .unwrap_or_else(|| StoreError::damaged(place, "the log", &"it has no commits")));
     };
     remove_directory(&replaced(&paths))?;
 
@@ -188,8 +187,8 @@ pub(super) fn read(paths: &Paths) -> Result<(Replayed, Option<StoreError>), Stor
         Err(error) if error.is_damage() => found.lose_end(Loss::Isolated, error),
         Err(error) => return Err(error),
     }
-    let damage = found.take_damage(&place);
-    Ok((found, damage))
+    let corruption = found.take_corruption(&place);
+    Ok((found, corruption))
 }
 
 /// The watermark for the log that was found. A host's watermark only counts commits, and names no

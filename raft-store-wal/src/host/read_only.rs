@@ -28,7 +28,7 @@ use crate::directory::Segments;
 /// Several readers may open it at once.
 ///
 /// Verifies the whole log, and shows what a start would find. A corrupt log is not an error here:
-/// [`ReadOnlyHostStore::damage`] reports it, and the groups that [`open_host_or_rebuild`](crate::open_host_or_rebuild) would
+/// [`ReadOnlyHostStore::corruption`] reports it, and the groups that [`open_host_or_rebuild`](crate::open_host_or_rebuild) would
 /// keep can be read. [`Remains::read_group`](raft_core::recover::Remains::read_group) reads what is left of the others.
 /// `directory` may also be a log that a rebuild has set aside (`damaged-1`).
 ///
@@ -63,40 +63,40 @@ fn open(directory: PathBuf, lock: Option<DirectoryLock>) -> Result<ReadOnlyHostS
         });
     }
 
-    let (found, damage) = if lock.is_some() && is_of_host(&directory)? {
+    let (found, corruption) = if lock.is_some() && is_of_host(&directory)? {
         read(&paths)?
     } else {
         // Skip the watermark. A log that was set aside without the format file has none, and a
         // running host's watermark is ahead of the replay.
         let mut found = replay(&paths.main)?;
-        let damage = found.take_damage(&paths.place());
-        (found, damage)
+        let corruption = found.take_corruption(&paths.place());
+        (found, corruption)
     };
 
     let files = Files::new(&paths.main, found.state);
     let (_, with_snapshots) = find(&directory)?;
-    let catalog = match damage {
+    let catalog = match corruption {
         Some(_) => Vec::from_iter(found.losses.catalog(&files, with_snapshots)),
         None => files.catalog(with_snapshots),
     };
-    let log = Arc::new(Log {
+    let log = Arc::new(ReadOnlyLog {
         directory,
         files,
         losses: found.losses,
-        is_corrupt: damage.is_some(),
+        is_corrupt: corruption.is_some(),
         _lock: lock,
     });
 
     let opening = Arc::clone(&log);
     let store = ReadOnlyHostStore::new(paths.place(), catalog, move |group| opening.open(group));
-    Ok(with_salvage(store.with_damage(damage), move |group| {
+    Ok(with_salvage(store.with_damage(corruption), move |group| {
         log.losses
             .salvage(&log.files, group, Arc::new(log.part(group)?))
     }))
 }
 
 #[derive(Debug)]
-struct Log {
+struct ReadOnlyLog {
     /// The host's directory.
     directory: PathBuf,
     files: Files,
@@ -105,7 +105,7 @@ struct Log {
     _lock: Option<DirectoryLock>,
 }
 
-impl Log {
+impl ReadOnlyLog {
     fn open(self: &Arc<Self>, group: GroupId) -> Result<ReadOnlyStores, StoreError> {
         let files = &self.files;
         if self.is_corrupt && !(self.losses.is_current(files, group) && is_intact(files, group)?) {
@@ -123,9 +123,9 @@ impl Log {
         ))
     }
 
-    fn part(self: &Arc<Self>, group: GroupId) -> Result<Part, StoreError> {
+    fn part(self: &Arc<Self>, group: GroupId) -> Result<ReadOnlyGroup, StoreError> {
         let large = ReadOnlySnapshots::open(directory_of(&self.directory, group))?;
-        Ok(Part {
+        Ok(ReadOnlyGroup {
             log: Arc::clone(self),
             group,
             large: Arc::new(large),
@@ -135,14 +135,14 @@ impl Log {
 
 /// The entries and the snapshots of one group.
 #[derive(Clone, Debug)]
-struct Part {
-    log: Arc<Log>,
+struct ReadOnlyGroup {
+    log: Arc<ReadOnlyLog>,
     group: GroupId,
     /// The snapshots that are files. This store also rejects all writes.
     large: Arc<ReadOnlySnapshots>,
 }
 
-impl Part {
+impl ReadOnlyGroup {
     fn view(&self) -> SnapshotView<'_> {
         SnapshotView {
             log: &self.log.files,
@@ -152,13 +152,13 @@ impl Part {
     }
 }
 
-impl LogReader for Part {
+impl LogReader for ReadOnlyGroup {
     fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
         self.log.files.entries(self.group, range, bytes_max)
     }
 }
 
-impl SnapshotStore for Part {
+impl SnapshotStore for ReadOnlyGroup {
     fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
         self.view().list()
     }

@@ -14,17 +14,17 @@ use raft_core::store::{StoreError, records};
 use raft_storage_common::Loss;
 
 use super::frames::CommitStart;
-use super::state::{GroupState, State};
+use super::state::{GroupState, HostLogState};
 use crate::format::blocks::BLOCK_BYTES;
 use crate::format::frame::{self, ALIGNMENT, Header, Kind};
 use crate::format::segment::{self, HEAD_BYTES, Head, Segment};
-use crate::state::Place;
+use crate::state::FramePosition;
 use crate::writer::Tail;
 
 /// The log as it was found.
 #[derive(Debug, Default)]
 pub(super) struct Replayed {
-    pub(super) state: State,
+    pub(super) state: HostLogState,
     /// The number of the last commit that was applied or is lost.
     pub(super) commits: u64,
     /// The end of the last complete commit.
@@ -35,7 +35,7 @@ pub(super) struct Replayed {
     pub(super) previous: Vec<GroupId>,
     pub(super) losses: Losses,
     /// The last corruption, and the newest segment that it may be in.
-    damage: Option<(u64, StoreError)>,
+    corruption: Option<(u64, StoreError)>,
 }
 
 /// The effects of corruption.
@@ -57,7 +57,7 @@ struct Replay<'a> {
     place: String,
     found: Replayed,
     /// The intact frames of an incomplete commit.
-    open: Vec<(Head, Place, Header, Bytes)>,
+    open: Vec<(Head, FramePosition, Header, Bytes)>,
     /// The first frame of that commit, while no frame after it is missing.
     start: Option<CommitStart>,
     /// The checksum that the next commit must name. `None` at the beginning, and after a loss.
@@ -130,7 +130,7 @@ impl Replay<'_> {
         }
         let detail = "its header is corrupt, or the disk cannot read a part of it";
         let error = StoreError::damaged(path.display().to_string(), "the segment", &detail);
-        self.found.note_damage(number, error);
+        self.found.note_corruption(number, error);
         *store = store.or_else(|| segment::store_by_frames(&bytes, number));
         let head = store.map(|store| Head::of_host(store, number));
         Ok(head.map(|head| Segment { path, head, bytes }))
@@ -166,7 +166,7 @@ impl Replay<'_> {
                 offset += ALIGNMENT;
                 continue;
             };
-            let place = Place {
+            let place = FramePosition {
                 segment: head.number,
                 offset: offset as u64,
                 length: header.frame_bytes() as u64,
@@ -183,7 +183,7 @@ impl Replay<'_> {
     fn frame(
         &mut self,
         head: Head,
-        place: Place,
+        place: FramePosition,
         header: Header,
         body: Bytes,
     ) -> Result<(), StoreError> {
@@ -251,7 +251,7 @@ impl Replay<'_> {
     /// durable, but some are missing.
     fn lose_commits(
         &mut self,
-        place: Place,
+        place: FramePosition,
         commit: u64,
         start: Option<&CommitStart>,
     ) -> Result<(), StoreError> {
@@ -297,7 +297,7 @@ impl Replay<'_> {
         let error = StoreError::damaged(path.display().to_string(), what, &detail);
 
         let segment = place.segment.saturating_sub(u64::from(is_first_frame));
-        self.found.note_damage(segment, error);
+        self.found.note_corruption(segment, error);
         if loss == Loss::Extensive {
             self.found.losses.extensive_in = Some(segment);
         }
@@ -319,7 +319,7 @@ impl Replayed {
     pub(super) fn lose_end(&mut self, loss: Loss, error: StoreError) {
         self.doubt_all(loss);
         self.losses.greatest = self.losses.greatest.max(loss);
-        self.note_damage(u64::MAX, error);
+        self.note_corruption(u64::MAX, error);
     }
 
     fn doubt_all(&mut self, loss: Loss) {
@@ -327,25 +327,29 @@ impl Replayed {
         self.losses.doubt(groups, loss);
     }
 
-    fn note_damage(&mut self, segment: u64, error: StoreError) {
+    fn note_corruption(&mut self, segment: u64, error: StoreError) {
         if self
-            .damage
+            .corruption
             .as_ref()
             .is_none_or(|(known, _)| *known <= segment)
         {
-            self.damage = Some((segment, error));
+            self.corruption = Some((segment, error));
         }
     }
 
     /// The corruption that was found. `place` names the log.
-    pub(super) fn take_damage(&mut self, place: &str) -> Option<StoreError> {
+    pub(super) fn take_corruption(&mut self, place: &str) -> Option<StoreError> {
         // A crash may bring back the names of released segments, whose files have been used again.
         let first = self.first_segment;
         let lacks_first = !self.state.segments.contains_key(&first);
         if lacks_first || self.losses.extensive_in >= Some(first) {
             self.losses.greatest = Loss::Extensive;
         }
-        if let Some((_, error)) = self.damage.take().filter(|(segment, _)| *segment >= first) {
+        if let Some((_, error)) = self
+            .corruption
+            .take()
+            .filter(|(segment, _)| *segment >= first)
+        {
             return Some(error);
         }
         if lacks_first {

@@ -75,17 +75,17 @@ impl SnapshotView<'_> {
 
     /// The descriptions of the intact snapshots in the log, and the errors of the corrupt ones.
     fn describe_small(&self) -> Result<(Vec<SnapshotMeta>, Vec<StoreError>), StoreError> {
-        let (mut intact, mut damaged) = (Vec::new(), Vec::new());
+        let (mut intact, mut corrupt) = (Vec::new(), Vec::new());
         let mut ids: Vec<LogId> = self.log.look(self.group, |it| {
             it.snapshots.iter().map(|(id, _)| *id).collect()
         });
         ids.sort_by_key(|id| Reverse((id.index, id.term)));
         for id in ids {
             match self.small(id) {
-                Err(error) if error.is_damage() => damaged.push(error),
+                Err(error) if error.is_damage() => corrupt.push(error),
                 read => intact.extend(read?.map(|(meta, _)| meta)),
             }
         }
-        Ok((intact, damaged))
+        Ok((intact, corrupt))
     }
 }

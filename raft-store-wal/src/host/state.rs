@@ -6,7 +6,7 @@
 
 #![expect(
     clippy::disallowed_types,
-    reason = "each user of `State::groups` sorts, or needs no order"
+    reason = "each user of `HostLogState::groups` sorts, or needs no order"
 )]
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -20,11 +20,11 @@ use super::frames::ids;
 use crate::format::frame::{self, Kind, Record};
 use crate::format::segment::Head;
 use crate::reader::record_bytes;
-use crate::state::{Place, split_first_index};
+use crate::state::{FramePosition, split_first_index};
 
 /// The durable state of all groups, and the places of their data.
 #[derive(Debug, Default)]
-pub(super) struct State {
+pub(super) struct HostLogState {
     /// Boxed, because the table may be half empty.
     groups: HashMap<GroupId, Box<GroupState>>,
     /// The groups by the segment in which each was last restated.
@@ -49,16 +49,16 @@ pub(super) struct GroupState {
     pub(super) extents: Extents,
     /// The snapshots in the log, and their frames. A snapshot that a restatement lists has no
     /// position until the replay reaches its copy.
-    pub(super) snapshots: Vec<(LogId, Option<Place>)>,
+    pub(super) snapshots: Vec<(LogId, Option<FramePosition>)>,
     /// How often entries were removed or moved. A reader retries if this changes during its read.
     pub(super) changes: u64,
     /// The frame that last restated the group. `None` until a replay has reached one.
-    pub(super) restated: Option<Place>,
+    pub(super) restated: Option<FramePosition>,
     /// The oldest segment with any of its entries.
     oldest_entries: Option<u64>,
 }
 
-impl State {
+impl HostLogState {
     pub(super) fn get(&self, group: GroupId) -> Option<&GroupState> {
         self.groups.get(&group).map(AsRef::as_ref)
     }
@@ -88,7 +88,7 @@ impl State {
         &mut self,
         log: &str,
         head: Head,
-        place: Place,
+        place: FramePosition,
         body: &[u8],
     ) -> Result<Option<GroupId>, StoreError> {
         self.segments
@@ -171,7 +171,7 @@ impl GroupState {
     }
 
     /// The frame of a snapshot in the log.
-    pub(super) fn snapshot(&self, id: LogId) -> Option<Place> {
+    pub(super) fn snapshot(&self, id: LogId) -> Option<FramePosition> {
         self.snapshots.iter().find(|(other, _)| *other == id)?.1
     }
 
@@ -188,7 +188,12 @@ impl GroupState {
         self.extents.bytes() + places.map(|it| it.length).sum::<u64>()
     }
 
-    fn apply(&mut self, log: &str, record: &Record<'_>, place: Place) -> Result<(), StoreError> {
+    fn apply(
+        &mut self,
+        log: &str,
+        record: &Record<'_>,
+        place: FramePosition,
+    ) -> Result<(), StoreError> {
         let Record { group, bytes, .. } = *record;
         match record.kind {
             Kind::Log => self.set_bounds(records::decode_log(log, group, bytes)?),

@@ -15,7 +15,7 @@ use raft_core::store::{SpaceUse, StoreError};
 use super::extents::Extent;
 use super::files::Files;
 use super::frames::{Frames, Restatement};
-use super::state::{GroupState, State};
+use super::state::{GroupState, HostLogState};
 use crate::format::blocks::BLOCK_BYTES;
 use crate::format::frame::Kind;
 
@@ -183,7 +183,7 @@ impl Upkeep {
 
     /// Whether space is short and reclaiming pays. It may copy all needed frames, so it must free
     /// at least a quarter of their size, and half a segment.
-    fn is_worth_reclaiming(&self, state: &State, space: SpaceUse) -> bool {
+    fn is_worth_reclaiming(&self, state: &HostLogState, space: SpaceUse) -> bool {
         let older = state.segments.range(..self.newest);
         let older_bytes: u64 = older.map(|(_, (_, bytes))| bytes).sum();
         let waste = older_bytes.saturating_sub(state.needed_bytes);

@@ -22,7 +22,7 @@ pub(crate) const FIRST_GROUP: GroupId = GroupId::new(0);
 /// The whole state except the entries themselves. Only a log that several lone nodes have shared
 /// has more than one group, and such a log is never written.
 #[derive(Debug)]
-pub(crate) struct State {
+pub(crate) struct LoneLogState {
     groups: BTreeMap<GroupId, GroupState>,
 }
 
@@ -49,13 +49,13 @@ pub(crate) struct GroupLog {
 
 /// The segment, byte offset and length of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct FramePosition {
     pub(crate) segment: u64,
     pub(crate) offset: u64,
     pub(crate) length: u64,
 }
 
-impl State {
+impl LoneLogState {
     /// The state of a new log, in which the first group has these stable records.
     pub(crate) fn new(stable: StableRecords) -> Self {
         let first = GroupState {
@@ -121,7 +121,7 @@ impl State {
         &mut self,
         file: &str,
         body: &[u8],
-        place: Place,
+        place: FramePosition,
     ) -> Result<(), StoreError> {
         let unknown = || StoreError::Format {
             place: file.to_owned(),
@@ -179,13 +179,13 @@ impl GroupState {
 impl GroupLog {
     /// Records the place of a frame that holds entries from `first` on, if it holds any. The bounds are
     /// already those after the frame.
-    pub(crate) fn locate(&mut self, first: Option<LogIndex>, place: Place) {
+    pub(crate) fn locate(&mut self, first: Option<LogIndex>, place: FramePosition) {
         let mut kept = self.bounds.range();
         let end = kept.end;
         kept.end = first.unwrap_or(end);
         self.truncations += u64::from(self.index.keep(&kept));
         if let Some(first) = first {
-            let Place {
+            let FramePosition {
                 segment,
                 offset,
                 length,

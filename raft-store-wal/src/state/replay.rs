@@ -12,12 +12,12 @@ use raft_core::store::records::{self, StableRecords};
 
 use crate::format::frame::{self, Kind};
 use crate::format::segment::{self, HEAD_BYTES, Head, Segment};
-use crate::state::{FIRST_GROUP, GroupState, Place, State};
+use crate::state::{FIRST_GROUP, FramePosition, GroupState, LoneLogState};
 
 /// The state of the log as it was found.
 #[derive(Debug)]
 pub(crate) struct Replayed {
-    pub(crate) state: State,
+    pub(crate) state: LoneLogState,
     /// The number of commits that the store has had.
     pub(crate) commits: u64,
     /// The newest segment, and the end of its last complete commit.
@@ -120,39 +120,39 @@ fn chain(directory: &Path) -> Result<Vec<u64>, StoreError> {
 }
 
 fn read(directory: &Path, number: u64, memory: Vec<u8>) -> Result<Segment, StoreError> {
-    let damaged = || {
+    let corrupt = || {
         let place = segment::path_of(directory, number).display().to_string();
         StoreError::damaged(place, "the header", &"it belongs to a different segment")
     };
-    Segment::read(directory, number, memory)?.ok_or_else(damaged)
+    Segment::read(directory, number, memory)?.ok_or_else(corrupt)
 }
 
 /// Applies the first frame of a segment, which holds the state after all earlier segments. The
 /// oldest segment sets the state, and later ones must agree with it.
 fn begin(segment: &Segment, before: Option<Replayed>, place: &str) -> Result<Replayed, StoreError> {
-    let damaged = |detail: &str| StoreError::damaged(place, "the first frame", &detail);
+    let corrupt = |detail: &str| StoreError::damaged(place, "the first frame", &detail);
     let Some((header, body)) = segment.frame(HEAD_BYTES) else {
-        return Err(damaged("it fails its integrity check"));
+        return Err(corrupt("it fails its integrity check"));
     };
     // Readers skip the gap before the next commit only after a last frame.
     if !header.is_last {
-        return Err(damaged("it does not end a commit"));
+        return Err(corrupt("it does not end a commit"));
     }
 
     let end = (HEAD_BYTES + header.frame_bytes()) as u64;
     let end = end.next_multiple_of(segment.head.alignment);
-    let mut state = State::new(StableRecords::new());
+    let mut state = LoneLogState::new(StableRecords::new());
     state.apply(
         place,
         body,
-        Place::of(segment, HEAD_BYTES, header.frame_bytes()),
+        FramePosition::of(segment, HEAD_BYTES, header.frame_bytes()),
     )?;
 
     if let Some(before) = before {
         let is_next = before.check == header.previous && before.commits == header.commit;
         let is_same = is_next && before.head.store == segment.head.store;
         if !is_same || !before.state.agrees_with(&state) {
-            return Err(damaged("it does not continue the previous segment"));
+            return Err(corrupt("it does not continue the previous segment"));
         }
         state = before.state;
     }
@@ -182,7 +182,10 @@ fn go_on(
         }
 
         check = header.check;
-        unfinished.push((body, Place::of(segment, offset, header.frame_bytes())));
+        unfinished.push((
+            body,
+            FramePosition::of(segment, offset, header.frame_bytes()),
+        ));
         offset += header.frame_bytes();
         if header.is_last {
             for (body, at) in unfinished.drain(..) {
@@ -229,7 +232,7 @@ fn stable_in(body: &[u8], group: GroupId) -> Option<StableRecords> {
     records::decode_stable("", group, stable.bytes).ok()
 }
 
-impl Place {
+impl FramePosition {
     fn of(segment: &Segment, offset: usize, length: usize) -> Self {
         Self {
             segment: segment.head.number,

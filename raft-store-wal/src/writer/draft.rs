@@ -16,7 +16,7 @@ use crate::state::FIRST_GROUP;
 pub(crate) struct Draft {
     pub(crate) frames: Blocks,
     /// One for each frame, in order.
-    pub(crate) parts: Vec<Part>,
+    pub(crate) parts: Vec<DraftFrame>,
     /// The new stable records, if they change.
     pub(crate) stable: Option<StableRecords>,
     /// Whether entries at the beginning of the log are removed.
@@ -25,7 +25,7 @@ pub(crate) struct Draft {
 
 /// The content of one frame.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Part {
+pub(crate) struct DraftFrame {
     /// The size of the frame.
     pub(crate) length: usize,
     /// The bounds of the log after it, if they change.
@@ -94,7 +94,7 @@ impl Draft {
                 detail: "an entry of 4 GiB does not fit into a frame".to_owned(),
             });
         };
-        self.parts.push(Part {
+        self.parts.push(DraftFrame {
             length,
             bounds,
             first,

@@ -22,7 +22,7 @@ use crate::config::WalConfig;
 use crate::format::blocks::{BLOCK_BYTES, Blocks};
 use crate::format::frame::{self, Mark};
 use crate::format::segment::{self, Head, next_salt};
-use crate::state::{Place, State};
+use crate::state::{FramePosition, LoneLogState};
 use crate::writer::draft::Draft;
 use crate::writer::room::Room;
 use crate::writer::spares::data_directory;
@@ -115,8 +115,8 @@ impl Writer {
         &mut self,
         commit: u64,
         draft: &mut Draft,
-        state: &State,
-    ) -> Result<Vec<Place>, StoreError> {
+        state: &LoneLogState,
+    ) -> Result<Vec<FramePosition>, StoreError> {
         let has_entries = draft.has_entries();
         let lengths: Vec<usize> = draft.parts.iter().map(|part| part.length).collect();
         let mut frames = std::mem::take(&mut draft.frames);
@@ -132,8 +132,8 @@ impl Writer {
         frames: &mut Blocks,
         lengths: &[usize],
         has_entries: bool,
-        state: Option<&State>,
-    ) -> Result<Vec<Place>, StoreError> {
+        state: Option<&LoneLogState>,
+    ) -> Result<Vec<FramePosition>, StoreError> {
         let end = self.end + frames.len() as u64;
         let uses_reserve = !has_entries && end <= self.room.size;
         let is_full = end > self.limit && !uses_reserve;
@@ -186,7 +186,12 @@ impl Writer {
     }
 
     /// The header of a segment, and the frame with the state before it.
-    fn beginning(&mut self, head: Head, known: Mark, state: &State) -> Result<Blocks, StoreError> {
+    fn beginning(
+        &mut self,
+        head: Head,
+        known: Mark,
+        state: &LoneLogState,
+    ) -> Result<Blocks, StoreError> {
         let place = self.directory.display().to_string();
         let records = state.encode(&place)?;
         let mut content = head.encode();
@@ -208,7 +213,7 @@ impl Writer {
         lengths: &[usize],
         content: &mut [u8],
         start: usize,
-    ) -> Vec<Place> {
+    ) -> Vec<FramePosition> {
         let mut written = Vec::with_capacity(lengths.len());
         let mut at = start;
         for (position, length) in lengths.iter().enumerate() {
@@ -220,7 +225,7 @@ impl Writer {
             };
             let frame = content.get_mut(at..at + length).unwrap_or_default();
             self.previous = frame::seal(frame, mark);
-            written.push(Place {
+            written.push(FramePosition {
                 segment: self.head.number,
                 offset: self.end + at as u64,
                 length: *length as u64,
@@ -418,7 +423,7 @@ pub(crate) fn create(
     store: u64,
     stable: &StableRecords,
 ) -> Result<(), StoreError> {
-    let records = State::new(stable.clone()).encode(&directory.display().to_string())?;
+    let records = LoneLogState::new(stable.clone()).encode(&directory.display().to_string())?;
     create_with(directory, store, None, records).map(drop)
 }
 

@@ -31,7 +31,7 @@ pub(super) struct Call {
 }
 
 /// The reason why no transport has answered.
-pub(super) enum Failure {
+pub(super) enum CallFailure {
     /// The server or proxy has understood the call, but the node does not run.
     Unavailable(String),
     Other(String),
@@ -51,7 +51,7 @@ impl Call {
         local: Option<SocketAddr>,
         request: Request<()>,
         tasks: &Tasks,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, CallFailure> {
         let (mut requests, connection) = Builder::new()
             .enable_push(false)
             .max_header_list_size(HEADER_BYTES_MAX)
@@ -87,7 +87,7 @@ impl Call {
         let instance = head
             .headers
             .get(INSTANCE)
-            .ok_or_else(|| Failure::of(&head))?;
+            .ok_or_else(|| CallFailure::of(&head))?;
         if let Some(task) = task {
             tasks.spawn(task);
         }
@@ -133,7 +133,7 @@ async fn drive(
     }
 }
 
-impl Failure {
+impl CallFailure {
     /// For a response that does not come from a running transport.
     fn of(head: &Parts) -> Self {
         let code = status(&head.headers);
@@ -151,7 +151,7 @@ impl Failure {
     }
 }
 
-impl<E: std::error::Error> From<E> for Failure {
+impl<E: std::error::Error> From<E> for CallFailure {
     fn from(error: E) -> Self {
         Self::Other(error.to_string())
     }

@@ -20,7 +20,7 @@ use raft_transport_stream::{CallCut, Established, Tasks};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use self::connection::{Call, Failure};
+use self::connection::{Call, CallFailure};
 use self::cuts::Cuts;
 use self::outer_tls::OuterTls;
 use crate::call::{GRPC, NODE, PATH, Reader};
@@ -108,8 +108,8 @@ impl Dialer {
             route.lock().outer_tls = outer_tls;
             match self.call_over(tcp, address, outer_tls).await {
                 Ok(call) => return Ok(call),
-                Err(Failure::Unavailable(reason)) => return Err(io::Error::other(reason)),
-                Err(Failure::Other(reason)) => {
+                Err(CallFailure::Unavailable(reason)) => return Err(io::Error::other(reason)),
+                Err(CallFailure::Other(reason)) => {
                     reasons.push(format!("{}: {reason}", outer_tls.name()));
                 }
             }
@@ -127,7 +127,7 @@ impl Dialer {
         tcp: TcpStream,
         address: &str,
         outer_tls: OuterTls,
-    ) -> Result<Call, Failure> {
+    ) -> Result<Call, CallFailure> {
         let uri = Uri::builder()
             .scheme(outer_tls.scheme())
             .authority(address)

@@ -51,7 +51,7 @@ pub(crate) struct Heard {
     /// The arrival of the last message, if there was one.
     pub(crate) message: Option<Instant>,
     /// The arrival of the last ping, if there was one.
-    pub(crate) question: Option<Instant>,
+    pub(crate) ping: Option<Instant>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -273,7 +273,7 @@ impl Heard {
         ) {
             self.message = Some(Instant::now());
         } else if kind == FrameKind::Ping {
-            self.question = Some(Instant::now());
+            self.ping = Some(Instant::now());
         }
     }
 }

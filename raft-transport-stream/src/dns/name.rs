@@ -15,14 +15,14 @@ use tokio::time::{Instant, timeout};
 pub(super) struct Name {
     host: String,
     source: Source,
-    state: watch::Sender<State>,
+    state: watch::Sender<LookupState>,
 }
 
 /// Performs a lookup, without blocking the caller.
 type Source = Box<dyn Fn(Lookup) + Send + Sync>;
 
 #[derive(Debug, Default)]
-struct State {
+struct LookupState {
     /// The last answer. Empty if there was none.
     addresses: Vec<SocketAddr>,
     /// The error of the last lookup that has ended, if it has failed.
@@ -100,7 +100,7 @@ impl Name {
     /// Repeats the lookup until its answer has an address that `tried` lacks.
     pub(super) async fn answer_beyond(self: &Arc<Self>, tried: &Answer) -> Answer {
         let is_new = |address| !tried.addresses.contains(&address);
-        let has_new = |state: &State| state.addresses.iter().copied().any(is_new);
+        let has_new = |state: &LookupState| state.addresses.iter().copied().any(is_new);
 
         while timeout(ASK_AGAIN_EVERY, self.when(has_new)).await.is_err() {
             self.look_up();
@@ -157,13 +157,13 @@ impl Name {
         Duration::ZERO
     }
 
-    async fn when(&self, wanted: impl Fn(&State) -> bool) {
+    async fn when(&self, wanted: impl Fn(&LookupState) -> bool) {
         // Never fails, because `self` holds the sender.
         let _ = self.state.subscribe().wait_for(wanted).await;
     }
 }
 
-impl State {
+impl LookupState {
     fn is_late(&self) -> bool {
         self.in_flight_since
             .is_some_and(|since| since.elapsed() >= LATE_AFTER)

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 /// Passes messages from the node to the task that writes them.
 #[derive(Debug)]
 pub(crate) struct Queue {
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     changed: Notify,
     messages_max: usize,
     bytes_max: usize,
@@ -46,7 +46,7 @@ const HOST_MESSAGES_MAX: usize = 64;
 const KEPT_MESSAGES: usize = 4_096;
 
 #[derive(Debug)]
-struct State {
+struct QueueState {
     /// Each with the recovery epoch of its sender.
     messages: VecDeque<(RecoveryEpoch, Message)>,
     host_messages: VecDeque<Bytes>,
@@ -64,7 +64,7 @@ impl Queue {
             version: 0,
         };
         Self {
-            state: Mutex::new(State {
+            state: Mutex::new(QueueState {
                 messages: VecDeque::new(),
                 host_messages: VecDeque::new(),
                 found: Found::Nothing,
@@ -136,8 +136,8 @@ impl Queue {
     }
 
     /// Whether no message waits, and no connection is wanted.
-    pub(crate) fn is_at_rest(&self) -> bool {
-        self.state.lock().is_at_rest()
+    pub(crate) fn is_idle(&self) -> bool {
+        self.state.lock().is_idle()
     }
 
     /// Asks for a connection to the peer at `address`, even if no message waits.
@@ -182,7 +182,7 @@ impl Queue {
 
     /// Waits until there is a message, or a connection is wanted.
     pub(crate) async fn ready(&self) {
-        while self.is_at_rest() {
+        while self.is_idle() {
             self.changed.notified().await;
         }
     }
@@ -191,7 +191,7 @@ impl Queue {
     pub(crate) async fn changed(&self, version: u64) {
         let unchanged = || {
             let state = self.state.lock();
-            state.is_at_rest() && state.address.version == version
+            state.is_idle() && state.address.version == version
         };
         while unchanged() {
             self.changed.notified().await;
@@ -211,8 +211,8 @@ impl Queue {
     }
 }
 
-impl State {
-    fn is_at_rest(&self) -> bool {
+impl QueueState {
+    fn is_idle(&self) -> bool {
         self.messages.is_empty() && self.host_messages.is_empty() && !self.is_connection_wanted
     }
 
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_refuses_and_keeps_what_it_has() {
+    fn a_full_queue_rejects_and_keeps_what_it_has() {
         let queue = Queue::new("a", 2, usize::MAX);
         assert!(queue.push("a", EPOCH, message(1)) && queue.push("a", EPOCH, message(2)));
         assert!(!queue.push("a", EPOCH, message(3)));

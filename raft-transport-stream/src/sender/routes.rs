@@ -101,7 +101,7 @@ impl Routes {
     fn close(&self, key: (NodeId, Lane), address: &str) -> bool {
         let mut queues = self.0.lock();
         let of_peer = queues.entry(key).or_default();
-        if of_peer.get(address).is_some_and(|it| !it.is_at_rest()) {
+        if of_peer.get(address).is_some_and(|it| !it.is_idle()) {
             return false;
         }
         of_peer.remove(address);

@@ -64,7 +64,7 @@ impl<'a> Silence<'a> {
     /// Records a write, and decides whether a ping goes with it.
     fn asks_now(&mut self) -> bool {
         let now = Instant::now();
-        let asks = self.asked.is_none() && now >= self.next_question();
+        let asks = self.asked.is_none() && now >= self.next_ping();
         if asks {
             self.asked = Some(now);
             self.next = now + self.within / 2;
@@ -74,10 +74,10 @@ impl<'a> Silence<'a> {
     }
 
     /// The earliest time for the next ping.
-    fn next_question(&self) -> Instant {
+    fn next_ping(&self) -> Instant {
         let heard = *self.contact.heard();
         // An earlier ping may be the peer's reaction to ours. Reacting to that would never end.
-        let peer_asks = heard.question >= Some(self.next);
+        let peer_asks = heard.ping >= Some(self.next);
         match heard.message {
             Some(message) if !peer_asks => self.next.max(message + self.within / 2),
             Some(_) | None => self.next,
@@ -108,7 +108,7 @@ impl<'a> Silence<'a> {
             }
             // A ping that goes with the next message, such as a heartbeat, costs no write of its
             // own.
-            sleep_until(self.next_question() + self.within / 2).await;
+            sleep_until(self.next_ping() + self.within / 2).await;
             return Ok(None);
         };
         sleep_until(asked + self.within).await;

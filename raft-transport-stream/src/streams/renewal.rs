@@ -36,7 +36,7 @@ struct Expiry {
 const CLOCK_CHECK: Duration = Duration::from_secs(60);
 
 /// The grace period in which the other end can replace a stream that is due.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const RENEWAL_GRACE: Duration = Duration::from_secs(2);
 
 impl CredentialExpiry {
     /// Never signals. For streams without credentials that can change.
@@ -96,7 +96,7 @@ impl CredentialExpiry {
     /// Waits until every stream of this age should have been replaced, even if the other end does nothing.
     pub async fn over(self) {
         self.wait(|within| within).await;
-        sleep(PATIENCE).await;
+        sleep(RENEWAL_GRACE).await;
     }
 
     /// Whether the certificates have changed or expired already, so that no new stream should be made with the old

@@ -14,11 +14,11 @@ use tokio::task::AbortHandle;
 #[derive(Clone, Debug)]
 pub struct Tasks {
     runtime: Handle,
-    shared: Arc<Shared>,
+    shared: Arc<TaskList>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct TaskList {
     alive: Mutex<Alive>,
     ended: Notify,
 }
@@ -33,7 +33,7 @@ struct Alive {
 /// Removes the task from the list when it ends, in whatever way.
 struct Ticket {
     number: u64,
-    shared: Arc<Shared>,
+    shared: Arc<TaskList>,
 }
 
 impl Tasks {
@@ -95,7 +95,7 @@ impl Tasks {
     }
 }
 
-impl Shared {
+impl TaskList {
     fn is_over(&self) -> bool {
         let alive = self.alive.lock();
         alive.stopped && alive.handles.is_empty()

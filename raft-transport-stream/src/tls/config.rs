@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn three_files_are_enough_and_unknown_names_are_refused() {
+    fn three_files_are_enough_and_unknown_names_are_rejected() {
         let text = r#"{"certificate": "a.pem", "key": "a.key", "authorities": "ca.pem"}"#;
         let config: TlsConfig = serde_json::from_str(text).unwrap();
         assert_eq!(config, TlsConfig::new("a.pem", "a.key", "ca.pem"));

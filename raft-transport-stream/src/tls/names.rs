@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_that_names_no_node_is_refused_with_an_example() {
+    fn a_pattern_that_names_no_node_is_rejected_with_an_example() {
         for wrong in [
             "",
             "db.example",

@@ -7,13 +7,13 @@ use raft_core::store::{StableKey, StoreError, Stores};
 
 /// The contents of a store.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct State {
+pub struct StoreContents {
     purged: ChainLink,
     pub entries: Vec<Entry>,
     hard_state: Option<Vec<u8>>,
 }
 
-impl State {
+impl StoreContents {
     pub fn of(stores: &Stores) -> Result<Self, StoreError> {
         let bounds = stores.log.bounds()?;
         let entries = match bounds.is_empty() {
@@ -89,7 +89,7 @@ impl Step {
             }
             Self::Purge { count } => {
                 let through = bounds.purged.id.index.plus(count as u64);
-                let read = State::of(store)?.entries;
+                let read = StoreContents::of(store)?.entries;
                 let entry = read.iter().find(|entry| entry.index() == through);
                 store
                     .log
@@ -100,9 +100,9 @@ impl Step {
     }
 
     /// The expected contents after the step.
-    pub fn apply(&self, state: &State) -> State {
+    pub fn apply(&self, state: &StoreContents) -> StoreContents {
         let mut state = state.clone();
-        let last = |state: &State| state.entries.last().map_or(state.purged, Entry::link);
+        let last = |state: &StoreContents| state.entries.last().map_or(state.purged, Entry::link);
         match *self {
             Self::Vote(term) => state.hard_state = Some(term.to_le_bytes().to_vec()),
             Self::Append { term, count } => {

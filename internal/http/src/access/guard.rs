@@ -129,7 +129,7 @@ impl HttpBody for WhileGranted {
             return Poll::Ready(None);
         };
         let next = match revoked.as_mut().poll(context) {
-            Poll::Ready(refusal) => Some(Err(axum::Error::new(refusal))),
+            Poll::Ready(rejection) => Some(Err(axum::Error::new(rejection))),
             Poll::Pending => ready!(Pin::new(&mut self.body).poll_frame(context)),
         };
 
@@ -146,8 +146,8 @@ impl Grant {
     async fn end(self) -> Problem {
         loop {
             let mut parts = self.access.subscribe();
-            if let Err(refusal) = self.access.grant(self.right, &self.proof) {
-                return refusal;
+            if let Err(rejection) = self.access.grant(self.right, &self.proof) {
+                return rejection;
             }
             if parts.is_empty() {
                 return std::future::pending().await;

@@ -11,7 +11,7 @@ use axum::http::{HeaderValue, Uri};
 
 use crate::ClientCertificate;
 use crate::local::{self, KnownLocalOperator};
-use crate::shared::{ServerAddress, TakesSecret};
+use crate::server_state::{ServerAddress, TakesSecret};
 
 /// The parts of a request that a rule judges.
 ///

@@ -62,30 +62,31 @@ impl Access {
             Self::Certificates(certificates) => certificates.check(right, proof),
             Self::Current(current) => current.0.borrow().grant(right, proof),
             Self::Any(rules) => {
-                let mut refusals = Vec::new();
+                let mut rejections = Vec::new();
                 for rule in rules {
                     match rule.grant(right, proof) {
                         Ok(()) => return Ok(()),
-                        Err(refusal) => refusals.push(refusal),
+                        Err(rejection) => rejections.push(rejection),
                     }
                 }
 
                 // A client that has sent a token needs no advice on the other proofs.
-                let is_of_token = |refusal: &Problem| refusal.code == NO_TOKEN;
-                if proof.authorization.is_some() && refusals.iter().any(is_of_token) {
-                    refusals.retain(|refusal| is_of_token(refusal) || refusal.code == NO_RIGHT);
+                let is_of_token = |rejection: &Problem| rejection.code == NO_TOKEN;
+                if proof.authorization.is_some() && rejections.iter().any(is_of_token) {
+                    rejections
+                        .retain(|rejection| is_of_token(rejection) || rejection.code == NO_RIGHT);
                 }
 
-                // The last refusal gives the code, by which the web UI knows whether to ask for a token.
-                if refusals
+                // The last rejection gives the code, by which the web UI knows whether to ask for a token.
+                if rejections
                     .last()
                     .is_some_and(|last| last.code == NO_CERTIFICATE)
-                    && let Some(position) = refusals.iter().position(is_of_token)
+                    && let Some(position) = rejections.iter().position(is_of_token)
                 {
-                    let of_token = refusals.remove(position);
-                    refusals.push(of_token);
+                    let of_token = rejections.remove(position);
+                    rejections.push(of_token);
                 }
-                Err(Problem::of_all(&refusals))
+                Err(Problem::of_all(&rejections))
             }
         }
     }

@@ -22,7 +22,7 @@ use super::right::{NO_CERTIFICATE, NO_TOKEN};
 use super::tokens::each_token;
 use super::{Access, AccessConfig, Certificates, CurrentAccess, Right, Tokens};
 use crate::local::{self, KnownLocalOperator};
-use crate::shared::ServerAddress;
+use crate::server_state::ServerAddress;
 use crate::{ClientCertificate, HttpClient, HttpServer};
 
 const FORBIDDEN: Option<StatusCode> = Some(StatusCode::FORBIDDEN);
@@ -30,8 +30,8 @@ const UNAUTHORIZED: Option<StatusCode> = Some(StatusCode::UNAUTHORIZED);
 
 /// The status of the rejection. `None` if the request is granted.
 fn code(access: &Access, right: Right, request: &Request) -> Option<StatusCode> {
-    let refusal = access.check(right, request).err();
-    refusal.map(|problem| problem.status())
+    let rejection = access.check(right, request).err();
+    rejection.map(|problem| problem.status())
 }
 
 fn with_token(token: &str) -> Request {
@@ -85,8 +85,8 @@ fn a_local_client_operates_only_with_the_local_token_and_that_serves_nobody_else
     );
     assert_eq!(operate(tokens("", "", "change"), local(&own)), UNAUTHORIZED);
 
-    let refusal = tokens("", "", "change").check(Right::Operate, &local(&own));
-    assert!(refusal.unwrap_err().message.contains("operate_token"));
+    let rejection = tokens("", "", "change").check(Right::Operate, &local(&own));
+    assert!(rejection.unwrap_err().message.contains("operate_token"));
 }
 
 #[test]

@@ -21,7 +21,7 @@ use super::turns::Turns;
 
 /// The bytes read in one turn: a few dozen small requests.
 const TURN_BYTES: usize = 16 << 10;
-/// The requests of a connection that has been behind for this long get no place, because fresh ones are more likely to succeed. Their
+/// The requests of a connection that has been behind for this long get no slot, because fresh ones are more likely to succeed. Their
 /// rejections are [held back](super::held).
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_that_stays_behind_gets_no_place_until_it_has_caught_up() {
+    async fn a_connection_that_stays_behind_gets_no_slot_until_it_has_caught_up() {
         let mut connection = Connection::after_a_rejection(&Arc::new(Semaphore::new(1)));
         for is_drained in [true, true, false] {
             assert!(!connection.is_stale());

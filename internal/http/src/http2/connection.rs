@@ -31,10 +31,10 @@ use super::send::Reply;
 use super::turns::Turns;
 use super::wire::{InTurns, Wire};
 use crate::caller::Caller;
-use crate::capacity::{FIRST_REQUEST_WITHIN, Place};
+use crate::capacity::{ConnectionSlot, FIRST_REQUEST_WITHIN};
 use crate::limits::HttpLimits;
 use crate::peers::{Answer, PeerProof};
-use crate::shared::{Client, Shared};
+use crate::server_state::{Client, ServerState};
 use crate::socket::Socket;
 use crate::unhandled;
 
@@ -42,14 +42,14 @@ use crate::unhandled;
 const UNPROVEN_CALLS_MAX: usize = 32;
 
 struct Connection<'a> {
-    server: &'a Arc<Shared>,
+    server: &'a Arc<ServerState>,
     client: Client,
     limits: HttpLimits,
     /// `None` once a peer has used the connection.
-    place: Option<Arc<Place>>,
-    /// Runs [`Place::maintain`].
+    slot: Option<Arc<ConnectionSlot>>,
+    /// Runs [`ConnectionSlot::maintain`].
     maintenance: BoxFuture<'static, Infallible>,
-    /// Held by the request that uses `place`.
+    /// Held by the request that uses `slot`.
     loan: Arc<Semaphore>,
     /// The requests that have arrived together, until the connection has read all of them.
     arrived: Vec<BoxFuture<'static, ()>>,
@@ -72,38 +72,38 @@ enum Due {
     Never,
     After(Duration),
     /// It has had no request yet, and may stay for at least this time.
-    Unused(Arc<Place>, Duration),
+    Unused(Arc<ConnectionSlot>, Duration),
     /// It closes when its slot is needed, or else after `rest`.
     Idle {
-        place: Arc<Place>,
+        slot: Arc<ConnectionSlot>,
         since: Instant,
         rest: Duration,
     },
 }
 
 pub(crate) async fn serve(
-    server: &Arc<Shared>,
+    server: &Arc<ServerState>,
     stream: Box<dyn Socket>,
     client: Client,
-    place: Place,
+    slot: ConnectionSlot,
 ) -> io::Result<()> {
     let limits = server.limits.borrow().clone();
     let mut stream = InTurns::new(stream, &limits);
     let handshake = Wire::handshake(&mut stream, &limits, Arc::clone(&server.rejections));
     let mut wire = tokio::select! {
         biased;
-        never = place.maintain() => match never {},
+        never = slot.maintain() => match never {},
         wire = handshake => wire.map_err(io::Error::other)?,
-        () = server.gives_up_on(&place) => return Ok(()),
+        () = server.gives_up_on(&slot) => return Ok(()),
     };
 
-    let place = Arc::new(place);
+    let slot = Arc::new(slot);
     let mut connection = Connection {
         server,
         client,
         limits,
-        place: Some(Arc::clone(&place)),
-        maintenance: Box::pin(async move { place.maintain().await }),
+        slot: Some(Arc::clone(&slot)),
+        maintenance: Box::pin(async move { slot.maintain().await }),
         loan: Arc::new(Semaphore::new(1)),
         arrived: Vec::new(),
         requests: JoinSet::new(),
@@ -148,8 +148,8 @@ impl Connection<'_> {
             .then(|| AfterHandlers::waker(server.application.clone(), own));
 
         loop {
-            if self.place.is_some() && self.has_peer() && self.loan.available_permits() > 0 {
-                self.place = None;
+            if self.slot.is_some() && self.has_peer() && self.loan.available_permits() > 0 {
+                self.slot = None;
                 self.maintenance = Box::pin(pending());
             }
 
@@ -194,7 +194,7 @@ impl Connection<'_> {
     }
 
     fn is_regular(&self) -> bool {
-        self.place.as_ref().is_some_and(|place| place.is_regular())
+        self.slot.as_ref().is_some_and(|slot| slot.is_regular())
     }
 
     /// Lets the other requests run that are ready, so that one system call sends all their responses.
@@ -229,21 +229,21 @@ impl Connection<'_> {
             return Due::After(NOTICE_WITHIN.saturating_sub(quiet_for));
         }
 
-        match &self.place {
+        match &self.slot {
             None => Due::After(Duration::ZERO),
             // Its last response has just ended. A client with short pauses would otherwise keep its
             // slot indefinitely.
-            Some(_) if self.has_asked && self.server.capacity.is_place_wanted() => {
+            Some(_) if self.has_asked && self.server.capacity.is_slot_wanted() => {
                 Due::After(Duration::ZERO)
             }
-            Some(place) if self.has_asked => Due::Idle {
-                place: Arc::clone(place),
+            Some(slot) if self.has_asked => Due::Idle {
+                slot: Arc::clone(slot),
                 since: self.idle_since,
                 rest: rest_of(self.limits.idle_timeout.0),
             },
-            Some(place) if self.calls.is_empty() => Due::Unused(Arc::clone(place), Duration::ZERO),
+            Some(slot) if self.calls.is_empty() => Due::Unused(Arc::clone(slot), Duration::ZERO),
             // A peer needs a few round trips to authenticate.
-            Some(place) => Due::Unused(Arc::clone(place), rest_of(FIRST_REQUEST_WITHIN)),
+            Some(slot) => Due::Unused(Arc::clone(slot), rest_of(FIRST_REQUEST_WITHIN)),
         }
     }
 
@@ -254,7 +254,7 @@ impl Connection<'_> {
         // The client's acknowledgement comes behind its requests.
         self.backlog = None;
 
-        if self.has_asked || self.place.is_none() {
+        if self.has_asked || self.slot.is_none() {
             wire.frames.graceful_shutdown();
         } else {
             wire.frames.abrupt_shutdown(Reason::NO_ERROR);
@@ -265,10 +265,10 @@ impl Connection<'_> {
     /// connection must give up its slot first.
     async fn unless_given_up<T>(&mut self, stage: impl Future<Output = T>) -> Option<T> {
         let gives_way = async {
-            match &self.place {
+            match &self.slot {
                 // It has had no response.
                 Some(_) if !self.has_asked => {}
-                Some(place) => place.must_leave_reserve().await,
+                Some(slot) => slot.must_leave_reserve().await,
                 None => pending().await,
             }
         };
@@ -305,14 +305,14 @@ impl Connection<'_> {
             return self.held.hold(&request, reply);
         }
 
-        let place = self.place_for_request(&request);
-        self.note_request(place.is_none());
-        let Some((place, loan)) = place else {
+        let slot = self.slot_for_request(&request);
+        self.note_request(slot.is_none());
+        let Some((slot, loan)) = slot else {
             return self.reject(request, reply, unhandled::full());
         };
 
         let exchange = Exchange {
-            place,
+            slot,
             loan,
             router: self.server.router.clone(),
             overdue: self.server.overdue.clone(),
@@ -345,22 +345,22 @@ impl Connection<'_> {
         }
     }
 
-    fn place_for_request(
+    fn slot_for_request(
         &self,
         request: &Request,
-    ) -> Option<(Arc<Place>, Option<OwnedSemaphorePermit>)> {
-        if self.place.as_ref().is_some_and(|own| own.is_surplus()) {
+    ) -> Option<(Arc<ConnectionSlot>, Option<OwnedSemaphorePermit>)> {
+        if self.slot.as_ref().is_some_and(|own| own.is_surplus()) {
             return None;
         }
 
-        if let Some(own) = &self.place
+        if let Some(own) = &self.slot
             && let Ok(loan) = Arc::clone(&self.loan).try_acquire_owned()
         {
             return Some((Arc::clone(own), Some(loan)));
         }
 
-        let place = self.server.capacity.enter_stream(Caller::of(request))?;
-        Some((Arc::new(place), None))
+        let slot = self.server.capacity.enter_stream(Caller::of(request))?;
+        Some((Arc::new(slot), None))
     }
 
     fn begin_call(&mut self, answer: &Answer, request: Request, mut reply: SendResponse<Bytes>) {
@@ -390,19 +390,19 @@ impl Connection<'_> {
 }
 
 impl Due {
-    async fn wait(self, server: &Shared) {
+    async fn wait(self, server: &ServerState) {
         match self {
             Self::Never => pending().await,
             Self::After(Duration::ZERO) => {}
             Self::After(time) => sleep(time).await,
-            Self::Unused(place, grace) => {
+            Self::Unused(slot, grace) => {
                 if !grace.is_zero() {
                     sleep(grace).await;
                 }
-                server.gives_up_on(&place).await;
+                server.gives_up_on(&slot).await;
             }
-            Self::Idle { place, since, rest } => tokio::select! {
-                () = place.must_make_room(since) => {}
+            Self::Idle { slot, since, rest } => tokio::select! {
+                () = slot.must_make_room(since) => {}
                 () = server.stops() => {}
                 () = sleep(rest) => {}
             },

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::send::Reply;
 use crate::buffers::Buffers;
 use crate::caller::Caller;
-use crate::capacity::Place;
+use crate::capacity::ConnectionSlot;
 use crate::streams::Streams;
 use crate::unhandled;
 use crate::{body, grpc};
@@ -30,8 +30,8 @@ use crate::{body, grpc};
 pub(super) const NOTICE_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Exchange {
-    pub(super) place: Arc<Place>,
-    /// Set if the place is that of the connection.
+    pub(super) slot: Arc<ConnectionSlot>,
+    /// Set if the slot is that of the connection.
     pub(super) loan: Option<OwnedSemaphorePermit>,
     pub(super) router: Router,
     pub(super) overdue: CancellationToken,
@@ -47,7 +47,7 @@ impl Exchange {
         let overdue = self.overdue.clone();
 
         let served = async {
-            if self.place.is_regular() {
+            if self.slot.is_regular() {
                 self.serve(request, &mut reply).await;
             } else {
                 Box::pin(self.run_in_reserve(request, &mut reply)).await;
@@ -63,20 +63,20 @@ impl Exchange {
     }
 
     async fn run_in_reserve(self, request: Request, reply: &mut Reply) {
-        let place = Arc::clone(&self.place);
+        let slot = Arc::clone(&self.slot);
         let is_borrowed = self.loan.is_some();
         let moves_up = async {
             // A borrowed slot is maintained by its connection.
             if is_borrowed {
                 pending().await
             } else {
-                place.maintain().await
+                slot.maintain().await
             }
         };
 
         let served = async {
             let caller = Caller::of(&request);
-            let admitted = reply.unless_reset(pin!(place.admit(caller))).await;
+            let admitted = reply.unless_reset(pin!(slot.admit(caller))).await;
             match (admitted, caller) {
                 // Any client can send a probe, and must not occupy the reserve by leaving the response unread.
                 (Some(Ok(())), Caller::Probe) => {
@@ -100,7 +100,7 @@ impl Exchange {
     }
 
     async fn serve(self, mut request: Request, reply: &mut Reply) {
-        if self.place.sheds(&request) {
+        if self.slot.sheds(&request) {
             return reject(request, reply, unhandled::busy()).await;
         }
 
@@ -109,7 +109,7 @@ impl Exchange {
             reply.send_continue();
         }
 
-        let unanswered = self.place.begin_request();
+        let unanswered = self.slot.begin_request();
         let response = if grpc::is_call(&request) {
             let streams = request
                 .extensions()

@@ -26,10 +26,10 @@ const PREFACE_BYTES: usize = 24;
 const FIELD_BYTES: usize = 6;
 
 /// The read budget of a connection. Only the connection's task uses it, so the lock is uncontended.
-pub(super) struct Turns(Mutex<State>);
+pub(super) struct Turns(Mutex<TurnBudget>);
 
 #[derive(Default)]
-struct State {
+struct TurnBudget {
     bytes_left: usize,
     frames_left: usize,
     /// Whether a turn begins only by [`Turns::begin`].
@@ -45,11 +45,11 @@ struct State {
 
 impl Turns {
     pub(super) fn new() -> Self {
-        Self(Mutex::new(State {
+        Self(Mutex::new(TurnBudget {
             bytes_left: TURN_BYTES,
             frames_left: TURN_FRAMES,
             rest_of_frame: PREFACE_BYTES,
-            ..State::default()
+            ..TurnBudget::default()
         }))
     }
 
@@ -126,7 +126,7 @@ impl Turns {
     }
 }
 
-impl State {
+impl TurnBudget {
     fn is_over(&self) -> bool {
         self.bytes_left == 0 || self.frames_left == 0
     }

@@ -31,7 +31,7 @@ use super::turns::Turns;
 use crate::limits::HttpLimits;
 use crate::socket::{Socket, WriteLimit};
 
-/// The bytes of one request that may wait for its handler. Each request has a place, so `connections_max` bounds their sum.
+/// The bytes of one request that may wait for its handler. Each request has a slot, so `connections_max` bounds their sum.
 const STREAM_WINDOW: u32 = 1 << 20;
 /// The maximum of HTTP/2 (RFC 9113, section 6.9.1).
 const CONNECTION_WINDOW: u32 = u32::MAX / 2;

@@ -9,18 +9,18 @@ use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{LogBounds, StoreError, WriteBuffer};
 
-use super::shared::Shared;
+use super::shared::SharedDatabase;
 use crate::database::{KeyedDatabase, load};
 use crate::engine::{Engine, StableUpdate};
 
 #[derive(Debug)]
 pub(super) struct Member<D> {
-    shared: Arc<Shared<D>>,
+    shared: Arc<SharedDatabase<D>>,
     key: GroupId,
 }
 
 impl<D: KeyedDatabase> Member<D> {
-    pub(super) fn new(shared: &Arc<Shared<D>>, group: GroupId) -> Self {
+    pub(super) fn new(shared: &Arc<SharedDatabase<D>>, group: GroupId) -> Self {
         Self {
             shared: Arc::clone(shared),
             key: shared.key(group),

@@ -31,7 +31,7 @@ use raft_core::id::GroupId;
 use raft_core::store::{HostStore, SpaceUse, StoreError, Stores};
 
 use self::member::Member;
-use self::shared::Shared;
+use self::shared::SharedDatabase;
 use self::snapshots::GroupSnapshots;
 use crate::database::{KeyedDatabase, Layout};
 use crate::engine::{stores, usable_bytes};
@@ -39,7 +39,7 @@ use crate::engine::{stores, usable_bytes};
 /// A [`HostStore`] on a [`KeyedDatabase`].
 #[derive(Debug)]
 pub struct HostDatabase<D> {
-    shared: Arc<Shared<D>>,
+    shared: Arc<SharedDatabase<D>>,
     /// The groups that have a record.
     groups: BTreeSet<GroupId>,
     /// Whether the database held a lone node's data when it was opened.
@@ -57,7 +57,7 @@ impl<D: KeyedDatabase> HostDatabase<D> {
     ) -> Result<Self, StoreError> {
         let (found, (first, groups)) = catalog::find(&database, &snapshots)?;
         let store = Self {
-            shared: Arc::new(Shared::new(database, directory, snapshots, first)),
+            shared: Arc::new(SharedDatabase::new(database, directory, snapshots, first)),
             may_repair: false,
             adopts: found == Layout::Lone && !groups.is_empty(),
             groups: groups.into_iter().map(|(group, _)| group).collect(),

@@ -223,10 +223,10 @@ impl CorruptHost {
         Ok(left)
     }
 
-    /// The store for tools. `damage` is the error of its opening.
+    /// The store for tools. `corruption` is the error of its opening.
     pub(crate) fn into_read_only(
         mut self,
-        damage: StoreError,
+        corruption: StoreError,
         lock: DirectoryLock,
     ) -> ReadOnlyHostStore {
         self.lock = Some(lock);
@@ -240,7 +240,7 @@ impl CorruptHost {
             let stores = ReadOnlyStores::new(intact.bounds, Box::new(intact), records, snapshots);
             Ok(stores.keeping(Arc::clone(&opening)))
         });
-        with_salvage(store.with_damage(Some(damage)), move |group| {
+        with_salvage(store.with_damage(Some(corruption)), move |group| {
             host.salvage(group)
         })
     }

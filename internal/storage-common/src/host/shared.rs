@@ -19,7 +19,7 @@ use crate::directory::mark_as_host;
 use crate::engine::StableUpdate;
 
 #[derive(Debug)]
-pub(super) struct Shared<D> {
+pub(super) struct SharedDatabase<D> {
     pub(super) database: D,
     pub(super) directory: PathBuf,
     pub(super) snapshots: Arc<Path>,
@@ -46,7 +46,7 @@ pub(super) struct Pending {
     has_failed: bool,
 }
 
-impl<D: KeyedDatabase> Shared<D> {
+impl<D: KeyedDatabase> SharedDatabase<D> {
     pub(super) fn new(database: D, directory: &Path, snapshots: PathBuf, first: GroupId) -> Self {
         Self {
             database,

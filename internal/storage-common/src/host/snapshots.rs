@@ -28,11 +28,11 @@ use crate::directory::exists;
 pub(super) struct GroupSnapshots {
     root: Arc<Path>,
     key: GroupId,
-    state: Mutex<State>,
+    state: Mutex<LazyStore>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct LazyStore {
     store: Option<Arc<FileSnapshotStore>>,
     /// Whether the names of the directory and its parents are known to be durable.
     is_durable: bool,
@@ -66,7 +66,7 @@ impl GroupSnapshots {
         Ok(store)
     }
 
-    fn opened(&self, state: &mut State) -> Result<Arc<FileSnapshotStore>, StoreError> {
+    fn opened(&self, state: &mut LazyStore) -> Result<Arc<FileSnapshotStore>, StoreError> {
         let store = match state.store.take() {
             Some(store) => store,
             None => Arc::new(open_inner_snapshots(directory(&self.root, self.key))?),

@@ -26,12 +26,12 @@ pub(super) struct Operation {
     pub(super) began: Moment,
     /// The moment at which the client got the result, or gave up.
     pub(super) ended: Moment,
-    pub(super) told: Told,
+    pub(super) told: OperationResult,
 }
 
 /// The result for the client. A read without an answer tells nothing, and is not recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Told {
+pub(super) enum OperationResult {
     /// The value was written, by this entry.
     Written { value: Value, by: LogId },
     /// The value may have been written, or may still be.
@@ -63,7 +63,7 @@ impl History {
     }
 
     /// Adds an operation that began at `began` and ends now.
-    pub(super) fn add(&self, key: &Arc<str>, began: Moment, told: Told) {
+    pub(super) fn add(&self, key: &Arc<str>, began: Moment, told: OperationResult) {
         let operation = Operation {
             key: Arc::clone(key),
             began,
@@ -89,7 +89,7 @@ impl History {
             value.or_fail(|| format!("{key:?} has the value {text:?}, which nobody wrote"))
         });
         let value = value.transpose()?;
-        self.add(key, began, Told::Read { value });
+        self.add(key, began, OperationResult::Read { value });
         Ok(())
     }
 
@@ -104,8 +104,10 @@ impl History {
         let indices = operations
             .iter()
             .filter_map(|operation| match operation.told {
-                Told::Written { by, .. } => Some(by.index.get()),
-                Told::Unknown { .. } | Told::NotWritten { .. } | Told::Read { .. } => None,
+                OperationResult::Written { by, .. } => Some(by.index.get()),
+                OperationResult::Unknown { .. }
+                | OperationResult::NotWritten { .. }
+                | OperationResult::Read { .. } => None,
             });
         indices.max().unwrap_or(0)
     }

@@ -11,7 +11,7 @@ use raft_admin::failure::Failure;
 use raft_admin::terminal::{Table, thousands};
 use raft_core::id::LogId;
 
-use super::history::{Operation, Told};
+use super::history::{Operation, OperationResult};
 use crate::linearizability::{Moment, Register, Value};
 
 /// A recovery on a node that may lack some committed entries.
@@ -57,7 +57,7 @@ impl Verdict {
         let given_up: BTreeSet<Value> = operations
             .iter()
             .filter_map(|operation| match operation.told {
-                Told::Written { value, by }
+                OperationResult::Written { value, by }
                     if operation.ended < recovery.at && recovery.gives_up(by) =>
                 {
                     Some(value)
@@ -94,10 +94,10 @@ impl Verdict {
         self.keys = keys.len();
         for operation in operations {
             let counter = match operation.told {
-                Told::Written { .. } => &mut self.acknowledged,
-                Told::Unknown { .. } => &mut self.unknown,
-                Told::NotWritten { .. } => &mut self.not_written,
-                Told::Read { .. } => &mut self.reads,
+                OperationResult::Written { .. } => &mut self.acknowledged,
+                OperationResult::Unknown { .. } => &mut self.unknown,
+                OperationResult::NotWritten { .. } => &mut self.not_written,
+                OperationResult::Read { .. } => &mut self.reads,
             };
             *counter += 1;
         }
@@ -114,11 +114,11 @@ impl Verdict {
         {
             let register = registers.entry(key).or_default();
             match told {
-                Told::Written { value, .. } => register.write(value, began, Some(ended)),
-                Told::Unknown { value } => register.write(value, began, None),
+                OperationResult::Written { value, .. } => register.write(value, began, Some(ended)),
+                OperationResult::Unknown { value } => register.write(value, began, None),
                 // Reading it is a violation, like reading any value that was never written.
-                Told::NotWritten { .. } => {}
-                Told::Read { value } => register.read(value, began, ended),
+                OperationResult::NotWritten { .. } => {}
+                OperationResult::Read { value } => register.read(value, began, ended),
             }
         }
         for (key, register) in &registers {
@@ -135,8 +135,10 @@ fn before(operation: &Operation, at: Moment) -> Option<Operation> {
         return None;
     }
     let told = match operation.told {
-        Told::Written { value, .. } if operation.ended > at => Told::Unknown { value },
-        Told::Read { .. } if operation.ended > at => return None,
+        OperationResult::Written { value, .. } if operation.ended > at => {
+            OperationResult::Unknown { value }
+        }
+        OperationResult::Read { .. } if operation.ended > at => return None,
         told => told,
     };
     Some(Operation {
@@ -155,16 +157,18 @@ fn after(
     let acknowledged: BTreeSet<Value> = operations
         .iter()
         .filter_map(|operation| match operation.told {
-            Told::Written { value, .. } if operation.ended < at => Some(value),
+            OperationResult::Written { value, .. } if operation.ended < at => Some(value),
             _ => None,
         })
         .collect();
     let stays = move |operation: &&Operation| match operation.told {
-        Told::Written { value, .. } => !given_up.contains(&value),
-        Told::Read { value: Some(value) } if operation.ended < at => {
+        OperationResult::Written { value, .. } => !given_up.contains(&value),
+        OperationResult::Read { value: Some(value) } if operation.ended < at => {
             acknowledged.contains(&value) && !given_up.contains(&value)
         }
-        Told::Read { .. } | Told::Unknown { .. } | Told::NotWritten { .. } => true,
+        OperationResult::Read { .. }
+        | OperationResult::Unknown { .. }
+        | OperationResult::NotWritten { .. } => true,
     };
     operations.iter().filter(stays).cloned()
 }
@@ -198,7 +202,7 @@ mod tests {
 
     use super::*;
 
-    fn operation(began: Moment, ended: Moment, told: Told) -> Operation {
+    fn operation(began: Moment, ended: Moment, told: OperationResult) -> Operation {
         let key = "city".into();
         Operation {
             key,
@@ -210,11 +214,15 @@ mod tests {
 
     fn written(value: Value, began: Moment, index: u64) -> Operation {
         let by = entry(2, index);
-        operation(began, began + 1, Told::Written { value, by })
+        operation(began, began + 1, OperationResult::Written { value, by })
     }
 
     fn read(value: Value, began: Moment) -> Operation {
-        operation(began, began + 1, Told::Read { value: Some(value) })
+        operation(
+            began,
+            began + 1,
+            OperationResult::Read { value: Some(value) },
+        )
     }
 
     fn entry(term: u64, index: u64) -> LogId {
@@ -254,7 +262,10 @@ mod tests {
 
     #[test]
     fn a_write_that_was_told_not_to_be_done_is_never_read() {
-        let history = [operation(1, 2, Told::NotWritten { value: 1 }), read(1, 3)];
+        let history = [
+            operation(1, 2, OperationResult::NotWritten { value: 1 }),
+            read(1, 3),
+        ];
         assert!(Verdict::of(&history, recovery()).or_fail().is_err());
     }
 }

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::history::{History, Told};
+use super::history::{History, OperationResult};
 use crate::client::{Client, ClientError};
 
 /// The running clients.
@@ -205,18 +205,18 @@ impl Worker {
         let began = history.now();
         let text = value.to_string();
         let told = match self.client.put(key, text.as_bytes(), WRITE_WITHIN).await {
-            Ok(changed) => Told::Written {
+            Ok(changed) => OperationResult::Written {
                 value,
                 by: LogId::new(Term::new(changed.term), LogIndex::new(changed.index)),
             },
-            Err(ClientError::NotDone { .. }) => Told::NotWritten { value },
-            Err(ClientError::Unknown { .. }) => Told::Unknown { value },
-            Err(error @ (ClientError::Refused(_) | ClientError::ConditionFailed { .. })) => {
+            Err(ClientError::NotDone { .. }) => OperationResult::NotWritten { value },
+            Err(ClientError::Unknown { .. }) => OperationResult::Unknown { value },
+            Err(error @ (ClientError::Rejected(_) | ClientError::ConditionFailed { .. })) => {
                 return Err(error).or_fail(|| format!("{key:?} could not be written"));
             }
         };
         history.add(key, began, told);
-        let is_done = matches!(told, Told::Written { .. });
+        let is_done = matches!(told, OperationResult::Written { .. });
         self.load.count(self.number, |counts| match is_done {
             true => counts.acknowledged += 1,
             false => counts.given_up += 1,
@@ -234,7 +234,7 @@ impl Worker {
         let began = self.load.history.now();
         match self.client.get_from(server, key, READ_WITHIN).await {
             Ok(read) => self.load.history.add_read(key, began, read)?,
-            Err(ClientError::Refused(_) | ClientError::ConditionFailed { .. }) => {
+            Err(ClientError::Rejected(_) | ClientError::ConditionFailed { .. }) => {
                 self.load.count(self.number, |counts| counts.outdated += 1);
             }
             Err(ClientError::NotDone { .. } | ClientError::Unknown { .. }) => {}

@@ -1,11 +1,11 @@
 //! `kv demo machines`: machines are replaced, restored from an old copy, lost and recovered, while clients
 //! write and read. At the end all results of the clients are checked.
 
-mod fates;
 mod history;
 mod judge;
 mod load;
 mod operator;
+mod scenarios;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use raft_service::config::{ServerConfig, StoreKind, TransportKind};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use self::fates::Fates;
 use self::judge::{Recovery, Verdict};
 use self::load::Load;
 use self::operator::Operator;
+use self::scenarios::Scenarios;
 use crate::local::LocalCluster;
 use crate::local::preferred_transport;
 
@@ -87,7 +87,7 @@ pub(super) async fn run(options: MachinesOptions, directory: &Path) -> Result<()
         options.clients
     ));
 
-    let mut fates = Fates {
+    let mut scenarios = Scenarios {
         cluster,
         client,
         load: Arc::clone(&load),
@@ -96,7 +96,7 @@ pub(super) async fn run(options: MachinesOptions, directory: &Path) -> Result<()
     };
     let recovery = tokio::select! {
         biased;
-        recovery = all_of(&mut fates) => recovery?,
+        recovery = all_of(&mut scenarios) => recovery?,
         failed = ended(&mut clients) => {
             failed?;
             return Err(Failure::new("the clients ended before they were told to"));
@@ -105,7 +105,7 @@ pub(super) async fn run(options: MachinesOptions, directory: &Path) -> Result<()
 
     load.end();
     ended(&mut clients).await?;
-    fates.cluster.stop_all().await?;
+    scenarios.cluster.stop_all().await?;
 
     let verdict = Verdict::of(&load.history.operations(), recovery);
     say(format_args!("\n{verdict}\n"));
@@ -118,11 +118,11 @@ pub(super) async fn run(options: MachinesOptions, directory: &Path) -> Result<()
     Ok(())
 }
 
-async fn all_of(fates: &mut Fates) -> Result<Recovery, Failure> {
-    fates.replace_each().await?;
-    fates.restore_old_copy().await?;
-    fates.replace_majority().await?;
-    fates.lose_majority().await
+async fn all_of(scenarios: &mut Scenarios) -> Result<Recovery, Failure> {
+    scenarios.replace_each().await?;
+    scenarios.restore_old_copy().await?;
+    scenarios.replace_majority().await?;
+    scenarios.lose_majority().await
 }
 
 /// Waits until every client has ended, or one has failed.

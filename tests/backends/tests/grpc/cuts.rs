@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use crate::kind::listener;
-use crate::{End, PATIENCE};
+use crate::{End, TIMEOUT};
 
 /// Nodes 1 and 2, as lone nodes and as hosts.
 fn pairs(change: fn(&mut TransportConfig)) -> [(End, End); 2] {
@@ -20,7 +20,7 @@ fn pairs(change: fn(&mut TransportConfig)) -> [(End, End); 2] {
 }
 
 fn patient(config: &mut TransportConfig) {
-    config.answer_timeout = HumanDuration(10 * PATIENCE);
+    config.answer_timeout = HumanDuration(10 * TIMEOUT);
 }
 
 /// Passes the next connection on to `node`, until the task is aborted.
@@ -70,8 +70,8 @@ async fn a_killed_peer_is_reported_without_a_further_message_or_a_timeout() {
 #[tokio::test]
 async fn a_peer_is_reported_if_the_call_after_a_cut_hangs() {
     let dials_without_end = |config: &mut TransportConfig| {
-        config.connect_timeout = HumanDuration(10 * PATIENCE);
-        config.handshake_timeout = HumanDuration(10 * PATIENCE);
+        config.connect_timeout = HumanDuration(10 * TIMEOUT);
+        config.handshake_timeout = HumanDuration(10 * TIMEOUT);
     };
     for (mut one, two) in pairs(dials_without_end) {
         let (_proxy, connection) = call(&one, &two).await;

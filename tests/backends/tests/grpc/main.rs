@@ -47,5 +47,5 @@ mod strangers;
 mod through_proxies;
 mod warnings;
 
-use end::{End, PATIENCE, Setup, identity};
+use end::{End, Setup, TIMEOUT, identity};
 use kind::Carrier;

@@ -17,7 +17,7 @@ use crate::authority::any_cluster;
 use crate::end::two_at;
 use crate::kind::{bind, listener, mount, serve_in_tonic};
 use crate::warnings::Warnings;
-use crate::{Carrier, End, PATIENCE, Setup, identity};
+use crate::{Carrier, End, Setup, TIMEOUT, identity};
 
 fn two_on(service: &RaftService, address: &str) -> End {
     End::over(2, Setup::default(), |_, config, local| {
@@ -54,7 +54,7 @@ async fn an_orderly_stop_of_the_server_does_not_wait_for_a_running_node() {
 async fn a_node_that_stops_tells_its_peers_through_the_server() {
     for open in [bind, mount] {
         let warnings = Warnings::collect();
-        let mut one = End::start_with(1, |config| config.answer_timeout = HumanDuration(PATIENCE));
+        let mut one = End::start_with(1, |config| config.answer_timeout = HumanDuration(TIMEOUT));
         let mut two = End::over(2, Setup::default(), open);
         one.reaches(&mut two, 1).await;
 
@@ -69,7 +69,7 @@ async fn a_node_that_stops_tells_its_peers_through_the_server() {
 #[tokio::test]
 async fn a_node_tells_its_peers_although_its_inbox_closes_before_its_transport_stops() {
     let warnings = Warnings::collect();
-    let mut one = End::start_with(1, |config| config.answer_timeout = HumanDuration(PATIENCE));
+    let mut one = End::start_with(1, |config| config.answer_timeout = HumanDuration(TIMEOUT));
     let mut two = End::start(2);
     one.reaches(&mut two, 1).await;
 

@@ -10,7 +10,7 @@ use std::time::Instant;
 use raft_core::id::NodeId;
 use tempfile::TempDir;
 
-use crate::PATIENCE;
+use crate::TIMEOUT;
 use crate::authority::{Authority, any_cluster};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -125,14 +125,14 @@ impl Proxy {
         let began = Instant::now();
         loop {
             let mut stream = TcpStream::connect(&self.address).unwrap();
-            stream.set_read_timeout(Some(PATIENCE)).unwrap();
+            stream.set_read_timeout(Some(TIMEOUT)).unwrap();
             stream.write_all(b"GET /ready HTTP/1.0\r\n\r\n").unwrap();
 
             let response = read_to_string(stream).unwrap();
             if response.starts_with("HTTP/1.0 418") {
                 return;
             }
-            assert!(began.elapsed() < PATIENCE, "{response}");
+            assert!(began.elapsed() < TIMEOUT, "{response}");
         }
     }
 

@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use crate::authority::{Authority, Files, name, serial};
 use crate::kind::{bind, mount};
 use crate::mounted::serve_in_axum;
-use crate::{Carrier, End, PATIENCE, Setup};
+use crate::{Carrier, End, Setup, TIMEOUT};
 
 /// Begins a call in the name of `node`.
 async fn call(address: SocketAddr, node: &str) -> (SendStream<Bytes>, Response<RecvStream>) {
@@ -46,7 +46,7 @@ fn cramped() -> Setup {
     Setup::with(|it| {
         it.config.inbound_connections_max = 4;
         it.config.inbound_connections_per_address_max = 1;
-        it.config.handshake_timeout = HumanDuration(100 * PATIENCE);
+        it.config.handshake_timeout = HumanDuration(100 * TIMEOUT);
     })
 }
 
@@ -114,7 +114,7 @@ async fn silent_calls_make_room_for_peers_of_the_same_ip_address() {
 #[tokio::test]
 async fn silent_connections_displace_each_other_and_no_peer() {
     let mut two = End::start_as(2, cramped());
-    let one = End::start_with(1, |config| config.answer_timeout = HumanDuration(PATIENCE));
+    let one = End::start_with(1, |config| config.answer_timeout = HumanDuration(TIMEOUT));
     one.reaches(&mut two, 1).await;
 
     let mut connections = Vec::new();

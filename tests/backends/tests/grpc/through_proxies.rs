@@ -21,14 +21,14 @@ use crate::relay::relay;
 use crate::rough::Rough;
 use crate::snapshots::{meta, on_files, outcome, state};
 use crate::warnings::Warnings;
-use crate::{End, PATIENCE, Setup};
+use crate::{End, Setup, TIMEOUT};
 
 /// Node 1, which learns nothing from timeouts.
 fn patient() -> End {
     End::start_with(1, |config| {
-        config.answer_timeout = HumanDuration(10 * PATIENCE);
-        config.keepalive = HumanDuration(10 * PATIENCE);
-        config.idle_timeout = HumanDuration(20 * PATIENCE);
+        config.answer_timeout = HumanDuration(10 * TIMEOUT);
+        config.keepalive = HumanDuration(10 * TIMEOUT);
+        config.idle_timeout = HumanDuration(20 * TIMEOUT);
     })
 }
 

@@ -3,11 +3,11 @@
 #![expect(clippy::indexing_slicing, reason = "a test that fails panics")]
 
 mod conformance;
-mod damage;
+mod corruption;
 #[path = "../databases/mod.rs"]
 mod databases;
 mod host_salvage;
-mod refusals;
+mod rejections;
 #[path = "../shared/mod.rs"]
 mod shared;
 mod store;

@@ -5,10 +5,10 @@
 #![expect(clippy::indexing_slicing, reason = "a test that fails panics")]
 
 mod conformance;
-mod damage;
+mod corruption;
 #[path = "../databases/mod.rs"]
 mod databases;
-mod refusals;
+mod rejections;
 mod repair;
 #[path = "../shared/mod.rs"]
 mod shared;

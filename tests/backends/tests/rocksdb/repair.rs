@@ -14,7 +14,7 @@ use crate::store::{newest_file, open, open_or_rebuild};
 /// The marker of the move is also found if an older record is broken, in the same block of the write-ahead
 /// log or in an earlier one.
 #[test]
-fn a_mark_behind_damage_is_read_all_the_same() {
+fn a_mark_behind_corruption_is_read_all_the_same() {
     for count in [40, 4_000] {
         let directory = directory();
         // The database is opened once, because the next opening would begin another write-ahead log.
@@ -32,7 +32,7 @@ fn a_mark_behind_damage_is_read_all_the_same() {
 
 /// The database finds out whether a broken end was acknowledged only after that end was cut off.
 #[test]
-fn the_last_record_is_kept_too_if_it_was_damaged() {
+fn the_last_record_is_kept_too_if_it_was_corrupt() {
     let filled = Filled::new(40);
     let (path, file) = (filled.path(), newest_file(filled.path()));
     change(&file, |bytes| *bytes.last_mut().expect("a byte") ^= 0xff);

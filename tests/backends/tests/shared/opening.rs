@@ -11,7 +11,7 @@ use super::used::{Filled, append, assert_corrupt, assert_in_use, assert_names};
 use crate::store::{MAIN, open};
 
 #[test]
-fn a_second_opening_is_refused_until_the_first_is_closed() {
+fn a_second_opening_is_rejected_until_the_first_is_closed() {
     let filled = Filled::new(12);
     let stores = filled.open();
     let range = stores.log.bounds().expect("the bounds").range();

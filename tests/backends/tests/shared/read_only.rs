@@ -89,7 +89,7 @@ fn a_store_whose_process_was_killed_is_shown_and_no_byte_changes() {
 }
 
 #[test]
-fn a_store_in_use_is_refused_and_one_that_is_being_read_cannot_be_opened() {
+fn a_store_in_use_is_rejected_and_one_that_is_being_read_cannot_be_opened() {
     let (filled, stores) = purged();
     assert_in_use(open_read_only(filled.path()));
     drop(stores);

@@ -3,8 +3,8 @@
 #![expect(clippy::indexing_slicing, reason = "a test that fails panics")]
 
 mod conformance;
+mod corruption;
 mod crashes;
-mod damage;
 mod fuzzing;
 mod growth;
 mod host;
@@ -14,7 +14,7 @@ mod nodes;
 mod on_disk;
 mod read_only;
 mod reading;
-mod refusals;
+mod rejections;
 #[path = "../shared/mod.rs"]
 mod shared;
 mod small_segments;

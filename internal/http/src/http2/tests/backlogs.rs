@@ -11,19 +11,19 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::sleep;
 
 use super::{Client, HOUR, frames};
-use crate::capacity::Place;
-use crate::shared::Shared;
+use crate::capacity::ConnectionSlot;
+use crate::server_state::ServerState;
 use crate::{HttpLimits, PeerRoute};
 
 const LONG_WAIT: Duration = Duration::from_secs(30);
 
 struct Behind {
     client: Client,
-    server: Arc<Shared>,
+    server: Arc<ServerState>,
     /// Stands for the turn of a different connection.
     turn: Option<OwnedSemaphorePermit>,
-    /// The connections that wait for the only place.
-    crowd: Vec<Place>,
+    /// The connections that wait for the only slot.
+    crowd: Vec<ConnectionSlot>,
 }
 
 impl Behind {
@@ -36,7 +36,7 @@ impl Behind {
         };
         let routes = Router::new().fallback(async || sleep(Duration::from_millis(10)).await);
         let limits = watch::channel(limits).1;
-        let server = Shared::new(routes, PeerRoute::default(), None, limits, false);
+        let server = ServerState::new(routes, PeerRoute::default(), None, limits, false);
 
         let mut behind = Self {
             client: connect(&server).await,
@@ -61,7 +61,7 @@ impl Behind {
     }
 }
 
-async fn connect(server: &Arc<Shared>) -> Client {
+async fn connect(server: &Arc<ServerState>) -> Client {
     let (near, _served) = frames::connect(server, 1 << 20);
     let (requests, connection) = handshake(TokioExecutor::new(), TokioIo::new(near))
         .await

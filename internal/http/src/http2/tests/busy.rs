@@ -124,9 +124,9 @@ async fn assert_peer_is_heard(client: &mut Client) {
 
 #[tokio::test]
 async fn peers_are_heard_and_can_connect_while_a_handler_blocks_the_application() {
-    let place = tempfile::tempdir().unwrap();
-    make("orders", &[1], place.path(), 30).unwrap();
-    let credentials = Credentials::load(section(place.path(), 1)).unwrap();
+    let slot = tempfile::tempdir().unwrap();
+    make("orders", &[1], slot.path(), 30).unwrap();
+    let credentials = Credentials::load(section(slot.path(), 1)).unwrap();
 
     for tls in [None, Some(credentials)] {
         let application = Application::start(tls, 10).await;

@@ -79,7 +79,7 @@ async fn await_counts(client: &mut Client, counts: &str) {
 }
 
 #[tokio::test]
-async fn idle_streams_leave_places_for_other_calls() {
+async fn idle_streams_leave_slots_for_other_calls() {
     let server = Server::with_routes(routes(), |limits| limits.connections_max = 4).await;
     let mut client = server.connect().await;
 

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::HOUR;
-use crate::shared::{Client, Shared};
+use crate::server_state::{Client, ServerState};
 use crate::{HttpLimits, PeerRoute};
 
 pub(super) const DATA: u8 = 0;
@@ -35,7 +35,7 @@ pub(super) struct Frame {
 
 pub(super) struct FrameClient {
     pub(super) stream: DuplexStream,
-    pub(super) server: Arc<Shared>,
+    pub(super) server: Arc<ServerState>,
     /// Ends when the server drops the connection.
     pub(super) served: JoinHandle<io::Result<()>>,
 }
@@ -50,8 +50,8 @@ pub(super) fn request(stream: u32, fields: &[u8]) -> Vec<u8> {
     frame(HEADERS, 5, stream, fields)
 }
 
-/// It has one place.
-pub(super) fn server() -> Arc<Shared> {
+/// It has one slot.
+pub(super) fn server() -> Arc<ServerState> {
     let limits = HttpLimits {
         connections_max: 1,
         idle_timeout: HOUR,
@@ -59,12 +59,12 @@ pub(super) fn server() -> Arc<Shared> {
     };
     let routes = Router::new().fallback(async || vec![0; RESPONSE_BYTES]);
     let limits = watch::channel(limits).1;
-    Shared::new(routes, PeerRoute::default(), None, limits, false)
+    ServerState::new(routes, PeerRoute::default(), None, limits, false)
 }
 
 /// The client's end of a new connection that buffers this many `bytes`, and the server's task.
 pub(super) fn connect(
-    server: &Arc<Shared>,
+    server: &Arc<ServerState>,
     bytes: usize,
 ) -> (DuplexStream, JoinHandle<io::Result<()>>) {
     let (near, far) = duplex(bytes);
@@ -76,19 +76,19 @@ pub(super) fn connect(
         renewals: CredentialExpiry::never(),
     };
 
-    let place = server.capacity.enter();
+    let slot = server.capacity.enter();
     let server = Arc::clone(server);
-    let serve = async move { crate::http2::serve(&server, Box::new(far), client, place).await };
+    let serve = async move { crate::http2::serve(&server, Box::new(far), client, slot).await };
     (near, tokio::spawn(serve))
 }
 
 impl FrameClient {
-    /// The client of a server's only place.
+    /// The client of a server's only slot.
     pub(super) async fn start() -> Self {
         Self::of(server()).await
     }
 
-    pub(super) async fn of(server: Arc<Shared>) -> Self {
+    pub(super) async fn of(server: Arc<ServerState>) -> Self {
         let (stream, served) = connect(&server, BUFFER_BYTES);
         let mut client = Self {
             stream,

@@ -72,7 +72,7 @@ fn mount() -> (PeerRoute, Mounted) {
 }
 
 impl Server {
-    /// It has one place for clients.
+    /// It has one slot for clients.
     async fn start(change: impl FnOnce(&mut HttpLimits)) -> Self {
         Self::with_routes(Router::new(), change).await
     }
@@ -180,7 +180,7 @@ async fn a_handler_for_http_1_works_unchanged_and_an_idle_connection_makes_room(
 }
 
 #[tokio::test]
-async fn each_stream_needs_a_place_and_leaves_room_for_probes() {
+async fn each_stream_needs_a_slot_and_leaves_room_for_probes() {
     let server = Server::start(|limits| limits.connections_max = 2).await;
     let mut client = server.connect().await;
     let _first = client.get("/endless").await;
@@ -226,7 +226,7 @@ async fn a_connection_with_an_excess_gets_all_its_rejections_and_is_served_again
 }
 
 #[tokio::test]
-async fn a_stream_that_is_not_read_loses_its_place() {
+async fn a_stream_that_is_not_read_loses_its_slot() {
     let server =
         Server::start(|limits| limits.unread_timeout = HumanDuration::from_millis(50)).await;
     let mut client = server.connect().await;
@@ -243,7 +243,7 @@ async fn a_connection_without_requests_ends() {
 }
 
 #[tokio::test]
-async fn only_a_peer_that_has_proved_its_identity_keeps_its_connection_and_needs_no_place() {
+async fn only_a_peer_that_has_proved_its_identity_keeps_its_connection_and_needs_no_slot() {
     let server = Server::start(|_| ()).await;
     let mut stranger = server.connect().await;
     let _unproven = stranger.get("/lane").await;

@@ -18,7 +18,7 @@ use super::restart::patient;
 use super::router::Router;
 use super::snapshots::{Failing, meta, outbound, state};
 use super::strangers::{Raw, hello};
-use super::{End, PATIENCE, Setup, identity};
+use super::{End, Setup, TIMEOUT, identity};
 
 #[tokio::test]
 async fn all_lanes_to_a_peer_share_one_connection() {
@@ -85,7 +85,7 @@ async fn the_control_lane_does_not_dial_again_over_the_connection_on_which_it_ha
     one.told_unreachable(2).await;
     one.beat(&peer, 2);
 
-    let another = timeout(PATIENCE / 4, listener.incoming()).await;
+    let another = timeout(TIMEOUT / 4, listener.incoming()).await;
     another.expect("no other connection was begun");
 }
 
@@ -165,7 +165,7 @@ async fn a_connection_that_rests_on_former_certificates_is_closed_whatever_its_c
     let address = two.transport.listen_address();
     let connection = connect_with(address, client, &name(2)).await.unwrap();
     two.transport.reload().unwrap();
-    let ended = timeout(PATIENCE, connection.closed()).await.unwrap();
+    let ended = timeout(TIMEOUT, connection.closed()).await.unwrap();
     let ConnectionError::ApplicationClosed(close) = ended else {
         panic!("closed without a word");
     };

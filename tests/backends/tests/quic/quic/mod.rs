@@ -53,4 +53,4 @@ mod strangers;
 #[path = "../../tcp/loopback/streams.rs"]
 mod streams;
 
-pub(crate) use end::{End, PATIENCE, Setup, append, heartbeat, identity, unhurried};
+pub(crate) use end::{End, Setup, TIMEOUT, append, heartbeat, identity, unhurried};

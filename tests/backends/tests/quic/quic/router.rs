@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 /// Its outer port changes with each [`Router::forget`].
 pub(crate) struct Router {
@@ -90,7 +90,7 @@ async fn exceeds(count: &AtomicUsize, before: usize, otherwise: &str) {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, raised).await.expect(otherwise);
+    timeout(TIMEOUT, raised).await.expect(otherwise);
 }
 
 async fn route(

@@ -26,12 +26,12 @@ use tokio::sync::mpsc;
 use super::kind::{self, Carrier, TransportConfig, TransportStats};
 
 /// Long enough for a busy machine. Only a failing test waits for it.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Lets a connection attempt outlast a stall of the machine. Otherwise the stall would drop the messages that wait for it.
 pub(crate) fn unhurried(mut config: TransportConfig) -> TransportConfig {
-    config.connect_timeout = HumanDuration(PATIENCE / 2);
-    config.handshake_timeout = HumanDuration(PATIENCE / 2);
+    config.connect_timeout = HumanDuration(TIMEOUT / 2);
+    config.handshake_timeout = HumanDuration(TIMEOUT / 2);
     config
 }
 
@@ -254,7 +254,7 @@ impl End {
                 looks.tick().await;
             }
         };
-        match tokio::time::timeout(PATIENCE, reached).await {
+        match tokio::time::timeout(TIMEOUT, reached).await {
             Ok(stats) => stats,
             Err(_) => panic!("never counted: {:?}", self.transport.stats()),
         }
@@ -262,7 +262,7 @@ impl End {
 }
 
 pub(crate) async fn next(lane: &mut mpsc::Receiver<Inbound>) -> Inbound {
-    let wait = tokio::time::timeout(PATIENCE, lane.recv());
+    let wait = tokio::time::timeout(TIMEOUT, lane.recv());
     wait.await.expect("nothing arrived").expect("inbox closed")
 }
 

@@ -84,7 +84,7 @@ fn starting_outside_a_runtime_is_an_error() {
 }
 
 #[tokio::test]
-async fn a_connection_at_rest_shows_that_it_is_alive() {
+async fn an_idle_connection_shows_that_it_is_alive() {
     let one = End::start_with(1, quick);
     let mut two = End::start_with(2, quick);
     one.reaches(&mut two, 1).await;

@@ -16,7 +16,7 @@ use super::end::unhurried;
 use super::kind::TransportConfig;
 use super::snapshots::{meta, outbound, state};
 use super::strangers::Raw;
-use super::{End, PATIENCE, Setup, heartbeat, identity};
+use super::{End, Setup, TIMEOUT, heartbeat, identity};
 
 fn host(id: u64, groups: &[u64]) -> End {
     End::host(id, groups, |_| {})
@@ -253,7 +253,7 @@ async fn a_host_that_reads_a_backlog_sends_a_keepalive_unasked() {
     let mut raw = raw_host(&two).await;
     raw.say(|out| (0..1_000).for_each(|_| out.put_host_message(Bytes::new()).unwrap()))
         .await;
-    let frame = tokio::time::timeout(PATIENCE, raw.frame()).await;
+    let frame = tokio::time::timeout(TIMEOUT, raw.frame()).await;
     assert_eq!(frame.unwrap().kind(), FrameKind::Ping);
 }
 

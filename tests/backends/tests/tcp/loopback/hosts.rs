@@ -12,7 +12,7 @@ use raft_core::memory::MemoryHostStores;
 use raft_core::node::{Node, ProposeOptions};
 use tokio::time::{interval, timeout};
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use super::joining::{Counter, bind};
 use super::kind::Carrier;
 
@@ -46,7 +46,7 @@ async fn eventually<T>(what: &str, attempt: impl AsyncFn() -> Option<T>) -> T {
             }
         }
     };
-    timeout(PATIENCE, attempts).await.expect(what)
+    timeout(TIMEOUT, attempts).await.expect(what)
 }
 
 /// Proposes a command, and returns the number of commands so far.

@@ -17,7 +17,7 @@ use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachi
 use tokio::time::timeout;
 
 use super::kind::{self, Carrier, TransportConfig};
-use super::{End, PATIENCE, identity};
+use super::{End, TIMEOUT, identity};
 
 fn unknown(id: u64) -> Peer {
     Peer {
@@ -94,18 +94,18 @@ pub(crate) fn bind(id: u64, listen: &str) -> Carrier {
 async fn start(
     id: u64,
     transport: Carrier,
-    founders: Option<&Membership>,
+    initial_members: Option<&Membership>,
     election_timeout: Duration,
 ) -> Node {
     let disk = MemoryStores::new();
-    start_on(&disk, id, transport, founders, election_timeout).await
+    start_on(&disk, id, transport, initial_members, election_timeout).await
 }
 
 async fn start_on(
     disk: &MemoryStores,
     id: u64,
     transport: Carrier,
-    founders: Option<&Membership>,
+    initial_members: Option<&Membership>,
     election_timeout: Duration,
 ) -> Node {
     let mut config = Config::default();
@@ -114,8 +114,8 @@ async fn start_on(
     let mut builder = Node::builder(id, disk.open(), transport, Counter::default())
         .cluster(ClusterId::from_name("test"))
         .config(config);
-    if let Some(founders) = founders {
-        builder = builder.initial_membership(founders.clone());
+    if let Some(initial_members) = initial_members {
+        builder = builder.initial_membership(initial_members.clone());
     }
     builder.start().await.unwrap()
 }
@@ -126,10 +126,18 @@ pub(crate) async fn group(transports: &[Carrier], election_timeout: Duration) ->
     let addresses = transports
         .iter()
         .map(|one| one.listen_address().to_string());
-    let founders = Membership::of_voters((1_u64..).zip(addresses)).unwrap();
+    let initial_members = Membership::of_voters((1_u64..).zip(addresses)).unwrap();
     let mut nodes = Vec::new();
     for (id, transport) in (1..).zip(transports) {
-        nodes.push(start(id, transport.clone(), Some(&founders), election_timeout).await);
+        nodes.push(
+            start(
+                id,
+                transport.clone(),
+                Some(&initial_members),
+                election_timeout,
+            )
+            .await,
+        );
     }
     let leader = nodes.first().unwrap();
     let mut leadership = leader.watch();
@@ -194,7 +202,7 @@ async fn an_empty_node_joins_a_group_and_leads_it() {
         fourth.shutdown().await.unwrap();
     };
 
-    timeout(PATIENCE, joined).await.expect("it never joined");
+    timeout(TIMEOUT, joined).await.expect("it never joined");
     stop(&nodes).await;
 }
 
@@ -233,7 +241,7 @@ async fn a_running_voter_gets_a_new_address_only_if_it_is_reached_there() {
             leader.propose("b").await.unwrap();
         }
     };
-    timeout(PATIENCE, changes).await.unwrap();
+    timeout(TIMEOUT, changes).await.unwrap();
     stop(&nodes).await;
 }
 
@@ -280,5 +288,5 @@ async fn empty_nodes_that_know_each_other_join_a_recovered_group() {
         }
         stop(&nodes).await;
     };
-    timeout(PATIENCE, joined).await.unwrap();
+    timeout(TIMEOUT, joined).await.unwrap();
 }

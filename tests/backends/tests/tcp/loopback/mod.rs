@@ -27,4 +27,4 @@ mod sockets;
 mod strangers;
 mod streams;
 
-pub(crate) use end::{End, PATIENCE, Setup, append, heartbeat, identity, unhurried};
+pub(crate) use end::{End, Setup, TIMEOUT, append, heartbeat, identity, unhurried};

@@ -18,7 +18,7 @@ use tokio::time::{interval, timeout};
 use super::kind::TransportConfig;
 use super::names::Record;
 use super::snapshots::{meta, outbound, outcome, state};
-use super::{End, PATIENCE};
+use super::{End, TIMEOUT};
 
 /// Node 1, and the first pod of node 2.
 struct Pods {
@@ -106,7 +106,7 @@ async fn both_lanes_reach(one: &End, peer: &Peer, two: &mut End) {
 
     tokio::select! {
         () = lead => {}
-        arrived = timeout(PATIENCE, follow) => arrived.expect("a lane has not followed"),
+        arrived = timeout(TIMEOUT, follow) => arrived.expect("a lane has not followed"),
     }
 }
 

@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::{End, PATIENCE};
+use super::{End, TIMEOUT};
 
 /// A way to a node on which only some connections carry data. The others stay open and keep the data.
 struct Way {
@@ -110,7 +110,7 @@ async fn a_connection_whose_other_end_was_only_slow_stays() {
     way.carrying.send_replace(0..0);
     one.beat(&peer, 2);
     let second = way.made.wait_for(|made| *made > 1);
-    let second = tokio::time::timeout(PATIENCE, second).await;
+    let second = tokio::time::timeout(TIMEOUT, second).await;
     drop(second.expect("no other connection was begun").unwrap());
     // The first connection is answered before the second has sent anything.
     way.carrying.send_replace(0..1);
@@ -142,7 +142,7 @@ async fn a_silent_connection_is_replaced_although_the_peer_is_heard() {
             one.round().await;
         }
     };
-    let replaced = tokio::time::timeout(PATIENCE, heard).await;
+    let replaced = tokio::time::timeout(TIMEOUT, heard).await;
     replaced.expect("no other connection was begun");
     one.beat(&to_two, 4);
     while two.round().await < 4 {}

@@ -219,7 +219,7 @@ async fn a_frame_over_the_limit_is_refused_before_it_arrives() {
 }
 
 #[tokio::test]
-async fn a_damaged_frame_ends_the_connection() {
+async fn a_corrupt_frame_ends_the_connection() {
     let two = End::start(2);
     let mut raw = Raw::introduced(&two, Lane::Bulk).await;
     let mut bytes = encoded(|out| out.put_message(&append(1, NodeId::new(2), 500)).unwrap());

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::authority::{Authority, Files, name, name_in, serial};
 use super::kind::{self, Carrier, Listener, TlsConfig, TransportConfig};
 use super::strangers::{Raw, encoded, hello};
-use super::{End, PATIENCE, Setup, identity};
+use super::{End, Setup, TIMEOUT, identity};
 
 /// A node of the cluster `test`.
 pub(crate) fn node(id: u64, files: &Files) -> End {
@@ -27,7 +27,7 @@ pub(crate) fn node(id: u64, files: &Files) -> End {
 fn node_of(cluster: &'static str, id: u64, files: &Files) -> End {
     let mut setup = Setup::with(|it| it.cluster = cluster);
     // Only a failing test waits for this.
-    setup.config.connect_timeout = HumanDuration(PATIENCE);
+    setup.config.connect_timeout = HumanDuration(TIMEOUT);
     secured(id, setup, files.config())
 }
 
@@ -93,7 +93,7 @@ async fn no_certificate_like_this_passes(
     );
     let (id, address) = (NodeId::new(1), one.address().to_string());
     other.beat(&Peer { id, address }, 1);
-    timeout(PATIENCE, one.rejection()).await.unwrap();
+    timeout(TIMEOUT, one.rejection()).await.unwrap();
     other.distrusts(reason).await;
     other.reaches(&mut two, 7).await;
 }

@@ -43,4 +43,4 @@ mod strangers;
 mod streams;
 mod tls_only;
 
-pub(crate) use end::{End, PATIENCE, Setup, append, heartbeat, identity};
+pub(crate) use end::{End, Setup, TIMEOUT, append, heartbeat, identity};

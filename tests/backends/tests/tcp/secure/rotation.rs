@@ -18,7 +18,7 @@ use super::kind::{self, Carrier};
 use super::snapshots::{outcome, send_halting, state, transfer};
 use super::strangers::{Raw, hello};
 use super::streams::whole;
-use super::{PATIENCE, Setup};
+use super::{Setup, TIMEOUT};
 
 /// The contents of every node's files in the steps of a change of the authority: the old authority; both
 /// authorities trusted; certificates of the new one; only the new one trusted.
@@ -225,7 +225,7 @@ async fn changed_files_are_noticed() {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, spoken).await.expect("never trusted");
+    timeout(TIMEOUT, spoken).await.expect("never trusted");
 }
 
 #[tokio::test]
@@ -236,7 +236,7 @@ async fn a_cluster_loses_no_proposal_and_no_leader_while_its_certificates_change
     let files: Vec<Files> = (1..=3).map(|id| proper(&rotation.old, id)).collect();
     let transports: Vec<Carrier> = files.iter().map(|files| bind(files).unwrap()).collect();
     // No stall of the test machine may cause an election.
-    let nodes = group(&transports, PATIENCE).await;
+    let nodes = group(&transports, TIMEOUT).await;
     let term = nodes[0].watch().borrow().term;
 
     for number in 0..changes {
@@ -245,7 +245,7 @@ async fn a_cluster_loses_no_proposal_and_no_leader_while_its_certificates_change
         for transport in &transports {
             transport.reload().unwrap();
             let proposed = nodes[0].propose("more");
-            let applied = timeout(3 * PATIENCE, proposed)
+            let applied = timeout(3 * TIMEOUT, proposed)
                 .await
                 .expect("it stands still");
             applied.unwrap();

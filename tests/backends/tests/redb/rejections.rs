@@ -7,7 +7,7 @@ use raft_core::store::StableKey;
 use crate::shared::used::{Filled, assert_corrupt};
 
 #[test]
-fn a_database_that_is_cut_short_is_damage() {
+fn a_database_that_is_cut_short_is_corruption() {
     let filled = Filled::new(12);
     let whole = fs::read(filled.main()).expect("read");
     for length in [0, 1, 100, 512, 4096, 9000, whole.len() / 2, whole.len() - 1] {
@@ -19,7 +19,7 @@ fn a_database_that_is_cut_short_is_damage() {
 }
 
 #[test]
-fn a_file_that_is_no_database_is_damage() {
+fn a_file_that_is_no_database_is_corruption() {
     let filled = Filled::new(12);
     fs::write(filled.main(), "my notes\n".repeat(2000)).expect("write");
     assert_corrupt(filled.path(), "raft.redb: ");

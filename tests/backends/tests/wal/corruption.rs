@@ -21,7 +21,7 @@ fn used() -> Used {
 }
 
 #[test]
-fn a_flipped_bit_anywhere_in_the_log_is_damage_or_harmless() {
+fn a_flipped_bit_anywhere_in_the_log_is_corruption_or_harmless() {
     let used = used();
     let segments = used.segments();
     assert!(segments.len() > 2);
@@ -58,7 +58,7 @@ fn a_flipped_bit_anywhere_in_the_log_is_damage_or_harmless() {
 
 /// The medium changes after the opening has verified it.
 #[test]
-fn a_bit_that_flips_while_the_store_is_open_is_damage_or_harmless() {
+fn a_bit_that_flips_while_the_store_is_open_is_corruption_or_harmless() {
     let used = used();
     let stores = used.open();
     let mut noticed = 0;
@@ -83,7 +83,7 @@ fn a_bit_that_flips_while_the_store_is_open_is_damage_or_harmless() {
 /// After a loss of power the watermark may lag behind. Then only a damaged last commit looks like a torn
 /// one.
 #[test]
-fn a_flipped_bit_before_the_last_commit_is_damage_whatever_the_floor_knows() {
+fn a_flipped_bit_before_the_last_commit_is_corruption_whatever_the_watermark_knows() {
     let mut used = used();
     let stores = used.open();
     let watermark = fs::read(used.watermark()).expect("read");
@@ -123,7 +123,7 @@ fn is_padding(frames: &[std::ops::Range<usize>], bytes: &[u8], at: usize) -> boo
 }
 
 #[test]
-fn damage_in_the_middle_names_the_place_and_the_entries_that_are_lost() {
+fn corruption_in_the_middle_names_the_place_and_the_entries_that_are_lost() {
     let used = Used::new(40);
     for (segment, words) in used
         .segments()

@@ -8,14 +8,14 @@ use tempfile::TempDir;
 
 /// A directory. If this program has created it, it is removed at the end.
 #[derive(Debug)]
-pub(super) enum Place {
+pub(super) enum DemoDirectory {
     /// Created for this run.
     Temporary(TempDir),
     /// Named by the user, and kept.
     Given(PathBuf),
 }
 
-impl Place {
+impl DemoDirectory {
     /// The given directory, which must be empty, or a temporary one.
     pub(super) fn choose(given: Option<&Path>) -> Result<Self, Failure> {
         let Some(path) = given else {

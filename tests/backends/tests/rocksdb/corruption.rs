@@ -62,7 +62,7 @@ fn config() -> RocksdbConfig {
 }
 
 /// Flips bytes of the files with `part` in their names. Returns the number of flips, and how many of them were noticed.
-fn flip_at_rest(part: &str, stride: usize) -> (usize, usize) {
+fn flip_while_closed(part: &str, stride: usize) -> (usize, usize) {
     let flips = small();
     let places = flips.places(part, (0..).step_by(stride));
     (places.len(), flips.while_closed(&places))
@@ -75,14 +75,14 @@ fn stride() -> usize {
 
 #[test]
 fn a_flipped_byte_of_the_log_of_writes_is_noticed() {
-    let (tried, noticed) = flip_at_rest(".log", stride());
+    let (tried, noticed) = flip_while_closed(".log", stride());
     assert!(tried > 1_500 / stride(), "{tried} tried");
     assert_eq!(noticed, tried);
 }
 
 #[test]
 fn a_flipped_byte_of_a_table_is_noticed_or_harmless() {
-    let (tried, noticed) = flip_at_rest(".sst", stride());
+    let (tried, noticed) = flip_while_closed(".sst", stride());
     assert!(
         tried > 2_000 / stride() && noticed > tried / 2,
         "{noticed} of {tried}"
@@ -91,7 +91,7 @@ fn a_flipped_byte_of_a_table_is_noticed_or_harmless() {
 
 #[test]
 fn a_flipped_byte_of_the_manifest_is_noticed_or_harmless() {
-    let (tried, noticed) = flip_at_rest("MANIFEST", stride());
+    let (tried, noticed) = flip_while_closed("MANIFEST", stride());
     assert!(
         tried > 300 / stride() && noticed > tried / 2,
         "{noticed} of {tried}"
@@ -100,7 +100,7 @@ fn a_flipped_byte_of_the_manifest_is_noticed_or_harmless() {
 
 #[test]
 fn a_flipped_byte_of_the_name_of_the_manifest_is_noticed() {
-    let (tried, noticed) = flip_at_rest("CURRENT", 1);
+    let (tried, noticed) = flip_while_closed("CURRENT", 1);
     assert!(tried > 10);
     assert_eq!(noticed, tried);
 }
@@ -127,11 +127,11 @@ mod modes {
     const RECORDS: usize = 300;
 
     /// Damages a write-ahead log whose last record begins at `last`.
-    type Damage = fn(log: &mut Vec<u8>, last: usize);
+    type Corrupt = fn(log: &mut Vec<u8>, last: usize);
 
     #[test]
     fn no_mode_of_replay_tells_a_torn_end_from_a_flipped_bit() {
-        let damages: [(&str, Damage); 6] = [
+        let corruptions: [(&str, Corrupt); 6] = [
             ("cut", |log, last| log.truncate(last + 30)),
             ("zeros", |log, last| log[last + 30..].fill(0)),
             ("garbage", |log, last| log[last + 30..].fill(0xa5)),
@@ -154,9 +154,9 @@ mod modes {
         let last = records(&bytes).last().expect("a record");
 
         let mut table = Vec::new();
-        for (name, damage) in damages {
+        for (name, corrupt) in corruptions {
             let mut damaged = bytes.clone();
-            damage(&mut damaged, last);
+            corrupt(&mut damaged, last);
             let found = modes.map(|mode| {
                 let copy = TempDir::new().expect("a directory");
                 write_files(copy.path(), &read_files(directory.path()).expect("read"))

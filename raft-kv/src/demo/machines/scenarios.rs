@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::local::LocalCluster;
 
 /// Three machines, their clients, and their operator.
-pub(super) struct Fates {
+pub(super) struct Scenarios {
     pub(super) cluster: LocalCluster,
     pub(super) client: Arc<Client>,
     pub(super) load: Arc<Load>,
@@ -26,7 +26,7 @@ pub(super) struct Fates {
     pub(super) writes: u64,
 }
 
-impl Fates {
+impl Scenarios {
     /// Gives each machine in turn an empty disk. The operator does nothing else.
     pub(super) async fn replace_each(&mut self) -> Result<(), Failure> {
         say(format_args!(

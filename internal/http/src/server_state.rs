@@ -20,12 +20,12 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::buffers::Budget;
-use super::capacity::{Capacity, FIRST_REQUEST_WITHIN, Place};
+use super::capacity::{Capacity, ConnectionSlot, FIRST_REQUEST_WITHIN};
 use super::limits::HttpLimits;
 use super::peers::PeerRoute;
 use super::streams::{StreamCounts, Streams};
 
-pub(crate) struct Shared {
+pub(crate) struct ServerState {
     pub(crate) router: Router,
     /// The runtime of the handlers.
     pub(crate) application: Handle,
@@ -40,7 +40,7 @@ pub(crate) struct Shared {
     pub(crate) tls: Option<ServerTls>,
     pub(crate) limits: watch::Receiver<HttpLimits>,
     pub(crate) capacity: Arc<Capacity>,
-    /// Bounds the HTTP/2 streams that have no place, and are being rejected or discarded.
+    /// Bounds the HTTP/2 streams that have no slot, and are being rejected or discarded.
     #[cfg(feature = "http2")]
     pub(crate) rejections: Arc<Semaphore>,
     /// Lets one HTTP/2 connection with rejected requests be read at a time.
@@ -103,7 +103,7 @@ impl Client {
 #[cfg(feature = "http2")]
 const REJECTIONS_MAX: usize = 4096;
 
-impl Shared {
+impl ServerState {
     pub(crate) fn new(
         router: Router,
         peers: PeerRoute,
@@ -161,10 +161,10 @@ impl Shared {
     }
 
     /// Waits until a connection that has sent no request yet is to be closed.
-    pub(crate) async fn gives_up_on(&self, place: &Place) {
+    pub(crate) async fn gives_up_on(&self, slot: &ConnectionSlot) {
         let idle_timeout = self.limits.borrow().idle_timeout.0;
         tokio::select! {
-            () = place.must_give_way() => {}
+            () = slot.must_give_way() => {}
             () = self.stops().then(|()| sleep(FIRST_REQUEST_WITHIN)) => {}
             () = sleep(idle_timeout) => {}
         }
@@ -189,7 +189,7 @@ fn roomy_extensions() -> Extensions {
 
 /// An extractor that counts the open connections of the server.
 #[derive(Clone, Debug, Default)]
-pub struct OpenConnections(Weak<Shared>);
+pub struct OpenConnections(Weak<ServerState>);
 
 impl OpenConnections {
     /// The current number. `None` if the server has ended, or is not an

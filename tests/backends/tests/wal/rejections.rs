@@ -6,13 +6,13 @@ use crate::shared::used::assert_corrupt;
 use crate::used::{Used, change, open_small};
 
 #[track_caller]
-fn assert_damaged(used: &Used, words: &str) {
+fn assert_corrupt(used: &Used, words: &str) {
     let [first, second] = assert_corrupt(used.path(), words);
     assert_eq!(first, second);
 }
 
 #[test]
-fn an_older_copy_of_any_segment_is_damage() {
+fn an_older_copy_of_any_segment_is_corruption() {
     let mut used = Used::new(4);
     let mut copies = Vec::new();
     let mut stores = used.open();
@@ -37,7 +37,7 @@ fn an_older_copy_of_any_segment_is_damage() {
 }
 
 #[test]
-fn a_segment_that_is_cut_short_is_damage_unless_only_room_was_cut_off() {
+fn a_segment_that_is_cut_short_is_corruption_unless_only_room_was_cut_off() {
     let used = Used::new(30);
     assert!(used.segments().len() > 2);
     for segment in used.segments() {
@@ -59,40 +59,40 @@ fn a_segment_that_is_cut_short_is_damage_unless_only_room_was_cut_off() {
 }
 
 #[test]
-fn what_is_no_log_is_damage() {
+fn what_is_no_log_is_corruption() {
     let used = Used::new(12);
     fs::write(used.newest(), "my notes\n".repeat(2_000)).expect("write");
-    assert_damaged(&used, ": the header: ");
+    assert_corrupt(&used, ": the header: ");
     let log = used.path().join("raft.wal");
     fs::remove_dir_all(&log).expect("remove");
     fs::write(&log, "my notes").expect("write");
-    assert_damaged(&used, "raft.wal: the whole log");
+    assert_corrupt(&used, "raft.wal: the whole log");
     fs::remove_file(&log).expect("remove");
     fs::create_dir_all(log.join("raft-disk")).expect("create");
-    assert_damaged(&used, "its folder is empty");
+    assert_corrupt(&used, "its folder is empty");
     fs::write(log.join("notes"), "my notes").expect("write");
-    assert_damaged(&used, "it has no segments");
+    assert_corrupt(&used, "it has no segments");
 }
 
 #[test]
-fn a_segment_that_is_missing_in_the_middle_is_damage_and_its_entries_are_named() {
+fn a_segment_that_is_missing_in_the_middle_is_corruption_and_its_entries_are_named() {
     let used = Used::new(60);
     let segments = used.segments();
     assert!(segments.len() > 4);
     for segment in &segments[..segments.len() - 1] {
         let whole = fs::read(segment).expect("read");
         fs::remove_file(segment).expect("remove");
-        assert_damaged(&used, "the segment with the entries 1 to ");
+        assert_corrupt(&used, "the segment with the entries 1 to ");
         // The header tells which store a segment belongs to. Without it, the segment counts as missing.
         fs::write(segment, &whole).expect("write");
         change(segment, |bytes| bytes[20] ^= 1);
-        assert_damaged(&used, "the segment with the entries 1 to ");
+        assert_corrupt(&used, "the segment with the entries 1 to ");
         fs::write(segment, whole).expect("write");
     }
     let newest = used.newest();
     let whole = fs::read(&newest).expect("read");
     fs::remove_file(&newest).expect("remove");
-    assert_damaged(&used, "was made durable");
+    assert_corrupt(&used, "was made durable");
     fs::write(newest, whole).expect("write");
     used.verify().expect("all is as it was");
 }

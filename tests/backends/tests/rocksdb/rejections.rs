@@ -22,7 +22,7 @@ fn used_twice() -> Filled {
 }
 
 #[test]
-fn a_file_of_the_database_that_is_cut_short_or_missing_is_damage() {
+fn a_file_of_the_database_that_is_cut_short_or_missing_is_corruption() {
     let filled = used_twice();
     let path = filled.main();
     let whole = contents(&path);
@@ -109,7 +109,7 @@ fn an_opening_writes_no_log_of_events_and_starts_no_threads_to_open_files() {
 }
 
 #[test]
-fn a_directory_that_is_no_database_is_damage() {
+fn a_directory_that_is_no_database_is_corruption() {
     let filled = Filled::new(12);
     let notes = [("raft.rocksdb/notes".to_owned(), b"mine".to_vec())];
     restore(&filled.main(), &notes.into());
@@ -121,7 +121,7 @@ fn a_directory_that_is_no_database_is_damage() {
 }
 
 #[test]
-fn a_record_behind_the_last_one_is_damage() {
+fn a_record_behind_the_last_one_is_corruption() {
     let filled = Filled::new(12);
     set_record(&filled, 40, Some(&record(&filled.entries[11])));
     assert_corrupt(filled.path(), "entries past its end");

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::input::Input;
 use super::options::DemoOptions;
-use super::report::{Casualty, Report, build_note};
+use super::report::{KilledLeader, Report, build_note};
 use super::stream::{Measured, Stream};
 use super::verify::verify;
 use crate::api::DigestReport;
@@ -21,14 +21,14 @@ use crate::client::Client;
 use crate::local::LocalCluster;
 
 /// The state that all steps share.
-pub(super) struct Course {
+pub(super) struct Demo {
     options: DemoOptions,
     input: Arc<Input>,
     cluster: LocalCluster,
     client: Arc<Client>,
 }
 
-impl Course {
+impl Demo {
     /// Runs all steps on data in `directory`.
     pub(super) async fn run(
         options: DemoOptions,
@@ -60,13 +60,13 @@ impl Course {
 
     async fn steps(mut self) -> Result<(), Failure> {
         self.elect().await?;
-        let (measured, casualty) = self.stream().await?;
+        let (measured, killed) = self.stream().await?;
         let reading = self.read_back().await?;
         let digests = self.digests().await?;
         let report = Report {
             input: &self.input,
             measured: &measured,
-            casualty: &casualty,
+            killed: &killed,
             reading,
             digests: &digests,
         };
@@ -101,7 +101,7 @@ impl Course {
     }
 
     /// Streams the entries in. Kills the leader half way, and restarts it after three quarters.
-    async fn stream(&mut self) -> Result<(Measured, Casualty), Failure> {
+    async fn stream(&mut self) -> Result<(Measured, KilledLeader), Failure> {
         say(format_args!(
             "streaming {} entries from {} ({} records, repeated under new keys), {} writers",
             thousands(self.input.entries()),
@@ -138,13 +138,13 @@ impl Course {
 
         let successor = self.leader().await?;
         let caught_up_after = self.catch_up(id, restarted).await?;
-        let casualty = Casualty {
+        let killed = KilledLeader {
             id,
             acknowledged,
             successor,
             caught_up_after,
         };
-        Ok((measured, casualty))
+        Ok((measured, killed))
     }
 
     async fn kill_leader(&mut self, stream: &Stream) -> Result<(u64, u64), Failure> {
