@@ -35,7 +35,7 @@ pub fn tls_of_secret(secret: &str) -> Option<TlsSection> {
     serde_json::from_value(serde_json::json!({ "secret": secret })).ok()
 }
 
-/// Sections that are always refused. The error says which feature they need.
+/// Sections that are always rejected. The error says which feature they need.
 #[cfg(not(all(
     feature = "redb",
     feature = "wal",

@@ -31,7 +31,7 @@ pub enum BindError {
     /// The transport needs a certificate to prove the node's identity, and none is configured.
     #[error("transport = \"{0}\" {NEEDS_CERTIFICATE}")]
     NoCertificates(TransportKind),
-    /// The node's certificate has expired, so every other node would refuse this one.
+    /// The node's certificate has expired, so every other node would reject this one.
     #[error(
         "the certificate {path:?} expired {days} days ago, and no other node accepts it: issue a new one \
          (`raftctl certs --renew`), and start again"

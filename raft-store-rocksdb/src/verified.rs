@@ -89,7 +89,7 @@ fn cut_off(database: &Path, ends: &[Broken]) -> Result<(), StoreError> {
 /// The directory beside the database that keeps the ends that were last cut off.
 pub(crate) const TORN: &str = "torn";
 
-/// Removes all broken records from the write-ahead logs of a damaged database, of which this must be a
+/// Removes all broken records from the write-ahead logs of a corrupt database, of which this must be a
 /// copy. In every mode of replay, RocksDB skips the rest of the block in which it finds a broken record.
 ///
 /// # Errors

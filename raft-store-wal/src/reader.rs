@@ -61,7 +61,7 @@ pub(crate) fn read_changing(
             Ok(entries) => return Ok(entries),
             Err(error) => error,
         };
-        // If the entries were purged, replaced or written again meanwhile, their file may be gone. That is no damage.
+        // If the entries were purged, replaced or written again meanwhile, their file may be gone. That is not corruption.
         let now = latest();
         now.bounds.check_not_purged(range.start)?;
         if now.truncations == log.truncations {

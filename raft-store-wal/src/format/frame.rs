@@ -178,7 +178,7 @@ pub(crate) fn put_record(
     out.extend_from_slice(&group.get().to_le_bytes());
     let start = out.len();
     write(out);
-    // A frame of 4 GiB is refused as a whole.
+    // A frame of 4 GiB is rejected as a whole.
     let length = u32::try_from(out.len() - start).unwrap_or(u32::MAX);
     if let Some(place) = out.get_mut(length_at..length_at + 4) {
         place.copy_from_slice(&length.to_le_bytes());

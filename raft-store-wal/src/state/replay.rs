@@ -65,7 +65,7 @@ pub(crate) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
 }
 
 /// Checks that the segment before `next` is complete. A segment is begun only after everything before it
-/// has become durable, so a missing part is damage.
+/// has become durable, so a missing part is corruption.
 fn check_whole(directory: &Path, before: &Replayed, next: &Segment) -> Result<(), StoreError> {
     let Some((header, body)) = next.frame(HEAD_BYTES) else {
         return Ok(()); // The caller reports the error.
@@ -206,7 +206,7 @@ fn go_on(
     Ok(found)
 }
 
-/// The stable records that can still be read from a damaged log: those of the newest intact frame with any.
+/// The stable records that can still be read from a corrupt log: those of the newest intact frame with any.
 pub(crate) fn salvage_stable(directory: &Path) -> Result<StableRecords, StoreError> {
     for number in segment::list(directory)?.into_iter().rev() {
         let Some(segment) = Segment::read(directory, number, Vec::new())? else {

@@ -108,7 +108,7 @@ pub fn https_client(
 }
 
 /// Verifies a server's certificate. Nodes are often reached at addresses that their certificates do not name,
-/// so the name of a node is as good as that of the host. A node of another cluster is refused.
+/// so the name of a node is as good as that of the host. A node of another cluster is rejected.
 #[derive(Debug)]
 struct HostOrNode {
     inner: Arc<Trust>,

@@ -33,7 +33,7 @@ struct Counts {
     acknowledged: u64,
     /// Writes that were not answered in time.
     given_up: u64,
-    /// Answers that were refused because the server has an earlier recovery epoch.
+    /// Answers that were rejected because the server has an earlier recovery epoch.
     outdated: u64,
 }
 
@@ -103,7 +103,7 @@ impl Load {
             .await
     }
 
-    /// Waits until each client has refused an answer of a server with an earlier recovery epoch.
+    /// Waits until each client has rejected an answer of a server with an earlier recovery epoch.
     pub(super) async fn turn_down(&self) -> Result<(), Failure> {
         self.each("answer that does not count", |counts| counts.outdated)
             .await

@@ -114,7 +114,7 @@ fn a_byte_that_flips_while_the_store_is_open_is_noticed_or_harmless() {
     assert!(at_once + later > 20, "{at_once} and {later} noticed");
 }
 
-/// The effect of a damaged write-ahead log in each of RocksDB's modes, and why none is sufficient by
+/// The effect of a corrupt write-ahead log in each of RocksDB's modes, and why none is sufficient by
 /// itself. The crate's documentation has the table.
 mod modes {
     use std::fs;
@@ -126,7 +126,7 @@ mod modes {
 
     const RECORDS: usize = 300;
 
-    /// Damages a write-ahead log whose last record begins at `last`.
+    /// Corrupts a write-ahead log whose last record begins at `last`.
     type Corrupt = fn(log: &mut Vec<u8>, last: usize);
 
     #[test]

@@ -94,7 +94,7 @@ fn corruption_before_the_new_incarnation_is_recorded_forgets_no_former_one() {
     fs::write(path.join("beginning-anew"), "?").expect("write");
     assert_corrupt(path, "");
     assert!(remembered(&open_or_rebuild(path).expect("rebuild")).unknown);
-    // The fourth rebuild in one directory is refused.
+    // The fourth rebuild in one directory is rejected.
     let refused = rebuild(path, "rot").map(drop);
     assert!(matches!(
         refused,

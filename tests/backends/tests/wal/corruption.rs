@@ -1,4 +1,4 @@
-//! Every flipped byte is damage or harmless. The store never returns other data or fewer entries than were
+//! Every flipped byte is corruption or harmless. The store never returns other data or fewer entries than were
 //! synced, and never panics.
 
 use std::fs;
@@ -80,7 +80,7 @@ fn a_bit_that_flips_while_the_store_is_open_is_corruption_or_harmless() {
     );
 }
 
-/// After a loss of power the watermark may lag behind. Then only a damaged last commit looks like a torn
+/// After a loss of power the watermark may lag behind. Then only a corrupt last commit looks like a torn
 /// one.
 #[test]
 fn a_flipped_bit_before_the_last_commit_is_corruption_whatever_the_watermark_knows() {

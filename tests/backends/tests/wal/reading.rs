@@ -44,7 +44,7 @@ fn child() {
 }
 
 /// Entries are truncated, purged and appended while another thread reads. The reader gets consecutive
-/// entries, or an error that they were purged or are not there. None of this is damage.
+/// entries, or an error that they were purged or are not there. None of this is corruption.
 #[test]
 fn a_log_that_changes_under_a_reader_is_not_corrupt() {
     let mut used = Used::new(30);

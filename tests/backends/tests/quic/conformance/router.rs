@@ -1,4 +1,4 @@
-//! A router for datagrams. A cut drops them, and a disturbance drops, repeats, delays, reorders and damages
+//! A router for datagrams. A cut drops them, and a disturbance drops, repeats, delays, reorders and corrupts
 //! them.
 
 use std::collections::BTreeMap;

@@ -89,7 +89,7 @@ async fn an_idle_connection_shows_that_it_is_alive() {
     let mut two = End::start_with(2, quick);
     one.reaches(&mut two, 1).await;
     let before = two.transport.stats().bytes_received;
-    // So many signs of life take twice as long as the longest permitted silence.
+    // So many keepalives take twice as long as the longest permitted silence.
     two.counts(|stats| stats.bytes_received >= before + 40 * 28)
         .await;
     assert_eq!(

@@ -26,7 +26,7 @@ use super::harness::{fit_length, number, put_checksum, repair_entries};
 const HEADER_BYTES: usize = 40;
 const MAGIC: &[u8] = b"raftwal";
 
-/// The contents of one group. `entries` is `None` if reading them has found damage.
+/// The contents of one group. `entries` is `None` if reading them has found corruption.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Contents {
     bounds: LogBounds,
