@@ -6,7 +6,7 @@ use crate::shared::used::assert_corrupt;
 use crate::used::{Used, change, open_small};
 
 #[track_caller]
-fn assert_corrupt(used: &Used, words: &str) {
+fn assert_open_fails(used: &Used, words: &str) {
     let [first, second] = assert_corrupt(used.path(), words);
     assert_eq!(first, second);
 }
@@ -62,16 +62,16 @@ fn a_segment_that_is_cut_short_is_corruption_unless_only_room_was_cut_off() {
 fn what_is_no_log_is_corruption() {
     let used = Used::new(12);
     fs::write(used.newest(), "my notes\n".repeat(2_000)).expect("write");
-    assert_corrupt(&used, ": the header: ");
+    assert_open_fails(&used, ": the header: ");
     let log = used.path().join("raft.wal");
     fs::remove_dir_all(&log).expect("remove");
     fs::write(&log, "my notes").expect("write");
-    assert_corrupt(&used, "raft.wal: the whole log");
+    assert_open_fails(&used, "raft.wal: the whole log");
     fs::remove_file(&log).expect("remove");
     fs::create_dir_all(log.join("raft-disk")).expect("create");
-    assert_corrupt(&used, "its folder is empty");
+    assert_open_fails(&used, "its folder is empty");
     fs::write(log.join("notes"), "my notes").expect("write");
-    assert_corrupt(&used, "it has no segments");
+    assert_open_fails(&used, "it has no segments");
 }
 
 #[test]
@@ -82,17 +82,17 @@ fn a_segment_that_is_missing_in_the_middle_is_corruption_and_its_entries_are_nam
     for segment in &segments[..segments.len() - 1] {
         let whole = fs::read(segment).expect("read");
         fs::remove_file(segment).expect("remove");
-        assert_corrupt(&used, "the segment with the entries 1 to ");
+        assert_open_fails(&used, "the segment with the entries 1 to ");
         // The header tells which store a segment belongs to. Without it, the segment counts as missing.
         fs::write(segment, &whole).expect("write");
         change(segment, |bytes| bytes[20] ^= 1);
-        assert_corrupt(&used, "the segment with the entries 1 to ");
+        assert_open_fails(&used, "the segment with the entries 1 to ");
         fs::write(segment, whole).expect("write");
     }
     let newest = used.newest();
     let whole = fs::read(&newest).expect("read");
     fs::remove_file(&newest).expect("remove");
-    assert_corrupt(&used, "was made durable");
+    assert_open_fails(&used, "was made durable");
     fs::write(newest, whole).expect("write");
     used.verify().expect("all is as it was");
 }
