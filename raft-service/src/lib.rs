@@ -99,47 +99,33 @@
 //! defaults are `wal`, `tls` and `tcp`. The feature `certs` adds the command `certs`. With `grpc`, the port also takes HTTP/2,
 //! so the routes may include tonic services.
 
-mod app;
 pub mod backends;
 mod boxed;
-mod by_name;
 mod call;
 mod checked_file;
-mod cli;
 pub mod config;
-mod dev;
+mod edits;
 mod group;
-mod host_app;
 pub mod logging;
-mod message_pack;
-mod replica;
-mod replicas;
-mod replicated;
-mod request;
-mod routing;
 mod server;
 mod service;
 pub mod session;
-mod shape;
+mod state;
 pub mod testing;
-mod untyped;
 
-pub use app::App;
-pub use by_name::ByName;
+pub use call::replica::{NamedRequests, Replica};
+pub use call::replicas::Replicas;
 pub use config::ServiceConfig;
-pub use dev::DevOptions;
+pub use edits::by_name::ByName;
+pub use edits::shape::Shape;
 #[doc(hidden)]
 pub use group::Engine;
-pub use group::{
-    Group, Groups, IdempotencyKey, Machine, OnDisk, Opening, Subscription, TypedState,
-};
-pub use host_app::HostApp;
-pub use replica::{NamedRequests, Replica};
-pub use replicas::Replicas;
-pub use replicated::{InMemory, Replicated, StateCodec};
-pub use server::Embedded;
+pub use group::{Group, Groups, IdempotencyKey, Subscription};
+pub use server::{DevOptions, Embedded};
 pub use service::Service;
-pub use shape::Shape;
+pub use service::app::App;
+pub use service::host_app::HostApp;
+pub use state::{InMemory, Machine, OnDisk, Opening, Replicated, StateCodec, TypedState};
 
 pub use raft_admin::Raftctl;
 pub use raft_admin::failure::{Failure, OrFail};

@@ -15,19 +15,23 @@
 //! Different tasks share only the session, so the node decides between them in an overload.
 
 mod attempt;
+pub(crate) mod endpoint;
 mod error;
 mod lane;
 mod local;
 mod pending;
-pub(crate) mod previous_release;
+mod previous_release;
 mod queue;
-pub(crate) mod remote;
+mod remote;
+pub(crate) mod replica;
+pub(crate) mod replicas;
+pub(crate) mod request;
 mod response;
 mod route;
 mod session;
 
 pub(crate) use error::CallError;
 pub(crate) use local::Local;
-pub(crate) use queue::{Queue, Queues};
+pub(crate) use queue::Queues;
 pub(crate) use response::{Failed, Place, Response};
 pub(crate) use route::{Call, Finder, Route};

@@ -22,8 +22,8 @@ use super::local::Local;
 use super::pending::{Pending, Successors};
 use super::remote::Remote;
 use super::remote::wire::{Address, PATH, Rejection};
+use super::request::Name;
 use super::route::Call;
-use crate::request::Name;
 
 pub(crate) const ENVELOPE: HeaderName = HeaderName::from_static("raft-command");
 const NEEDS_FALLBACK: HeaderName = HeaderName::from_static("raft-needs-fallback");

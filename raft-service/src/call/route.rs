@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::error::CallError;
 use super::local::Local;
 use super::remote::Remote;
-use crate::request::Name;
+use super::request::Name;
 
 /// An encoded command, and everything that its caller wishes.
 pub(crate) struct Call {

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::error::CallError;
 use super::local::{Facts, Lineage};
 use super::pending::{NAME_MARGIN, Pending};
-use crate::request::Name;
+use super::request::Name;
 
 /// This many commands within [`STREAM_WITHIN`] are a stream.
 const STREAM_COMMANDS: u32 = 16;

@@ -9,7 +9,7 @@ use raft_admin::server::Problem;
 use raft_core::id::GroupId;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-use crate::request::{self, IDEMPOTENCY_KEY, Name};
+use crate::call::request::{self, IDEMPOTENCY_KEY, Name};
 
 /// The key of a request that a client may repeat, for [`Group::execute_keyed`](crate::Group::execute_keyed). The default is
 /// no key.

@@ -18,14 +18,14 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::engine::Engine;
-use super::machines::{Machines, Opener, View};
-use super::outlived::Marker;
-use crate::by_name::LostFields;
 use crate::call::Queues;
-use crate::replica::Replica;
-use crate::replicas::Replicas;
-use crate::replicated::{Loading, StateType};
-use crate::shape::{Exchange, Program};
+use crate::call::replica::Replica;
+use crate::call::replicas::Replicas;
+use crate::edits::by_name::LostFields;
+use crate::edits::shape::{Exchange, Program};
+use crate::state::machines::Marker;
+use crate::state::machines::{Machines, Opener, View};
+use crate::state::{Loading, StateType};
 
 /// The part that all handles of one service share.
 pub(crate) struct Link {

@@ -18,13 +18,13 @@ use raft_core::typed::{
 
 use super::engine::Engine;
 use super::link::Link;
-use super::machines::{Opener, Opening};
 use super::names::Names;
 use super::one::Group;
-use super::state::{Machine, OnDisk, TypedState};
 use super::target::Target;
-use crate::replicas::Replicas;
-use crate::replicated::{Replicated, StateCodec};
+use crate::call::replicas::Replicas;
+use crate::state::machines::{Opener, Opening};
+use crate::state::{Machine, OnDisk, TypedState};
+use crate::state::{Replicated, StateCodec};
 
 /// Finds and creates the [`Group`]s of a cluster of hosts by their names. The cluster places and moves their replicas.
 ///

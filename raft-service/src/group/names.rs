@@ -11,8 +11,8 @@ use raft_core::id::GroupId;
 
 use super::link::Link;
 use crate::boxed::Boxed;
-use crate::replicas::Replicas;
-use crate::request::{Lookup, note_failure, note_lookup};
+use crate::call::replicas::Replicas;
+use crate::call::request::{Lookup, note_failure, note_lookup};
 
 /// [`Groups`](super::Groups) without its types.
 #[derive(Clone)]

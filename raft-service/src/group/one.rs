@@ -22,14 +22,14 @@ use super::engine::Engine;
 use super::key::IdempotencyKey;
 use super::leader::{LeaderTask, Work};
 use super::link::{Link, Local};
-use super::machines::{Opener, Opening};
-use super::state::{Machine, OnDisk, TypedState};
 use super::subscription::Subscription;
 use super::target::Target;
+use crate::call::replica::{Replica, decode, encode};
+use crate::call::request::{Name, note_effect, note_failure};
 use crate::call::{Failed, Place};
-use crate::replica::{Replica, decode, encode};
-use crate::replicated::{InMemory, Replicated, StateCodec};
-use crate::request::{Name, note_effect, note_failure};
+use crate::state::machines::{Opener, Opening};
+use crate::state::{InMemory, Replicated, StateCodec};
+use crate::state::{Machine, OnDisk, TypedState};
 
 /// The longest chain of fallbacks for one command.
 const FALLBACKS_MAX: usize = 256;

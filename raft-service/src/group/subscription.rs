@@ -9,7 +9,7 @@ use raft_core::{EntryMeta, codec};
 use serde::de::DeserializeOwned;
 
 use super::contact::Contact;
-use crate::by_name::LostFields;
+use crate::edits::by_name::LostFields;
 
 /// The commands that a group has applied, in log order and without retries. See
 /// [`Group::subscribe`](crate::Group::subscribe).

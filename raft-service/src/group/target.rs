@@ -16,8 +16,8 @@ use tokio::time::{Instant, sleep};
 use super::finder::GroupFinder;
 use super::link::{Link, Local, Stage};
 use crate::boxed::Boxed;
+use crate::call::replicas::Replicas;
 use crate::call::{Call, CallError, Finder, Response, Route};
-use crate::replicas::Replicas;
 
 /// A handle without its types.
 #[derive(Clone)]

@@ -17,14 +17,14 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
 use tower_service::Service as _;
 
-use super::api::Api;
+use super::http::Api;
 use super::reload::{ReloadReply, Reloads};
 use super::run::{Front, Runtime, Serving};
 use crate::boxed::Boxed;
 use crate::config::ServiceConfig;
 use crate::group::Link;
+use crate::service::untyped::Application;
 use crate::service::{Parts, Service};
-use crate::untyped::Application;
 
 /// A service that runs in the background of your application. See [`Service::start`].
 ///

@@ -11,9 +11,9 @@ use raft_core::{Config, Node, ReadMode, StopReason};
 
 use super::repair::{End, corrupt_state_or, corrupt_stores_or};
 use super::tuning::Tuning;
+use crate::call::replicas::Replicas;
 use crate::config::ServiceConfig;
-use crate::replicas::Replicas;
-use crate::shape::{Everybody, Exchange};
+use crate::edits::shape::{Everybody, Exchange};
 
 #[derive(Clone)]
 pub(super) enum Instance {

@@ -8,7 +8,7 @@ use raft_base::erased::spawn_blocking;
 use tokio::sync::{mpsc, oneshot};
 use toml::Value;
 
-use super::api::Api;
+use super::http::Api;
 use super::instance::Instance;
 use super::process::Hangups;
 use crate::config::ServiceConfig;

@@ -13,23 +13,23 @@ use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use super::api::Api;
 use super::full_disk::Retries;
+use super::http::Api;
 use super::instance::Cause;
+use super::preflight::{announce, credentials, history, prepare, warn_of};
 use super::process::{Hangups, READY, STOPPING, notify};
 use super::reload::{Reload, Reloads};
 use super::repair::{End, StateRepairs, await_closed};
 use super::start::{Start, Started};
-use super::startup::{announce, credentials, history, prepare, warn_of};
 use super::stored_states;
 use super::transport::SharedPort;
 use super::upgrades::{snapshot_before_stop, watch_builds};
 use crate::boxed::Boxed;
 use crate::config::{Members, ServiceConfig, Source, app_prefix, read_text};
+use crate::edits::shape::Exchange;
 use crate::group::{Attachment, Link};
+use crate::service::untyped::Application;
 use crate::service::{Parts, Service};
-use crate::shape::Exchange;
-use crate::untyped::Application;
 
 /// A [`Service`] without the type of its settings.
 pub(crate) struct Runtime<'a> {

@@ -20,8 +20,8 @@ use serde_json::{Value, json};
 
 use super::build_file::identify;
 use crate::config::ServiceConfig;
-use crate::replicated::{Loading, StateType};
 use crate::service::Parts;
+use crate::state::{Loading, StateType};
 
 /// Loads the newest snapshot of each group.
 struct Check {

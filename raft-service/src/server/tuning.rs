@@ -122,7 +122,7 @@ mod tests {
     use raft_core::{EntryMeta, Membership, TypedAdapter};
 
     use super::*;
-    use crate::replicated::{InMemory, Replicated};
+    use crate::state::{InMemory, Replicated};
 
     #[derive(serde::Serialize, serde::Deserialize)]
     struct Nothing;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::build_file::BuildFile;
 use super::instance::Instance;
-use crate::replicated::Loading;
+use crate::state::Loading;
 
 /// The time in which a new command is applied after its first use was recorded, and further ones may join it.
 const FIRST_USE_SETTLES: Duration = Duration::from_secs(5);

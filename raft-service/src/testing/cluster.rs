@@ -22,8 +22,9 @@ use toml::{Table, Value};
 use super::build::Build;
 use super::http;
 use super::site::Site;
-use crate::group::{Group, Groups, Link, TypedState};
+use crate::group::{Group, Groups, Link};
 use crate::server::Embedded;
+use crate::state::TypedState;
 
 /// A cluster of your service inside a `#[tokio::test]`, with one group or many. Its nodes have the IDs 1, 2 and so on.
 ///

@@ -254,7 +254,7 @@ async fn a_request_whose_time_was_too_early_gets_a_new_deadline() {
     let requests = replica.named_requests(lifetime_of(1)).await.unwrap();
 
     pass(3).await;
-    let command = crate::replica::encode(&5_u64).unwrap();
+    let command = crate::call::replica::encode(&5_u64).unwrap();
     requests.execute(7, command).await.unwrap();
     assert_eq!(groups[0].read(|counter| counter.0).await.unwrap(), 5);
 }

@@ -26,7 +26,7 @@ const SESSION_SECONDS: u64 = 20;
 impl Members {
     pub(super) async fn start() -> Self {
         let cluster = Cluster::stopped(3).await;
-        let mut limits = crate::replica::SESSION_LIMITS;
+        let mut limits = crate::call::replica::SESSION_LIMITS;
         limits.lifetime = std::time::Duration::from_secs(SESSION_SECONDS);
 
         let mut groups = Vec::new();

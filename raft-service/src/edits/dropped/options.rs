@@ -1,0 +1,103 @@
+//! Tells a zero in an `Option` from a field that was never set.
+//!
+//! `Some(false)` has the bytes of `false`, but its loss leaves `None`, which means something else. Three facts show that a field is
+//! an `Option`: it is null in some record, it is left out of some record, or the program has a new `Option` that takes its value.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::keys::hash_of_other_keys;
+use super::level::{Level, value_of};
+use super::trials::{Pair, Trials};
+use crate::edits::message_pack::{Entry, entries, is_null, text};
+
+/// The facts about the dropped zeros of one level.
+#[derive(Default)]
+pub(super) struct Options<'a> {
+    facts: BTreeMap<&'a [u8], Facts<'a>>,
+    /// Whether each first key is the tag of an enum.
+    tags: BTreeMap<&'a [u8], bool>,
+}
+
+enum Facts<'a> {
+    IsOption,
+    /// The types of the records that leave the field out. In a different type, it need not exist at all.
+    LeftOutOf(BTreeSet<RecordType<'a>>),
+}
+
+/// A hash of the record's other keys, and its tag if it has one.
+type RecordType<'a> = (u64, Option<&'a [u8]>);
+
+impl<'a> Options<'a> {
+    /// Whether the `zero` in this map is known to be the content of an `Option`.
+    pub(super) fn is_some(
+        &mut self,
+        trials: &mut Trials<'a>,
+        level: &Level<'a>,
+        map: &'a [u8],
+        zero: Entry<'a>,
+    ) -> bool {
+        let (key, _) = zero;
+        let facts = match self.facts.remove(key) {
+            Some(facts) => facts,
+            None => self.examine(trials, level, map, zero),
+        };
+
+        let is_some = match &facts {
+            Facts::IsOption => true,
+            Facts::LeftOutOf(types) => {
+                !types.is_empty() && types.contains(&self.type_of(trials, map, key))
+            }
+        };
+        self.facts.insert(key, facts);
+        is_some
+    }
+
+    fn examine(
+        &mut self,
+        trials: &mut Trials<'a>,
+        level: &Level<'a>,
+        map: &'a [u8],
+        (key, zero): Entry<'a>,
+    ) -> Facts<'a> {
+        let pair = Pair::alone(map);
+        if !trials.skips(pair, key) {
+            return Facts::LeftOutOf(BTreeSet::new());
+        }
+        if level.changed.is_gone(key) && level.values_of(key).any(is_null) {
+            return Facts::IsOption;
+        }
+
+        let new_options: BTreeSet<_> = level
+            .new_entries()
+            .filter(|(_, value)| is_null(value))
+            .map(|(key, _)| key)
+            .collect();
+        let has_successor = new_options
+            .into_iter()
+            .any(|option| trials.accepts(pair, (option, zero)) && !trials.skips(pair, option));
+        if has_successor {
+            return Facts::IsOption;
+        }
+
+        let types = level
+            .stored
+            .iter()
+            .filter(|map| !map.is_empty() && value_of(map, key).is_none())
+            .map(|map| self.type_of(trials, map, key))
+            .collect();
+        Facts::LeftOutOf(types)
+    }
+
+    /// Serde writes a tag first.
+    fn type_of(&mut self, trials: &mut Trials<'a>, map: &'a [u8], key: &[u8]) -> RecordType<'a> {
+        let tag = entries(map)
+            .find(|(first, _)| *first != key)
+            .filter(|(_, value)| text(value).is_some())
+            .filter(|first| {
+                let is_tag = || trials.is_tag(Pair::alone(map), *first);
+                *self.tags.entry(first.0).or_insert_with(is_tag)
+            });
+
+        (hash_of_other_keys(map, key), tag.map(|(_, value)| value))
+    }
+}

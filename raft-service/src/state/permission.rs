@@ -1,0 +1,145 @@
+//! Decides whether a program may drop a stored field (rule 266).
+//!
+//! Only the data counts. A rollback and a replaced machine with an old image look alike, so neither may drop more than any other
+//! program. [`Replicated::RETIRED_FIELDS`](super::Replicated::RETIRED_FIELDS) has the rule for users.
+
+use rmp::Marker;
+
+use super::format::Writer;
+use super::state_type::StateType;
+use crate::edits::dropped::{DroppedField, Loss, Lost, Occurrence, ends_path, is_path};
+use crate::edits::message_pack::{is_empty, marker};
+
+/// The losses that one program may cause in one stored state.
+pub(super) struct Permission<'a> {
+    writer: &'a Writer,
+    /// The entries of `RETIRED_FIELDS` that the writer did not have. It had no field left for which its own were meant.
+    retired: Vec<&'a str>,
+    /// The name under which the program sets them.
+    list: &'static str,
+    /// The key `accept_loss`. `None` if the program reads no configuration.
+    accepted: Option<Vec<String>>,
+    /// Ends the entries of that key that count for this state, so that a forgotten one permits no loss of a later release's data.
+    suffix: String,
+}
+
+impl<'a> Permission<'a> {
+    pub(super) fn new(
+        writer: &'a Writer,
+        state_type: StateType,
+        accepted: Option<Vec<String>>,
+    ) -> Self {
+        Self {
+            writer,
+            retired: state_type
+                .retired_fields
+                .iter()
+                .copied()
+                .filter(|it| !writer.has_retired(it))
+                .collect(),
+            list: state_type.list_of_retired,
+            accepted,
+            suffix: format!("@{}", writer.id()),
+        }
+    }
+
+    pub(super) fn judge(&self, field: &Occurrence<'_>) -> Loss {
+        // A state must load if its own release loaded it with the same types.
+        let revision = self.writer.revision;
+        if field.is_blank || (revision <= 2 && is_empty(field.value)) {
+            return Loss::Harmless;
+        }
+        let did_load = revision == 0 || (revision == 1 && !has_successor(field));
+
+        let is_retired = self
+            .retired
+            .iter()
+            .any(|entry| ends_path(entry, field.parents, field.name));
+        let is_accepted = self
+            .accepted
+            .iter()
+            .flatten()
+            .filter_map(|entry| entry.strip_suffix(&self.suffix))
+            .any(|path| is_path(path, field.parents, field.name));
+
+        if did_load || is_retired || is_accepted {
+            Loss::Allowed
+        } else {
+            Loss::Forbidden
+        }
+    }
+
+    /// The message for a program that drops these fields. `None` if it may.
+    pub(super) fn rejection(&self, dropped: &[DroppedField]) -> Option<String> {
+        let forbidden = dropped.iter().filter(|it| !it.is_allowed);
+        let field = forbidden.clone().next()?;
+        let DroppedField { path, name, .. } = field;
+
+        let remedy = match field.lost {
+            Lost::SkippedField => format!(
+                "To rename the field, give it #[serde(rename = {name:?})], or in protobuf a one-word name as its json_name"
+            ),
+            Lost::UnwrittenField => {
+                "This one never writes the field: remove its #[serde(skip_serializing)], and hide it from clients with a different type"
+                    .to_owned()
+            }
+            Lost::Variant => format!(
+                "This one reads that variant as its #[serde(other)]. To rename the variant, give it #[serde(rename = {name:?})]"
+            ),
+        };
+        let mut message = format!(
+            "this program would lose the data in `{}` of the stored state. Start the program that wrote it. {remedy}. ",
+            path.escape_debug()
+        );
+        message += &if self.writer.has_retired(path) {
+            format!(
+                "The entry {path:?} of {} does not count, because the writer had it already",
+                self.list
+            )
+        } else {
+            format!("To delete its data, add {path:?} to {}", self.list)
+        };
+
+        if let Some(mut entries) = self.accepted.clone() {
+            entries.extend(forbidden.map(|it| format!("{}{}", it.path, self.suffix)));
+            message += &format!(
+                ". To delete it in a rollback, take a backup and set accept_loss = {entries:?}"
+            );
+        }
+        Some(message)
+    }
+}
+
+/// Whether the program has a field in the same struct that is not stored, and whose type may be that of `field`.
+/// States of revision 1 are judged by this rule, so it must not become stricter.
+fn has_successor(field: &Occurrence<'_>) -> bool {
+    #[derive(PartialEq)]
+    enum Kind {
+        /// The variants of one enum can be either.
+        TextOrMap,
+        Sequence,
+        Boolean,
+        Other,
+    }
+
+    if matches!(marker(field.value), Marker::False | Marker::FixPos(0)) {
+        return false;
+    }
+
+    let kind = |value: &[u8]| match marker(value) {
+        Marker::FixStr(_)
+        | Marker::Str8
+        | Marker::Str16
+        | Marker::Str32
+        | Marker::FixMap(_)
+        | Marker::Map16
+        | Marker::Map32 => Kind::TextOrMap,
+        Marker::FixArray(_) | Marker::Array16 | Marker::Array32 => Kind::Sequence,
+        Marker::True | Marker::False => Kind::Boolean,
+        _ => Kind::Other,
+    };
+    field
+        .unstored
+        .iter()
+        .any(|default| marker(default) == Marker::Null || kind(default) == kind(field.value))
+}

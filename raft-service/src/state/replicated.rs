@@ -1,0 +1,598 @@
+//! The trait that most applications implement.
+
+use std::any::{Any, type_name};
+use std::io::Read;
+use std::ops::Deref;
+use std::sync::Arc;
+
+use parking_lot::{RwLock, RwLockWriteGuard};
+use raft_core::id::GroupId;
+use raft_core::state_machine::{DigestView, RestoreCheck};
+use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::loading::Loading;
+use super::state_codec::StateCodec;
+use super::state_type::{Encoding, StateType};
+
+/// A state that every node keeps in memory, and changes by the same commands in the same order.
+///
+/// Snapshots and backups hold the state as MessagePack with the names of fields, so a field that you add later needs
+/// `#[serde(default)]`, and one that you rename needs `#[serde(rename)]`. One that you remove belongs in
+/// [`RETIRED_FIELDS`](Replicated::RETIRED_FIELDS).
+///
+/// Keep a large binary value in `bytes::Bytes`, in the state and in commands. Serde copies that whole, and handles each element of a `Vec<u8>`.
+///
+/// Each snapshot is loaded once before it is stored, which needs the memory for a second state. If it does not load as
+/// the same state, the node keeps its log, and the health verdict names the field. Commands wait while a snapshot is encoded, and while the state is
+/// hashed for a [verification](raft_core::Node::verify), unless the state offers a [frozen copy](Replicated::frozen_copy).
+///
+/// For a machine of your own with the same snapshots, use a [`StateCodec`]. To write them yourself, use
+/// [`Group::of_machine`](crate::Group::of_machine). For a state in a database, use [`Group::on_disk`](crate::Group::on_disk).
+///
+/// # A snapshot that does not load
+///
+/// Serde can write values that it cannot read back. The replica then serves as before, but its backups fail and its log grows.
+/// At the first failure, the state is encoded once more to find the field. If a command has removed the value by then, only a later
+/// failure names it.
+///
+/// | usual cause | fix |
+/// |---|---|
+/// | `skip_serializing_if` without `default` | Add `#[serde(default)]`. |
+/// | an `IpAddr` or a 128-bit integer within `tag`, `untagged` or `flatten` | Store it as a `String`. |
+/// | `apply` makes a value that `try_from` or `deserialize_with` rejects or changes | Accept the value there. |
+/// | `skip_deserializing` on a field that `apply` changes | Remove it. |
+/// | a `default` that is not the value which `skip_serializing_if` leaves out | Make them agree. |
+/// | an `untagged` variant that is read as an earlier one, such as a `u64` as an `i64` | Give the enum a tag. |
+/// | `None` in a flattened `Option` of a struct whose fields are all optional, which serde reads as `Some` | Remove the `Option` or the `flatten`. |
+/// | a flattened enum beside a flattened map, which gets its fields too | Remove one `flatten`. |
+///
+/// The state is what its `Serialize` writes, so `untagged` variants that write the same are one value: the first of them. A type's own
+/// conversion of a text, of bytes or of a float is not compared.
+pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// The commands. Use an enum, even for one command. They are stored in the log: add variants at the end, and never change or remove one.
+    /// [`ByName`](crate::ByName) allows the serde features that need names, and optional fields that you add later.
+    type Command: Serialize + DeserializeOwned + Send;
+    /// The responses, which [`Group::execute`](crate::Group::execute) returns.
+    type Response: Serialize + DeserializeOwned;
+
+    /// The latest version of the commands. See [`TypedStateMachine::COMMAND_VERSION`].
+    ///
+    /// This counter declares its new command:
+    ///
+    /// ```
+    /// use raft_service::{EntryMeta, Replicated};
+    /// use serde::{Deserialize, Serialize};
+    ///
+    /// #[derive(Default, Serialize, Deserialize)]
+    /// struct Counter {
+    ///     value: u64,
+    /// }
+    ///
+    /// #[derive(Serialize, Deserialize)]
+    /// enum Command {
+    ///     Add(u64),
+    ///     Reset, // New in version 1.
+    /// }
+    ///
+    /// #[derive(Serialize, Deserialize)]
+    /// enum Response {
+    ///     Value(u64),
+    /// }
+    ///
+    /// impl Replicated for Counter {
+    ///     type Command = Command;
+    ///     type Response = Response;
+    ///
+    ///     const COMMAND_VERSION: u16 = 1;
+    ///
+    ///     fn version_of(command: &Command) -> u16 {
+    ///         match command {
+    ///             Command::Add(_) => 0,
+    ///             Command::Reset => 1,
+    ///         }
+    ///     }
+    ///
+    ///     fn apply(&mut self, _: EntryMeta, command: Command) -> Response {
+    ///         self.value = match command {
+    ///             Command::Add(amount) => self.value.wrapping_add(amount),
+    ///             Command::Reset => 0,
+    ///         };
+    ///         Response::Value(self.value)
+    ///     }
+    /// }
+    /// ```
+    const COMMAND_VERSION: u16 = 0;
+
+    /// Whether it is harmless to apply any command twice, even with other commands in between. Commands are then retried
+    /// without a session, so members need no [`Sessions`](raft_core::sessions::Sessions).
+    const IDEMPOTENT: bool = false;
+
+    /// The first [command version](Replicated::COMMAND_VERSION) whose programs have
+    /// [`Sessions`](raft_core::sessions::Sessions), for a rolling upgrade from a program without them.
+    ///
+    /// A session would stop such a member. So a node treats commands as [idempotent](Replicated::IDEMPOTENT) until its log
+    /// has a command of this version, and applies later ones exactly once. With the default, it always uses a session.
+    const SESSIONS_SINCE: u16 = 0;
+
+    /// The stored names of the fields that you have removed from the state, and whose values may be dropped. A program that lacks
+    /// any other field with a value does not load the state. The same holds for a variant that `#[serde(other)]` would take.
+    ///
+    /// An entry is the path that the rejection prints, such as `"orders.*.note"`, with `*` for any key. Its beginning may be left out, so
+    /// `"note"` stands for that field in every struct. An entry covers only the states of programs that did not have it, so it hides no
+    /// later edit. Keep it as long as a snapshot may have the field.
+    ///
+    /// The release that adds an entry may also remove optional fields of that name from [`ByName`](crate::ByName) in its commands.
+    /// Commands are then applied without them, so they must affect nothing but the retired field.
+    ///
+    /// # Dropped values
+    ///
+    /// Serde skips a stored field that the program lacks. So a replica encodes each state that a different build has written again, and
+    /// compares. A field that the program reads and never writes, as with `#[serde(skip_serializing)]`, counts as one that it lacks, even
+    /// if its values are null. Order, aliases, wider numbers, added fields, and values that `from` or `try_from` converts make
+    /// no difference. The rule is the same in an upgrade and a rollback, and for a local snapshot and a received one:
+    ///
+    /// | a stored field that the program lacks | result |
+    /// |---|---|
+    /// | is always null, empty, zero or `false` | The state loads, unless the program fills a missing field of that struct with any other default, or the zero is in an `Option`. |
+    /// | is retired, or the configuration key `accept_loss` names it | The state loads, with a warning in the log. |
+    /// | is in a backup | The backup loads. Without `--yes`, `raftctl restore` lists the fields. |
+    /// | is in a state with format revision 1 | The state loads, unless the struct has a new field of a similar type. |
+    /// | is in a state without a revision, or in JSON | The state loads. |
+    /// | in any other case | The state is rejected. A running member waits for an upgrade. |
+    ///
+    /// Only stored data counts, so two losses go unnoticed:
+    ///
+    /// - `Some(false)` has the bytes of `false`. It is recognised if a different record has `None`, or if the program writes a new `Option`
+    ///   that takes the value. Otherwise it is dropped like a plain zero.
+    /// - A field that is in no snapshot yet may get `skip_serializing`, like `skip`. It is then not a part of the state.
+    ///
+    /// The comparison needs the memory for up to three encoded states beside the loaded one, and 48 bytes for each record whose type has
+    /// changed. It loads the state again for each removed or renamed field or variant. It covers 64 such trials and 128 levels, and logs a warning beyond that. It
+    /// tries a name once for all structs that have the same set of fields. The build that wrote a snapshot skips it, and frees the
+    /// encoded state while it decodes it.
+    const RETIRED_FIELDS: &'static [&'static str] = &[];
+
+    /// Whether snapshots are written as JSON, for a group with members that read nothing else. Both formats are always
+    /// read. JSON needs strings or integers as the keys of maps, and does not keep floating-point numbers exactly. A
+    /// snapshot with `Some(None)` or `Some(Value::Null)` fails. JSON also
+    /// drops a removed or renamed field without an error.
+    const JSON_SNAPSHOTS: bool = false;
+
+    /// The [version](DigestView::version) of the state's digest. Raise it if a new program serializes the same state
+    /// differently, and has no new command version. A new field of a struct that is zero, empty or `None` needs neither,
+    /// unless the struct uses `#[serde(flatten)]`.
+    const DIGEST_VERSION: u32 = 0;
+
+    /// Whether the digest ignores the order in every `Vec`, `VecDeque` and slice, as it does in maps and sets. Set it if
+    /// equal states can differ in that order, for instance because `#[serde(into)]` fills a `Vec` from a `HashMap`.
+    ///
+    /// The state is hashed through its `Serialize`. Equal sets can differ in their order, so by default the order counts only in what
+    /// the library can tell from a set:
+    ///
+    /// - a `Vec`, `VecDeque`, `LinkedList`, slice, `SmallVec` or `ArrayVec`, or a list of the crates `im`, `imbl` and `rpds`;
+    /// - any of these in a newtype, `Box`, `Arc`, `Cow`, `Mutex` or `RwLock`;
+    /// - a `Vec` or `VecDeque` in a `#[serde(transparent)]` wrapper, unless the wrapper is directly in a collection or behind a pointer.
+    ///   There, use a plain newtype, which has the same snapshots.
+    const DIGEST_IGNORES_ORDER: bool = false;
+
+    /// Applies one command. The result may depend only on the state and the arguments: use `at.time` instead of a
+    /// clock, and do not iterate over a `HashMap`. If the command makes no sense, say so in the response.
+    fn apply(&mut self, at: EntryMeta, command: Self::Command) -> Self::Response;
+
+    /// A copy that later commands do not change. Snapshots and digests are then made from it on a different thread, and
+    /// commands wait only for this call. By default there is none.
+    ///
+    /// Return `Some(self.clone())` if that is cheap, because the state consists of persistent collections or keeps its large
+    /// values in an `Arc`. A deep copy can take longer than the encoding that it avoids.
+    ///
+    /// Without a copy, commands also wait for one trial load after each start if the state has a nested `Option` or an `Option<Value>`.
+    ///
+    /// The copy must serialize as the state does now. So it must not share anything that `apply` changes in place, such as
+    /// an `Arc<Mutex<_>>`: its snapshot would contain later commands, and a restart would apply them twice.
+    ///
+    /// Adding or removing the method changes neither the snapshots nor the digest. The following copy takes time for each document, but
+    /// none for its text. A persistent map, such as that of the crate `immutable-chunkmap`, is copied in constant time.
+    ///
+    /// ```
+    /// use std::collections::BTreeMap;
+    /// use std::sync::Arc;
+    ///
+    /// use raft_service::{EntryMeta, Replicated};
+    /// use serde::{Deserialize, Serialize};
+    ///
+    /// #[derive(Clone, Default, Serialize, Deserialize)]
+    /// struct Documents(BTreeMap<u64, Arc<str>>);
+    ///
+    /// #[derive(Serialize, Deserialize)]
+    /// enum Command {
+    ///     Put { id: u64, text: String },
+    /// }
+    ///
+    /// impl Replicated for Documents {
+    ///     type Command = Command;
+    ///     type Response = ();
+    ///
+    ///     fn apply(&mut self, _: EntryMeta, command: Command) {
+    ///         let Command::Put { id, text } = command;
+    ///         self.0.insert(id, text.into());
+    ///     }
+    ///
+    ///     fn frozen_copy(&self) -> Option<Self> {
+    ///         Some(self.clone())
+    ///     }
+    /// }
+    /// ```
+    fn frozen_copy(&self) -> Option<Self> {
+        None
+    }
+
+    /// The version in which `command` was added.
+    fn version_of(command: &Self::Command) -> u16 {
+        let _ = command;
+        0
+    }
+
+    /// An older command that takes the place of `command` while a member does not know it, as in a rolling upgrade. By default
+    /// there is none, and the command is retried until the timeout.
+    ///
+    /// It works for a new variant, a new field in [`ByName`](crate::ByName) and a declared version. The fallback may have a fallback
+    /// too, up to 256 in a row. One of a later version is ignored.
+    fn fallback(command: Self::Command) -> Option<Self::Command> {
+        let _ = command;
+        None
+    }
+
+    /// The kind that backups record; a backup of a different kind is rejected. The default is the crate and the name of
+    /// the type, such as `locks::Locks`. If you rename either, return the former kind.
+    fn backup_kind() -> String {
+        let name = type_name::<Self>();
+        let path = name.split('<').next().unwrap_or(name);
+        match (path.split_once("::"), path.rsplit_once("::")) {
+            (Some((first, _)), Some((_, last))) => format!("{first}::{last}"),
+            _ => path.to_owned(),
+        }
+    }
+}
+
+/// The state machine of a [`Replicated`] state. A service makes its own; this one is for tests, the simulator, and
+/// [a node that you start yourself](crate::Group::of_node).
+#[derive(Debug)]
+pub struct InMemory<S> {
+    state: Arc<RwLock<S>>,
+    loading: Arc<Loading>,
+    group: GroupId,
+    /// Whether the next snapshot is that of a service's initial state. It is taken at the start, when no command can wait for it.
+    is_starting: bool,
+}
+
+impl<S> InMemory<S> {
+    /// A machine with this initial state.
+    pub fn new(state: S) -> Self {
+        let loading = Arc::new(Loading::new(type_name::<S>()));
+        Self {
+            is_starting: false,
+            ..Self::of_service(state, loading, GroupId::default())
+        }
+    }
+
+    /// A machine whose service names its build.
+    pub(crate) fn of_service(state: S, loading: Arc<Loading>, group: GroupId) -> Self {
+        let state = Arc::new(RwLock::new(state));
+        Self {
+            state,
+            loading,
+            group,
+            is_starting: true,
+        }
+    }
+
+    /// A second handle to the same state, not a copy. Give one to the node, and the other to [`Group::of_node`](crate::Group::of_node).
+    #[must_use]
+    pub fn share(&self) -> Self {
+        Self {
+            state: Arc::clone(&self.state),
+            loading: Arc::clone(&self.loading),
+            group: self.group,
+            is_starting: false,
+        }
+    }
+
+    /// The state, for a handle that does not know its type.
+    pub(crate) fn view(&self) -> Arc<dyn Any + Send + Sync>
+    where
+        S: Replicated,
+    {
+        Arc::clone(&self.state) as _
+    }
+
+    /// The state after the commands that this machine has applied so far. Further commands wait until the result is dropped.
+    ///
+    /// This is for tests and for the simulator's workloads. It does not ask the leader, so the state of a running node may be
+    /// stale: use [`Group::read`](crate::Group::read) there.
+    ///
+    /// ```
+    /// let machine = raft_service::InMemory::new(vec![7]);
+    /// assert_eq!(machine.read().len(), 1);
+    /// ```
+    pub fn read(&self) -> impl Deref<Target = S> + '_ {
+        self.state.read()
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, S> {
+        self.state.write()
+    }
+}
+
+impl<S: Replicated> InMemory<S> {
+    fn codec(&self) -> StateCodec<S> {
+        StateCodec::of(state_type_of::<S>(), Arc::clone(&self.loading))
+            .digest_version(S::DIGEST_VERSION)
+            .digest_ignores_order(S::DIGEST_IGNORES_ORDER)
+            .for_group(self.group)
+    }
+}
+
+impl<S: Replicated> TypedStateMachine for InMemory<S> {
+    type Command = S::Command;
+    type Response = S::Response;
+    const COMMAND_VERSION: u16 = S::COMMAND_VERSION;
+
+    fn version_of(command: &S::Command) -> u16 {
+        S::version_of(command)
+    }
+
+    fn apply(&mut self, at: EntryMeta, command: S::Command) -> S::Response {
+        self.write().apply(at, command)
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        // The snapshot of a frozen copy needs a further thread, which would slow the creation of a tenant.
+        let is_starting = std::mem::take(&mut self.is_starting);
+        let state = self.read();
+        if !is_starting && let Some(frozen) = state.frozen_copy() {
+            return Ok(self.codec().snapshot_of_copy(frozen));
+        }
+
+        let machine = self.share();
+        let encode_again = Box::new(move || {
+            let encoded = state_type_of::<S>().encoded(&*machine.read(), &machine.loading);
+            encoded.ok()
+        });
+        self.codec().snapshot_with(&state, encode_again)
+    }
+
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        let state = self.read();
+
+        match state.frozen_copy() {
+            Some(frozen) => Ok(Some(self.codec().digest_view_of_copy(frozen))),
+            None => self.codec().digest_view(&state),
+        }
+    }
+
+    fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
+        self.is_starting = false;
+        *self.write() = self.codec().restore(from)?;
+        Ok(())
+    }
+
+    fn restore_check(&self) -> Option<RestoreCheck> {
+        self.codec().restore_check()
+    }
+
+    fn backup_kind(&self) -> String {
+        S::backup_kind()
+    }
+}
+
+pub(crate) fn state_type_of<S: Replicated>() -> StateType {
+    let encoding = if S::JSON_SNAPSHOTS {
+        Encoding::Json
+    } else {
+        Encoding::MessagePack
+    };
+    StateType::of::<S>(encoding, S::RETIRED_FIELDS)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use raft_core::internal::cluster::BuildId;
+
+    use super::*;
+
+    #[derive(Debug, Default, PartialEq, Serialize, serde::Deserialize)]
+    struct State<T, const JSON: bool = false> {
+        value: T,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        added: Option<u8>,
+    }
+
+    impl<T: Serialize + DeserializeOwned + Send + Sync + 'static, const JSON: bool> Replicated
+        for State<T, JSON>
+    {
+        type Command = ();
+        type Response = ();
+        const JSON_SNAPSHOTS: bool = JSON;
+
+        fn apply(&mut self, _: EntryMeta, (): ()) {}
+    }
+
+    fn snapshot<T, const JSON: bool>(value: T) -> Vec<u8>
+    where
+        State<T, JSON>: Replicated,
+    {
+        let (mut machine, mut bytes) = (InMemory::new(State { value, added: None }), Vec::new());
+        machine.snapshot().unwrap().write(&mut bytes).unwrap();
+        bytes
+    }
+
+    fn load<T: Default>(mut bytes: &[u8]) -> Result<State<T>, StateMachineError>
+    where
+        State<T>: Replicated,
+    {
+        let mut machine = InMemory::new(State::<T>::default());
+        machine.restore(&mut bytes)?;
+        Ok(std::mem::take(&mut *machine.write()))
+    }
+
+    #[test]
+    fn the_digest_follows_the_state() {
+        let digest = |value| {
+            let mut machine = InMemory::new(State::<u8> { value, added: None });
+            machine.digest_view().unwrap().unwrap().compute().unwrap()
+        };
+        assert_eq!(digest(1), digest(1));
+        assert_ne!(digest(1), digest(2));
+    }
+
+    #[test]
+    fn the_digest_is_not_compared_with_that_of_a_release_that_knew_fewer_lists() {
+        let view = InMemory::new(State::<u8>::default()).digest_view().unwrap();
+        assert!(format!("{view:?}").contains("version: 3221225472"));
+    }
+
+    /// A number that counts how often it and its copies are serialized.
+    #[derive(Clone, Default, serde::Deserialize)]
+    #[serde(transparent)]
+    struct Watched<const FREEZES: bool> {
+        number: u8,
+        #[serde(skip)]
+        serialized: Arc<AtomicUsize>,
+    }
+
+    impl<const FREEZES: bool> Serialize for Watched<FREEZES> {
+        fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            self.serialized.fetch_add(1, Ordering::Relaxed);
+            self.number.serialize(serializer)
+        }
+    }
+
+    impl<const FREEZES: bool> Replicated for Watched<FREEZES> {
+        type Command = ();
+        type Response = ();
+
+        fn apply(&mut self, _: EntryMeta, (): ()) {}
+
+        fn frozen_copy(&self) -> Option<Self> {
+            FREEZES.then(|| self.clone())
+        }
+    }
+
+    #[test]
+    fn a_frozen_copy_is_serialized_later_and_gives_the_same_snapshot_and_digest() {
+        let mut machine = InMemory::new(Watched::<true>::default());
+        let snapshot = machine.snapshot().unwrap();
+        let digest = machine.digest_view().unwrap().unwrap();
+        assert_eq!(machine.read().serialized.load(Ordering::Relaxed), 0);
+
+        machine.write().number = 7;
+        let mut bytes = Vec::new();
+        snapshot.write(&mut bytes).unwrap();
+        assert!(bytes.starts_with(b"\xc1\x01\x00\xc1\x03"));
+
+        let mut plain = InMemory::new(Watched::<false>::default());
+        let expected = plain.digest_view().unwrap().unwrap();
+        assert_eq!(digest.compute().unwrap(), expected.compute().unwrap());
+    }
+
+    #[test]
+    fn a_snapshot_and_a_restart_do_not_allocate_for_each_field() {
+        let value = Vec::from_iter((0..1_000_u16).map(|start| start..1_000));
+        let mut machine = InMemory::new(State::<_> { value, added: None });
+        machine.loading.begin(BuildId::of(b"any"), None);
+
+        let allocations = allocation_counter::measure(|| {
+            let mut bytes = Vec::new();
+            machine.snapshot().unwrap().write(&mut bytes).unwrap();
+            machine.restore(&mut bytes.as_slice()).unwrap();
+            let tried = state_type_of::<State<Vec<std::ops::Range<u16>>>>().load(
+                &machine.loading,
+                None,
+                &mut bytes.as_slice(),
+            );
+            assert!(tried.is_ok());
+
+            machine.loading.begin(BuildId::of(b"next"), None);
+            machine.restore(&mut bytes.as_slice()).unwrap();
+        });
+        assert!(allocations.count_total < 100, "{allocations:?}");
+    }
+
+    #[test]
+    fn an_unloadable_value_that_is_gone_at_the_check_fails_its_snapshot_and_is_named_the_next_time()
+    {
+        #[derive(Serialize, serde::Deserialize)]
+        enum Job {
+            Done,
+            #[serde(skip_deserializing)]
+            Running,
+        }
+
+        let mut machine = InMemory::new(State::<_> {
+            value: Job::Done,
+            added: None,
+        });
+
+        for expected in ["unknown variant", "value: unknown variant"] {
+            machine.write().value = Job::Running;
+            let view = machine.snapshot().unwrap();
+            machine.write().value = Job::Done;
+
+            let error = view.write(&mut Vec::new()).unwrap_err();
+            assert!(error.to_string().contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn numbers_and_texts_are_read_across_the_ends_of_the_buffer() {
+        let value = Vec::from_iter((0..30_000).map(|it| (u64::MAX - it, it.to_string())));
+        let bytes = snapshot::<_, false>(value.clone());
+
+        assert!(load::<Vec<(u64, String)>>(&bytes).unwrap().value == value);
+        assert!(load::<Vec<(u64, String)>>(&bytes[..bytes.len() / 2]).is_err());
+    }
+
+    #[test]
+    fn a_snapshot_keeps_what_json_would_not() {
+        type Value = (BTreeMap<(u8, i128), u128>, [f64; 2]);
+        let map = BTreeMap::from([((1, i128::MIN), u128::MAX)]);
+        let floats = [f64::NAN, 0.1 + 0.2];
+        let bytes = snapshot::<Value, false>((map.clone(), floats));
+        let State { value, .. }: State<Value> = load(&bytes).unwrap();
+        assert_eq!(
+            (value.0, value.1.map(f64::to_bits)),
+            (map, floats.map(f64::to_bits))
+        );
+    }
+
+    #[test]
+    fn the_format_with_marks_is_pinned() {
+        let pinned = b"\xc1\x02\x81\xa5value\xd5S\x00\x01\xc1\x03";
+        assert!(snapshot::<Option<Option<u8>>, false>(Some(None)).starts_with(pinned));
+        assert_eq!(
+            load::<Option<Option<u8>>>(pinned).unwrap().value,
+            Some(None)
+        );
+    }
+
+    #[test]
+    fn both_formats_are_pinned_and_read_without_a_field_that_was_added() {
+        let (packed, json) = (snapshot::<u8, false>(7), snapshot::<u8, true>(7));
+        assert!(packed.starts_with(b"\xc1\x01\x81\xa5value\x07\xc1\x03"));
+        assert_eq!(json, br#"{"value":7}"#);
+
+        let without_revision = b"\xc1\x01\x81\xa5value\x07".to_vec();
+        for bytes in [packed, json, without_revision] {
+            let state: State<u8> = load(&bytes).unwrap();
+            assert_eq!((state.value, state.added), (7, None));
+        }
+        let later = load::<u8>(b"\xc1\x03\x07").unwrap_err();
+        assert!(later.to_string().contains("format 3"), "{later}");
+        assert_eq!(State::<u8>::backup_kind(), "raft_service::State");
+    }
+}
