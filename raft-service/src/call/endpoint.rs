@@ -6,8 +6,8 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
-use raft_admin::http::Retry;
 use raft_admin::server::Problem;
+use raft_http::Retry;
 use serde::de::DeserializeOwned;
 
 use super::previous_release::{ENVELOPE, Envelope, rejection};

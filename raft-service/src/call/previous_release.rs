@@ -10,10 +10,10 @@ use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use futures_util::future::join_all;
-use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::id::LogId;
 use raft_core::node::{Applied, Outcome};
+use raft_http::Retry;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use raft_admin::http::Retry;
 use raft_core::id::GroupId;
 use raft_core::internal::calls::{Exchange, Origin, Window};
 use raft_core::sessions::{SessionError, SessionId};
+use raft_http::Retry;
 use tokio::runtime::{self, Handle};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use raft_admin::http::Retry;
 use raft_admin::server::{Fence, Problem};
 use raft_core::TypedStateMachine;
 use raft_core::codec;
@@ -14,6 +13,7 @@ use raft_core::internal::batches::read_point_in_batch;
 use raft_core::internal::program::decode_response;
 use raft_core::node::{Node, ReadError, ReadMode, ReadPoint};
 use raft_core::sessions::{NamedLimits, SessionError, SessionLimits};
+use raft_http::Retry;
 use tokio::time::{Instant, timeout_at};
 
 use super::local::Local;

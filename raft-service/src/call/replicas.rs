@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft_admin::cluster::{Directory, HostState};
-use raft_admin::http::Retry;
 use raft_admin::server::{HostAdmin, Problem};
 use raft_core::host::{GroupError, Host, HostEvent};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::membership::Membership;
 use raft_core::sessions::{Proposer as _, SessionLimits};
+use raft_http::Retry;
 use tokio::runtime::Handle;
 
 use super::local::Local;

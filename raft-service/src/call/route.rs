@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_admin::http::Retry;
 use raft_core::id::Term;
 use raft_core::internal::program::{HookSlot, hooks_of_node};
 use raft_core::sessions::{NamedLimits, SessionLimits};
+use raft_http::Retry;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 

@@ -5,7 +5,6 @@ use std::fmt::{self, Display};
 
 use raft_admin::autopilot::Autopilot;
 use raft_admin::failure::{Failure, OrFail};
-use raft_admin::http::{HttpLimits, TlsConfig};
 use raft_admin::online::ClientProof;
 use raft_admin::server::{Access, AccessConfig, Certificates, Tokens};
 use raft_backends::{Address, BackendConfig};
@@ -13,6 +12,7 @@ use raft_core::address::AddressHost;
 use raft_core::config::Config;
 use raft_core::id::ClusterId;
 use raft_core::membership::Membership;
+use raft_http::{HttpLimits, TlsConfig};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

@@ -235,7 +235,7 @@ fn tokens_without_https_need_a_transport_in_plain_text_and_one_for_the_nodes() {
 #[cfg(feature = "tls")]
 #[test]
 fn a_secret_comes_from_a_variable_and_does_not_open_the_routes() {
-    use raft_admin::http::TlsConfig;
+    use raft_http::TlsConfig;
 
     let (own, _) = GOOD.split_once("[peers.1]").unwrap();
     let text = format!("others = []\n{}", own.replace("127.0.0.1", "0.0.0.0"));

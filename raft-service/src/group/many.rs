@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_admin::cluster::Directory;
-use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::host::{GroupInfo, Host};
 use raft_core::id::GroupId;
@@ -15,6 +14,7 @@ use raft_core::typed::{
     Async, AsyncDurableStateMachine, AsyncStateMachine, DurableError, DurableStateMachine,
     TypedStateMachine,
 };
+use raft_http::Retry;
 
 use super::engine::Engine;
 use super::link::Link;

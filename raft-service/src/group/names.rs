@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use raft_admin::cluster::Directory;
-use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::id::GroupId;
+use raft_http::Retry;
 
 use super::link::Link;
 use crate::boxed::Boxed;

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::id::{GroupId, LogIndex, Term};
 use raft_core::node::{Node, ReadMode, ReadPoint};
@@ -16,6 +15,7 @@ use raft_core::typed::{
     Async, AsyncDurableStateMachine, AsyncStateMachine, DurableError, DurableStateMachine,
     TypedStateMachine,
 };
+use raft_http::Retry;
 
 use super::contact::Contact;
 use super::engine::Engine;

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_admin::cluster::RecordState;
-use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::host::GroupState;
 use raft_core::id::GroupId;
 use raft_core::node::{Node, ReadError, ReadMode, ReadPoint};
 use raft_core::sessions::{NamedLimits, Proposer as _};
+use raft_http::Retry;
 use tokio::time::{Instant, sleep};
 
 use super::finder::GroupFinder;

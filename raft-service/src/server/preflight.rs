@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use raft_admin::failure::{Failure, OrFail};
-use raft_admin::http::{Credentials, TlsConfig};
 use raft_admin::terminal::say;
 use raft_backends::StoreConfig;
 use raft_core::id::ClusterId;
+use raft_http::{Credentials, TlsConfig};
 
 use super::process::raise_limit;
 use super::repair::repairs_itself;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use axum::Router;
 use raft_admin::failure::{Failure, OrFail};
-use raft_admin::http::HttpLimits;
 use raft_admin::signals::stop_signal;
+use raft_http::HttpLimits;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use raft_admin::failure::Failure;
-use raft_admin::http::{Mounted, PeerRoute};
 use raft_backends::{BackendConfig, BindError, TransportName};
 use raft_core::Transport;
+use raft_http::{Mounted, PeerRoute};
 use tokio::time::timeout;
 
 use super::instance::Instance;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use axum::RequestExt as _;
 use axum::extract::{RawPathParams, Request};
-use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::id::GroupId;
+use raft_http::Retry;
 
 use crate::call::replicas::Replicas;
 

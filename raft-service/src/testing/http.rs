@@ -4,9 +4,9 @@ use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::Response;
 use raft_admin::failure::{Failure, OrFail};
-use raft_admin::http::{AsLocalOperator, HttpClient};
 use raft_cluster::health::{ClusterReport, HealthState};
 use raft_cluster::internal::health::HostsReport;
+use raft_http::{AsLocalOperator, HttpClient};
 use serde::de::DeserializeOwned;
 
 const BODY_BYTES_MAX: usize = 64 << 20;

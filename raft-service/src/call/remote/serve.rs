@@ -3,8 +3,8 @@
 use axum::http::StatusCode;
 use bytes::Bytes;
 use futures_util::future::join_all;
-use raft_admin::http::Retry;
 use raft_admin::server::Problem;
+use raft_http::Retry;
 use smallvec::smallvec;
 use tokio::time::Instant;
 

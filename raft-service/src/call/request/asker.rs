@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use axum::extract::Request;
 use axum::http::header::{FORWARDED, HOST};
 use axum::http::{HeaderMap, HeaderName};
-use raft_admin::http::ClientCertificate;
+use raft_http::ClientCertificate;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");

@@ -3,9 +3,9 @@
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
-#[cfg(feature = "grpc")]
-use raft_admin::http::grpc;
 use raft_admin::server::Problem;
+#[cfg(feature = "grpc")]
+use raft_http::grpc;
 
 use crate::call::request::RequestRecord;
 

@@ -14,10 +14,10 @@ use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::Route;
-use raft_admin::http::Retry;
 use raft_admin::server::{Access, Fence, Problem, Right};
 use raft_core::Node;
 use raft_core::consensus::Leadership;
+use raft_http::Retry;
 use tokio::sync::watch;
 use tower::layer::layer_fn;
 use tower::service_fn;
@@ -189,7 +189,7 @@ impl Guard {
             }),
         };
         #[cfg(feature = "grpc")]
-        let is_call = raft_admin::http::grpc::is_call(&request);
+        let is_call = raft_http::grpc::is_call(&request);
         let (answer, record) = record.during(pin!(self.run(target, request))).await;
 
         match answer.into_response() {

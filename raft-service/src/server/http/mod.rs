@@ -8,10 +8,10 @@ use std::sync::{Arc, OnceLock};
 
 use axum::Router;
 use raft_admin::cluster::DirectoryOptions;
-use raft_admin::http::{Credentials, HttpClient, HttpLimits, HttpServer, PeerRoute};
 use raft_admin::server::{Access, AdminOptions, CurrentAccess, HostAdmin, Right, router};
 use raft_core::id::ClusterId;
 use raft_core::{Host, Membership, Transport};
+use raft_http::{Credentials, HttpClient, HttpLimits, HttpServer, PeerRoute};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 

@@ -11,7 +11,7 @@ use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
 use axum::routing::any;
 use futures_util::stream::iter;
 use hyper_util::rt::TokioIo;
-use raft_admin::http::ClientCertificate;
+use raft_http::ClientCertificate;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
@@ -240,8 +240,7 @@ async fn routing_and_handlers_see_the_certificate_of_the_client_at_every_host() 
 
     let [authority, certificate, key] =
         ["authority.pem", "acme.pem", "acme.key"].map(|name| place.join(name));
-    let client =
-        raft_admin::http::HttpClient::trusting(&authority, Some((&certificate, &key))).unwrap();
+    let client = raft_http::HttpClient::trusting(&authority, Some((&certificate, &key))).unwrap();
     for id in 1..=2 {
         let request = Request::get(format!("https://{}/echo", cluster.addresses(id)[1]));
         let response = client.send(request.body(Body::empty()).unwrap()).await;

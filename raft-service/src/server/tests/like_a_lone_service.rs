@@ -5,9 +5,9 @@ use std::fs;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::http::HeaderMap;
-use raft_admin::http::{AsLocalOperator, HttpClient};
 use raft_admin::server::Right;
 use raft_core::id::GroupId;
+use raft_http::{AsLocalOperator, HttpClient};
 use rustix::process::{Signal, getpid, kill_process};
 use serde_json::json;
 

@@ -3,8 +3,8 @@
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
-use raft_admin::http::HttpClient;
 use raft_admin::server::Tokens;
+use raft_http::HttpClient;
 use serde_json::Value;
 
 use super::{Cluster, Tickets};

@@ -6,8 +6,8 @@ use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Extension, Path, Request};
 use axum::routing::get;
-use raft_admin::http::{ClientCertificate, Credentials, HttpClient, TlsConfig};
 use raft_core::id::ClusterId;
+use raft_http::{ClientCertificate, Credentials, HttpClient, TlsConfig};
 use tokio::net::TcpListener;
 
 use super::application::Application;
@@ -164,7 +164,7 @@ async fn a_wrong_secret_a_wrong_cluster_name_and_a_port_without_tls_are_named() 
     assert_has(&answer, "wrong cluster name");
 
     let listener = TcpListener::bind(&cluster.addresses(2)[1]).await.unwrap();
-    let plain = raft_admin::http::HttpServer::new(listener);
+    let plain = raft_http::HttpServer::new(listener);
     let holder = holder(SECRET);
     tokio::select! {
         () = plain.serve(Router::new(), std::future::pending()) => unreachable!(),

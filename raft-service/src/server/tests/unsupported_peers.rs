@@ -5,8 +5,8 @@ use std::fs;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
-use raft_admin::http::{AsLocalOperator, HttpClient};
 use raft_core::id::ClusterId;
+use raft_http::{AsLocalOperator, HttpClient};
 use serde_json::json;
 
 use super::{Cluster, Tickets};
