@@ -1,5 +1,6 @@
 //! The configuration file of a service. `docs/reference/configuration.md` in the repository lists its keys.
 
+mod checks;
 mod paths;
 mod server_config;
 mod service_config;

@@ -23,8 +23,7 @@ use crate::call::replica::Replica;
 use crate::call::replicas::Replicas;
 use crate::edits::by_name::LostFields;
 use crate::edits::shape::{Exchange, Program};
-use crate::state::machines::Marker;
-use crate::state::machines::{Machines, Opener, View};
+use crate::state::machines::{Machines, Marker, Opener, View};
 use crate::state::{Loading, StateType};
 
 /// The part that all handles of one service share.
@@ -136,7 +135,7 @@ impl Link {
     }
 
     pub(crate) fn machines(&self, data_directory: &Path) -> Machines {
-        self.opener.machines(data_directory)
+        Machines::new(&self.opener, data_directory)
     }
 
     /// Gives the handles a node, whose machine `machines` has opened.

@@ -23,8 +23,7 @@ use super::one::Group;
 use super::target::Target;
 use crate::call::replicas::Replicas;
 use crate::state::machines::{Opener, Opening};
-use crate::state::{Machine, OnDisk, TypedState};
-use crate::state::{Replicated, StateCodec};
+use crate::state::{Machine, OnDisk, Replicated, StateCodec, TypedState};
 
 /// Finds and creates the [`Group`]s of a cluster of hosts by their names. The cluster places and moves their replicas.
 ///

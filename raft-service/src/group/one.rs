@@ -28,8 +28,7 @@ use crate::call::replica::{Replica, decode, encode};
 use crate::call::request::{Name, note_effect, note_failure};
 use crate::call::{Failed, Place};
 use crate::state::machines::{Opener, Opening};
-use crate::state::{InMemory, Replicated, StateCodec};
-use crate::state::{Machine, OnDisk, TypedState};
+use crate::state::{InMemory, Machine, OnDisk, Replicated, StateCodec, TypedState};
 
 /// The longest chain of fallbacks for one command.
 const FALLBACKS_MAX: usize = 256;

@@ -18,8 +18,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tower_service::Service as _;
 
 use super::http::Api;
+use super::port::{Front, Serving};
 use super::reload::{ReloadReply, Reloads};
-use super::run::{Front, Runtime, Serving};
+use super::run::Runtime;
 use crate::boxed::Boxed;
 use crate::config::ServiceConfig;
 use crate::group::Link;

@@ -1,6 +1,7 @@
 //! Runs one node of a service, and serves its clients.
 
 mod build_file;
+mod check;
 mod cli;
 mod dev;
 mod embedded;
@@ -8,6 +9,7 @@ mod full_disk;
 mod http;
 mod instance;
 mod members_file;
+mod port;
 mod preflight;
 mod process;
 mod reload;

@@ -4,30 +4,28 @@ use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 
-use axum::Router;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::signals::stop_signal;
 use raft_http::HttpLimits;
 use serde::de::DeserializeOwned;
-use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use super::full_disk::Retries;
 use super::http::Api;
 use super::instance::Cause;
+use super::port::{Front, Serving};
 use super::preflight::{announce, credentials, history, prepare, warn_of};
-use super::process::{Hangups, READY, STOPPING, notify};
+use super::process::Hangups;
 use super::reload::{Reload, Reloads};
 use super::repair::{End, StateRepairs, await_closed};
 use super::start::{Start, Started};
-use super::stored_states;
 use super::transport::SharedPort;
 use super::upgrades::{snapshot_before_stop, watch_builds};
 use crate::boxed::Boxed;
 use crate::config::{Members, ServiceConfig, Source, app_prefix, read_text};
 use crate::edits::shape::Exchange;
-use crate::group::{Attachment, Link};
+use crate::group::Attachment;
 use crate::service::untyped::Application;
 use crate::service::{Parts, Service};
 
@@ -37,31 +35,9 @@ pub(crate) struct Runtime<'a> {
     pub(crate) application: Application<'a>,
 }
 
-/// The owner of the HTTP port.
-pub(super) enum Front {
-    Service,
-    /// It gets the routes of each start.
-    Application(watch::Sender<Option<Serving>>),
-}
-
-/// The way by which clients reach one start.
-enum Port<'a> {
-    Bound(TcpListener),
-    OfApplication(&'a watch::Sender<Option<Serving>>),
-}
-
-#[derive(Clone)]
-pub(super) struct Serving {
-    pub(super) config: Arc<ServiceConfig>,
-    pub(super) api: Api,
-    pub(super) routes: Router,
-    /// `None` if the application has no typed handle.
-    pub(super) link: Option<Arc<Link>>,
-}
-
 /// The contents of a configuration file.
-struct ConfigFile {
-    config: ServiceConfig,
+pub(super) struct ConfigFile {
+    pub(super) config: ServiceConfig,
     source: Source,
 }
 
@@ -77,20 +53,6 @@ struct Lasting<'a> {
 }
 
 impl<A: DeserializeOwned> Service<A> {
-    /// Validates a configuration file, its environment variables and its certificates, and logs a warning for each risky
-    /// setting. It writes nothing and opens no port, so it works beside a running node.
-    ///
-    /// It also fails if this program would misread the data in the data directory: see [`Shape`](crate::Shape). With
-    /// [`Service::one_group`] or [`Service::many_groups`], it loads the newest snapshot of each [`Replicated`](crate::Replicated) state
-    /// too, which takes the time and the memory of that state.
-    /// That needs a built-in store. A small state may have no snapshot yet: take one with `raftctl snapshot`.
-    ///
-    /// # Errors
-    /// [`Failure`] says what to correct.
-    pub fn check(&self, path: &Path) -> Result<(), Failure> {
-        self.runtime().check(path)
-    }
-
     /// Runs a node until SIGINT, SIGTERM or `stop`, or until the node stops by itself. At SIGHUP it reads the file again,
     /// and uses the settings that may change while the server runs. Unlike [`Service::run`], it does not start the
     /// [log](crate::logging::Log).
@@ -109,7 +71,7 @@ impl<A: DeserializeOwned> Service<A> {
         served.await
     }
 
-    fn runtime(&self) -> Runtime<'_> {
+    pub(super) fn runtime(&self) -> Runtime<'_> {
         Runtime {
             parts: &self.parts,
             application: Application::of(&self.open),
@@ -118,31 +80,6 @@ impl<A: DeserializeOwned> Service<A> {
 }
 
 impl<'a> Runtime<'a> {
-    pub(crate) fn check(&self, path: &Path) -> Result<(), Failure> {
-        let config = self.read(path)?.config;
-        warn_of(self.parts, &config);
-        for warning in self.parts.engine.iter().flat_map(|engine| &engine.warnings) {
-            tracing::warn!("{warning}");
-        }
-
-        let is_lone = !self.application.is_host();
-        if is_lone && config.membership()?.is_none() && config.join.is_empty() {
-            tracing::warn!(
-                "the file names no other node, so node {} needs its data or must be added to a cluster; \
-                 `serve --config` accepts such a file only with `others = []`",
-                config.id
-            );
-        }
-        config.backup.check().map_err(|error| Failure::of(&error))?;
-        let store = config.raft.store_config();
-        store
-            .reject_other_store()
-            .map_err(|error| Failure::of(&error))?;
-        history(self.parts, &config)?;
-        stored_states::check(self.parts, &config, !is_lone)?;
-        credentials(&config, true).map(drop)
-    }
-
     /// Serves until a signal, or until the sender of `stop` is dropped.
     pub(crate) fn serve(
         self,
@@ -314,7 +251,7 @@ impl<'a> Runtime<'a> {
         instance.stop(cause, config).await
     }
 
-    fn read(&self, path: &Path) -> Result<ConfigFile, Failure> {
+    pub(super) fn read(&self, path: &Path) -> Result<ConfigFile, Failure> {
         let parts = self.parts;
         let take_app = self.application.take_app;
         let members = if self.application.is_host() {
@@ -348,44 +285,5 @@ impl<'a> Runtime<'a> {
             config.check_lone().map_err(in_file)?;
         }
         Ok(ConfigFile { config, source })
-    }
-}
-
-impl Front {
-    async fn open(&self, config: &ServiceConfig) -> Result<Port<'_>, Failure> {
-        match self {
-            Self::Service => {
-                let bound = TcpListener::bind(config.http.as_str()).await;
-                let listener =
-                    bound.or_fail(|| format!("cannot listen for clients on {}", config.http))?;
-                if let Ok(address) = listener.local_addr() {
-                    config.http.log_binding("clients", address);
-                }
-                Ok(Port::Bound(listener))
-            }
-            Self::Application(publish) => Ok(Port::OfApplication(publish)),
-        }
-    }
-}
-
-impl Port<'_> {
-    /// Serves clients until `stop` is ready.
-    async fn serve(self, serving: Serving, stop: impl Future<Output = ()>) {
-        match self {
-            Self::Bound(listener) => {
-                let stop = async {
-                    notify(READY);
-                    stop.await;
-                    notify(STOPPING);
-                };
-                let server = serving.api.http_server(listener);
-                server.serve(serving.routes, stop).await;
-            }
-            Self::OfApplication(publish) => {
-                publish.send_replace(Some(serving));
-                stop.await;
-                publish.send_replace(None);
-            }
-        }
     }
 }

@@ -3,6 +3,7 @@
 mod digest;
 mod draining;
 mod format;
+mod in_memory;
 mod load;
 mod loading;
 pub(crate) mod machines;
@@ -14,10 +15,11 @@ mod state_codec;
 mod state_type;
 mod typed;
 
+pub use in_memory::InMemory;
+pub(crate) use in_memory::state_type_of;
 pub(crate) use loading::Loading;
 pub use machines::Opening;
-pub(crate) use replicated::state_type_of;
-pub use replicated::{InMemory, Replicated};
+pub use replicated::Replicated;
 #[cfg(test)]
 pub(crate) use snapshot::encoded_view;
 pub use state_codec::StateCodec;

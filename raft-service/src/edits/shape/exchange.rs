@@ -29,10 +29,11 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::file;
 use super::gate::{FirstUse, Gate, Inbox};
-use super::program::{Program, to_json};
+use super::program::Program;
 use super::record::{Profile, Record};
 use super::sampler::Sampler;
 use super::startup::{History, routes};
+use super::types::to_json;
 use crate::call::replicas::Replicas;
 use crate::edits::by_name::LostFields;
 

@@ -11,8 +11,9 @@ use raft_core::id::NodeId;
 use raft_core::store::publish;
 use serde::{Deserialize, Serialize};
 
-use super::program::{Program, to_json};
+use super::program::Program;
 use super::record::{Profile, Record};
+use super::types::to_json;
 use crate::checked_file::{self, LoadError};
 
 #[derive(Serialize, Deserialize)]
@@ -73,7 +74,7 @@ mod tests {
     use std::ops::Range;
 
     use super::*;
-    use crate::edits::shape::program::Shape;
+    use crate::edits::shape::types::Shape;
 
     /// Data directories hold such files, so never change this one.
     const FORMAT_1: &[u8] = include_bytes!("format-1.shape");

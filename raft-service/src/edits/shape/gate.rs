@@ -16,8 +16,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::program::Shape;
 use super::record::Record;
+use super::types::Shape;
 use crate::edits::by_name::{Encoded, has_marks, scan};
 
 pub(super) struct Gate {

@@ -23,13 +23,14 @@ mod sampler;
 mod startup;
 #[cfg(test)]
 mod tests;
+mod types;
 mod watched;
 #[cfg(test)]
 mod year;
 
 pub(crate) use exchange::{Everybody, Exchange};
 pub(crate) use program::Program;
-pub use program::Shape;
 pub(crate) use sampler::Sampler;
 pub(crate) use startup::History;
+pub use types::Shape;
 pub(crate) use watched::watch;

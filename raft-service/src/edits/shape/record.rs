@@ -248,7 +248,7 @@ mod tests {
 
     use super::*;
     use crate::ByName;
-    use crate::edits::shape::program::Shape;
+    use crate::edits::shape::types::Shape;
 
     #[derive(Serialize, Deserialize)]
     enum First {

@@ -14,8 +14,8 @@ use raft_core::store::publish;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::program::{Shape, to_json};
 use super::record::Profile;
+use super::types::{Shape, to_json};
 
 /// Some real samples, and the shape that a program has with them.
 #[derive(Clone, Debug, Serialize, Deserialize)]

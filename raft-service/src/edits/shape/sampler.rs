@@ -10,8 +10,8 @@ use raft_core::internal::program::{Gaps, RealSamples, TypeReader};
 use raft_core::sessions::machine_command;
 use tokio::sync::watch;
 
-use super::program::Shape;
 use super::sampled::Sampled;
+use super::types::Shape;
 
 /// The samples of one node or host.
 pub(crate) struct Sampler {

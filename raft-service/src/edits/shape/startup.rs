@@ -22,9 +22,10 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::file;
-use super::program::{Program, Shape, to_json};
+use super::program::Program;
 use super::record::{Profile, Record};
 use super::sampled::Sampled;
+use super::types::{Shape, to_json};
 use crate::checked_file::LoadError;
 use crate::config::ServiceConfig;
 

@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::program::Shape;
+use super::types::Shape;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Stamp(#[serde(with = "chrono::serde::ts_seconds")] DateTime<Utc>);

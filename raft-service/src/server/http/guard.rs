@@ -7,10 +7,8 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::body::HttpBody as _;
-use axum::extract::{DefaultBodyLimit, Request, State};
-use axum::http::header::CONTENT_LENGTH;
-use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::extract::{Request, State};
+use axum::http::{HeaderName, HeaderValue};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::Route;
@@ -23,6 +21,7 @@ use tower::layer::layer_fn;
 use tower::service_fn;
 use tower_service::Service as _;
 
+use super::body_limit::BodyLimit;
 use super::errors;
 use crate::call::replica::Replica;
 use crate::call::replicas::{IS_WRITE, Replicas};
@@ -130,13 +129,6 @@ struct Hosted {
 struct NodeState {
     epoch: HeaderValue,
     leadership: watch::Receiver<Leadership>,
-}
-
-/// The limit on the body of one request.
-struct BodyLimit {
-    bytes_max: usize,
-    /// The `Content-Length`, if the request has one.
-    declared: Option<u64>,
 }
 
 async fn answer_at_node(
@@ -324,47 +316,9 @@ impl NodeState {
     }
 }
 
-impl BodyLimit {
-    /// Limits the body of a request. One that declares a larger length is rejected before it is read.
-    fn apply(entry_bytes_max: usize, request: &mut Request) -> Result<Self, Problem> {
-        let length = request.headers().get(CONTENT_LENGTH);
-        let limit = Self {
-            // An encoding such as JSON makes a body larger than its command.
-            bytes_max: entry_bytes_max.max(BODY_BYTES_MIN) * 2,
-            declared: length.and_then(|length| length.to_str().ok()?.parse().ok()),
-        };
-        if limit.declared > Some(limit.bytes_max as u64) {
-            return Err(limit.exceeded());
-        }
-        if !request.body().is_end_stream() {
-            DefaultBodyLimit::max(limit.bytes_max).apply(request);
-        }
-        Ok(limit)
-    }
-
-    /// Fails if an extractor has rejected the body, because its answer is plain text that does not name the limit.
-    fn check_answer(&self, answer: &Response) -> Result<(), Problem> {
-        let is_rejected =
-            answer.status() == StatusCode::PAYLOAD_TOO_LARGE && errors::is_plain(answer);
-        if is_rejected && self.declared.is_none() {
-            return Err(self.exceeded());
-        }
-        Ok(())
-    }
-
-    fn exceeded(&self) -> Problem {
-        let text = format!(
-            "the request body exceeds the limit of {} bytes: split it, or raise entry_bytes_max on every node",
-            self.bytes_max
-        );
-        Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "refused", &text)
-    }
-}
-
 const EPOCH: HeaderName = HeaderName::from_static("raft-epoch");
 const HOPS: HeaderName = HeaderName::from_static("raft-hops");
 const ROLE: HeaderName = HeaderName::from_static("raft-role");
-const BODY_BYTES_MIN: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {

@@ -1,5 +1,6 @@
 //! The HTTP API of a node or host: the application's routes, and the admin API.
 
+mod body_limit;
 mod errors;
 mod guard;
 

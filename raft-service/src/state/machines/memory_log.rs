@@ -10,7 +10,7 @@ use raft_core::internal::stores::{
 };
 use raft_core::store::sync_directory;
 
-use super::STATES;
+use super::directory::STATES;
 
 /// A file among the states, which says that their log is in memory. It is locked while their node runs.
 pub(crate) struct Marker(File);

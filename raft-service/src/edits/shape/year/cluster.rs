@@ -15,8 +15,9 @@ use super::release::{Release, TABLES};
 use crate::edits::by_name::LostFields;
 use crate::edits::message_pack::{entries, text};
 use crate::edits::shape::gate::Gate;
-use crate::edits::shape::program::{Program, Shape};
+use crate::edits::shape::program::Program;
 use crate::edits::shape::record::Record;
+use crate::edits::shape::types::Shape;
 use crate::state::{Loading, StateType, encoded_view, state_type_of};
 
 pub(super) struct Cluster {
