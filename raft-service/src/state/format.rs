@@ -57,10 +57,6 @@ impl Writer {
         format!("{:08x}", crc32c::crc32c(&build.unwrap_or_default()))
     }
 
-    pub(super) fn has_retired(&self, entry: &str) -> bool {
-        self.retired_fields().any(|it| it == entry)
-    }
-
     pub(super) fn retired_fields(&self) -> impl Iterator<Item = &str> {
         self.origin
             .iter()

@@ -11,16 +11,17 @@ use raft_core::internal::states::{Spellings, skip_sessions};
 use super::draining::Draining;
 use super::format::{HEADER_BYTES, Writer, decode, encode, is_written_by, split_header, trailer};
 use super::loading::Loading;
-use super::permission::Permission;
 use super::state_type::{Decoded, Encoding, Paths, State, StateType, Stored, input};
-use crate::edits::dropped::{Decoder, DroppedField, Loss, Occurrence, dropped_fields};
+use crate::edits::dropped::{
+    Author, Decoder, DroppedField, Loss, LossPolicy, Occurrence, dropped_fields,
+};
 use crate::edits::message_pack::{Marks, is_empty, take_value};
 
 /// A trial keeps the encoding of a state up to this size while it decodes it.
 const REREAD_BYTES_MAX: usize = 8 << 20;
 
 impl StateType {
-    /// Fails if a stored value would be dropped without [permission](super::permission). A replica that has received such a
+    /// Fails if a stored value would be dropped without [permission](LossPolicy). A replica that has received such a
     /// state, or one that it cannot decode, waits for an upgrade. `group` is `None` if the state is only tried.
     pub(crate) fn load(
         self,
@@ -62,15 +63,25 @@ impl StateType {
         stored: &[u8],
     ) -> Result<Option<Box<dyn State>>, StateMachineError> {
         let (state, writer) = self.load_unchecked(stored)?;
-        let permission = Permission::new(&writer, self, loading.accepted());
+        let author = Author {
+            revision: writer.revision,
+            id: writer.id(),
+            retired_fields: writer.retired_fields().collect(),
+        };
+        let policy = LossPolicy::new(
+            author,
+            self.retired_fields,
+            self.list_of_retired,
+            loading.accepted(),
+        );
 
         let has_dropped_blank = Cell::new(false);
         let (dropped, state) = self.dropped(stored, state, &|field| {
-            let loss = permission.judge(field);
+            let loss = policy.judge(field);
             has_dropped_blank.update(|it| it || loss == Loss::Harmless);
             loss
         });
-        if let Some(rejection) = permission.rejection(&dropped) {
+        if let Some(rejection) = policy.rejection(&dropped) {
             return Err(not_understood(rejection));
         }
 

@@ -8,7 +8,6 @@ mod load;
 mod loading;
 pub(crate) mod machines;
 mod order;
-mod permission;
 mod replicated;
 mod snapshot;
 mod state_codec;

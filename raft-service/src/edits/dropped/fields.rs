@@ -87,7 +87,7 @@ pub(crate) fn dropped_fields(
 }
 
 /// Whether `pattern`, such as `orders.*.note`, is the end of the path to a field.
-pub(crate) fn ends_path(pattern: &str, parents: &[&str], name: &str) -> bool {
+pub(super) fn ends_path(pattern: &str, parents: &[&str], name: &str) -> bool {
     let Some(outer) = pattern.strip_suffix(name) else {
         return false;
     };
@@ -102,7 +102,7 @@ pub(crate) fn ends_path(pattern: &str, parents: &[&str], name: &str) -> bool {
 }
 
 /// Whether `pattern` is the whole path to a field.
-pub(crate) fn is_path(pattern: &str, parents: &[&str], name: &str) -> bool {
+pub(super) fn is_path(pattern: &str, parents: &[&str], name: &str) -> bool {
     let dots = parents.len() + name.matches('.').count();
     ends_path(pattern, parents, name) && pattern.matches('.').count() == dots
 }

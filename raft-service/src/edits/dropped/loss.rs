@@ -25,11 +25,11 @@ pub(crate) type Judge<'a> = dyn Fn(&Occurrence<'_>) -> Loss + 'a;
 /// One occurrence of a field or a variant that is not written again.
 pub(crate) struct Occurrence<'a> {
     /// The keys that lead to its struct. One that is not a string is `*`.
-    pub(crate) parents: &'a [&'a str],
+    pub(super) parents: &'a [&'a str],
     pub(crate) name: &'a str,
     pub(crate) value: &'a [u8],
     /// The encoded defaults of the fields that only the program has at this path.
-    pub(crate) unstored: &'a [&'a [u8]],
+    pub(super) unstored: &'a [&'a [u8]],
     /// Whether the value is zero, is not known to be in an `Option`, and the program has filled no field of that struct with anything else.
     pub(crate) is_blank: bool,
 }

@@ -1,51 +1,61 @@
 //! Decides whether a program may drop a stored field (rule 266).
 //!
 //! Only the data counts. A rollback and a replaced machine with an old image look alike, so neither may drop more than any other
-//! program. [`Replicated::RETIRED_FIELDS`](super::Replicated::RETIRED_FIELDS) has the rule for users.
+//! program. [`Replicated::RETIRED_FIELDS`](crate::Replicated::RETIRED_FIELDS) has the rule for users.
 
 use rmp::Marker;
 
-use super::format::Writer;
-use super::state_type::StateType;
-use crate::edits::dropped::{DroppedField, Loss, Lost, Occurrence, ends_path, is_path};
+use super::fields::{ends_path, is_path};
+use super::loss::{DroppedField, Loss, Lost, Occurrence};
 use crate::edits::message_pack::{is_empty, marker};
 
-/// The losses that one program may cause in one stored state.
-pub(super) struct Permission<'a> {
-    writer: &'a Writer,
-    /// The entries of `RETIRED_FIELDS` that the writer did not have. It had no field left for which its own were meant.
+/// What a stored state says about the program that wrote it.
+pub(crate) struct Author<'a> {
+    /// The revision of the state's format. 0 if the state has no trailer.
+    pub(crate) revision: u8,
+    /// Identifies the program in the configuration key `accept_loss`.
+    pub(crate) id: String,
+    pub(crate) retired_fields: Vec<&'a str>,
+}
+
+/// The losses that the running program may cause in one stored state.
+pub(crate) struct LossPolicy<'a> {
+    author: Author<'a>,
+    /// The entries of `RETIRED_FIELDS` that are new since the author. The author had already removed the fields of its own entries,
+    /// so a stored field that matches one of those is a different field.
     retired: Vec<&'a str>,
-    /// The name under which the program sets them.
+    /// The item by which the program retires fields, for messages.
     list: &'static str,
-    /// The key `accept_loss`. `None` if the program reads no configuration.
+    /// The configuration key `accept_loss`. `None` if the program reads no configuration.
     accepted: Option<Vec<String>>,
-    /// Ends the entries of that key that count for this state, so that a forgotten one permits no loss of a later release's data.
+    /// `@` and the author's ID. Only entries of `accept_loss` with this suffix count, so a forgotten entry cannot permit the loss of
+    /// a later release's data.
     suffix: String,
 }
 
-impl<'a> Permission<'a> {
-    pub(super) fn new(
-        writer: &'a Writer,
-        state_type: StateType,
+impl<'a> LossPolicy<'a> {
+    pub(crate) fn new(
+        author: Author<'a>,
+        retired_fields: &[&'a str],
+        list: &'static str,
         accepted: Option<Vec<String>>,
     ) -> Self {
         Self {
-            writer,
-            retired: state_type
-                .retired_fields
+            retired: retired_fields
                 .iter()
                 .copied()
-                .filter(|it| !writer.has_retired(it))
+                .filter(|entry| !author.retired_fields.contains(entry))
                 .collect(),
-            list: state_type.list_of_retired,
+            list,
             accepted,
-            suffix: format!("@{}", writer.id()),
+            suffix: format!("@{}", author.id),
+            author,
         }
     }
 
-    pub(super) fn judge(&self, field: &Occurrence<'_>) -> Loss {
+    pub(crate) fn judge(&self, field: &Occurrence<'_>) -> Loss {
         // A state must load if its own release loaded it with the same types.
-        let revision = self.writer.revision;
+        let revision = self.author.revision;
         if field.is_blank || (revision <= 2 && is_empty(field.value)) {
             return Loss::Harmless;
         }
@@ -70,7 +80,7 @@ impl<'a> Permission<'a> {
     }
 
     /// The message for a program that drops these fields. `None` if it may.
-    pub(super) fn rejection(&self, dropped: &[DroppedField]) -> Option<String> {
+    pub(crate) fn rejection(&self, dropped: &[DroppedField]) -> Option<String> {
         let forbidden = dropped.iter().filter(|it| !it.is_allowed);
         let field = forbidden.clone().next()?;
         let DroppedField { path, name, .. } = field;
@@ -91,7 +101,7 @@ impl<'a> Permission<'a> {
             "this program would lose the data in `{}` of the stored state. Start the program that wrote it. {remedy}. ",
             path.escape_debug()
         );
-        message += &if self.writer.has_retired(path) {
+        message += &if self.author.retired_fields.contains(&path.as_str()) {
             format!(
                 "The entry {path:?} of {} does not count, because the writer had it already",
                 self.list
