@@ -14,24 +14,30 @@ use tokio::time::{Instant, timeout_at};
 
 use super::error::{CallError, Kind};
 use super::local::{Facts, Needs, Payloads, Results};
-use super::pending::{IdKind, Pending, Successors};
+use super::pending::{IdKind, PendingCall, Successors};
 use super::previous_release::submit_singly;
 use super::remote::Outbox;
 use super::route::Route;
-use super::session::{Opener, SharedSession, Wait};
+use super::session::{OpeningDuty, SessionWait, SharedSession};
 
 /// The parts of a queue that an attempt uses.
-pub(super) trait Shared: Send + Sync + 'static {
+pub(super) trait QueueAccess: Send + Sync + 'static {
     fn session(&self) -> &SharedSession;
     fn outbox(&self) -> &Arc<Outbox>;
     /// Opens the session in a task of its own, so that no caller takes the opening with it when it gives up.
-    fn open_session(self: &Arc<Self>, opener: Opener, wish: &Pending, route: &Route, facts: &Facts);
+    fn open_session(
+        self: &Arc<Self>,
+        opener: OpeningDuty,
+        caller: &PendingCall,
+        route: &Route,
+        facts: &Facts,
+    );
 }
 
 /// The first calls of a lane, with the time of their attempt.
 pub(super) struct Attempt<'a, Q> {
     pub(super) queue: &'a Arc<Q>,
-    pub(super) calls: &'a mut [Pending],
+    pub(super) calls: &'a mut [PendingCall],
     pub(super) now: Instant,
     pub(super) deadline: Instant,
     /// The sum of the [`IdKind`]s whose last command in this lane was applied at once.
@@ -40,7 +46,7 @@ pub(super) struct Attempt<'a, Q> {
 
 /// The effect of an attempt on its lane.
 #[derive(Default)]
-pub(super) struct Effect {
+pub(super) struct AttemptSummary {
     /// Whether the next attempt needs no pause.
     pub(super) has_advanced: bool,
     /// The number of calls before the first one for which the node had no room, if there was such a one.
@@ -48,16 +54,16 @@ pub(super) struct Effect {
 }
 
 /// The reason why an attempt has proposed nothing.
-enum Stop {
+enum NotProposed {
     /// All its callers have left.
     Abandoned,
     Failed(CallError),
 }
 
-impl<Q: Shared> Attempt<'_, Q> {
-    pub(super) async fn make(mut self) -> Effect {
+impl<Q: QueueAccess> Attempt<'_, Q> {
+    pub(super) async fn make(mut self) -> AttemptSummary {
         let Some(first) = self.calls.first() else {
-            return Effect::default();
+            return AttemptSummary::default();
         };
         let (results, route) = match Arc::clone(&first.call.finder).find() {
             Ok(route) => (self.propose(&route).await, Some(route)),
@@ -66,18 +72,18 @@ impl<Q: Shared> Attempt<'_, Q> {
 
         match (results, route) {
             (Ok(results), route) => self.read(results, matches!(route, Some(Route::Remote(_)))),
-            (Err(Stop::Abandoned), _) => Effect {
+            (Err(NotProposed::Abandoned), _) => AttemptSummary {
                 has_advanced: true,
                 room: None,
             },
-            (Err(Stop::Failed(error)), Some(Route::Remote(remote)))
+            (Err(NotProposed::Failed(error)), Some(Route::Remote(remote)))
                 if error.kind == Kind::PreviousRelease =>
             {
                 let has_advanced = Box::pin(submit_singly(&remote, self.calls)).await;
                 let room = None;
-                Effect { has_advanced, room }
+                AttemptSummary { has_advanced, room }
             }
-            (Err(Stop::Failed(error)), _) => {
+            (Err(NotProposed::Failed(error)), _) => {
                 let error = error.with_outcome(Outcome::NeverApplied);
                 self.read(smallvec![Err(error); self.calls.len()], false)
             }
@@ -85,9 +91,13 @@ impl<Q: Shared> Attempt<'_, Q> {
     }
 
     /// Returns the results of the first calls.
-    async fn propose(&mut self, route: &Route) -> Result<Results, Stop> {
+    async fn propose(&mut self, route: &Route) -> Result<Results, NotProposed> {
         // A deadline that this host chooses for its name might outlast the one that the group remembers.
-        if self.calls.first().is_some_and(Pending::is_in_doubt_singly) {
+        if self
+            .calls
+            .first()
+            .is_some_and(PendingCall::is_in_doubt_at_older_host)
+        {
             let text = "a host of an earlier release has not answered";
             return Err(CallError::new(Kind::PreviousRelease, Problem::unavailable(&text)).into());
         }
@@ -131,7 +141,7 @@ impl<Q: Shared> Attempt<'_, Q> {
         }
     }
 
-    async fn read_facts(&mut self, route: &Route, needs: Needs) -> Result<Facts, Stop> {
+    async fn read_facts(&mut self, route: &Route, needs: Needs) -> Result<Facts, NotProposed> {
         let (outbox, deadline) = (self.queue.outbox(), self.deadline);
         let read = async {
             match route {
@@ -146,14 +156,14 @@ impl<Q: Shared> Attempt<'_, Q> {
     }
 
     /// The payloads of the calls before the first one that has to wait or has ended. Fails if the very first one has to wait.
-    fn encode(&mut self, route: &Route, facts: &Facts) -> Result<Payloads, Wait> {
+    fn encode(&mut self, route: &Route, facts: &Facts) -> Result<Payloads, SessionWait> {
         let mut payloads = Payloads::with_capacity(self.calls.len());
         let (mut is_asking_for_room, mut unproven) = (false, None);
 
         for pending in self
             .calls
             .iter_mut()
-            .take_while(|call| !call.is_in_doubt_singly())
+            .take_while(|call| !call.is_in_doubt_at_older_host())
         {
             let is_foreign = pending.ticket().is_some()
                 && pending
@@ -197,7 +207,7 @@ impl<Q: Shared> Attempt<'_, Q> {
     }
 
     /// Waits until the first call can get its exchange.
-    async fn wait(&mut self, wait: Wait, facts: &Facts) -> Result<(), Stop> {
+    async fn wait(&mut self, wait: SessionWait, facts: &Facts) -> Result<(), NotProposed> {
         let has_failed_name = self
             .calls
             .first()
@@ -205,11 +215,13 @@ impl<Q: Shared> Attempt<'_, Q> {
         let needs_session = facts.time.is_none() || has_failed_name;
         let waited = async {
             match wait {
-                Wait::Window(window) => Ok(Some(window.enter().await)),
-                Wait::Opening(mut opening) => match opening.wait_for(Option::is_some).await {
-                    Ok(error) if needs_session => error.clone().map_or(Ok(None), Err),
-                    Ok(_) | Err(_) => Ok(None),
-                },
+                SessionWait::Window(window) => Ok(Some(window.enter().await)),
+                SessionWait::Opening(mut opening) => {
+                    match opening.wait_for(Option::is_some).await {
+                        Ok(error) if needs_session => error.clone().map_or(Ok(None), Err),
+                        Ok(_) | Err(_) => Ok(None),
+                    }
+                }
             }
         };
 
@@ -225,8 +237,8 @@ impl<Q: Shared> Attempt<'_, Q> {
     }
 
     /// Goes from the last call to the first, because a call may be sent again only if no later one has overtaken it.
-    fn read(&mut self, results: Results, is_remote: bool) -> Effect {
-        let mut effect = Effect {
+    fn read(&mut self, results: Results, is_remote: bool) -> AttemptSummary {
+        let mut effect = AttemptSummary {
             has_advanced: results.is_empty(),
             room: None,
         };
@@ -256,7 +268,7 @@ impl<Q: Shared> Attempt<'_, Q> {
                 }
                 Err(mut error) => {
                     // A leader gives all later commands of a message the reason of the first rejected one.
-                    if position > 0 && !error.kind.may_pass() {
+                    if position > 0 && !error.kind.is_transient() {
                         error = ProposeError::Overloaded.into();
                     }
                     if error.kind == Kind::Busy {
@@ -276,7 +288,7 @@ impl<Q: Shared> Attempt<'_, Q> {
     }
 }
 
-impl From<CallError> for Stop {
+impl From<CallError> for NotProposed {
     fn from(error: CallError) -> Self {
         Self::Failed(error)
     }
@@ -291,11 +303,14 @@ fn unsent(error: CallError) -> CallError {
 }
 
 /// Drops `work` when the callers of all `calls` have left.
-async fn while_wanted<T>(calls: &mut [Pending], work: impl Future<Output = T>) -> Result<T, Stop> {
+async fn while_wanted<T>(
+    calls: &mut [PendingCall],
+    work: impl Future<Output = T>,
+) -> Result<T, NotProposed> {
     let mut work = pin!(work);
     poll_fn(|context| {
         if calls.iter_mut().all(|call| call.poll_is_abandoned(context)) {
-            return Poll::Ready(Err(Stop::Abandoned));
+            return Poll::Ready(Err(NotProposed::Abandoned));
         }
         work.as_mut().poll(context).map(Ok)
     })

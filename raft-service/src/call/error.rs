@@ -48,7 +48,7 @@ enum Cause {
 }
 
 impl Kind {
-    pub(super) fn may_pass(self) -> bool {
+    pub(super) fn is_transient(self) -> bool {
         matches!(
             self,
             Self::Busy | Self::Passing | Self::Late | Self::HeldBack | Self::Appended | Self::Lost

@@ -7,9 +7,9 @@ use std::time::Duration;
 use raft_core::internal::calls::{PAUSE_MAX, PAUSE_MIN};
 use tokio::time::{Instant, timeout};
 
-use super::attempt::Effect;
+use super::attempt::AttemptSummary;
 use super::error::Kind;
-use super::pending::Pending;
+use super::pending::PendingCall;
 
 /// The largest number of commands in one attempt, which is that of one message to the leader.
 const COMMANDS_MAX: usize = 1_024;
@@ -23,14 +23,14 @@ const DEADLINE_SOON: Duration = Duration::from_secs(1);
 /// The calls of one task that are not in an attempt, in their order.
 #[derive(Default)]
 pub(super) struct Lane {
-    waiting: VecDeque<Pending>,
+    waiting: VecDeque<PendingCall>,
     last_serial: u64,
     /// Set while the lane has only lost commands without callers.
     pub(super) parked: Option<Waker>,
 }
 
 /// The next step of a lane.
-pub(super) enum Turn {
+pub(super) enum NextStep {
     /// An attempt with this deadline.
     Attempt(Instant),
     /// Keep the lane until this time, or until a call joins.
@@ -46,7 +46,7 @@ pub(super) struct Pace {
 
 impl Lane {
     /// Returns the serial number of the call.
-    pub(super) fn join(&mut self, mut pending: Pending) -> u64 {
+    pub(super) fn join(&mut self, mut pending: PendingCall) -> u64 {
         self.last_serial += 1;
         pending.serial = self.last_serial;
         self.waiting.push_back(pending);
@@ -64,7 +64,7 @@ impl Lane {
     /// Whether the next attempt repeats one that has failed, and is not the first one of a further call.
     pub(super) fn begins_with_failure(&self) -> bool {
         let wanted = self.waiting.iter().find(|call| call.has_caller());
-        let begins_with_lost = self.waiting.front().is_some_and(Pending::is_lost);
+        let begins_with_lost = self.waiting.front().is_some_and(PendingCall::is_lost);
         begins_with_lost || wanted.is_some_and(|call| call.error.is_some())
     }
 
@@ -82,7 +82,7 @@ impl Lane {
     }
 
     /// Puts the calls that go on back at the head of the lane, and leaves the others in `calls`.
-    pub(super) fn put_back(&mut self, calls: &mut Vec<Pending>) {
+    pub(super) fn put_back(&mut self, calls: &mut Vec<PendingCall>) {
         let kept = Vec::from_iter(calls.extract_if(.., |call| !call.has_ended()));
         for pending in kept.into_iter().rev() {
             self.waiting.push_front(pending);
@@ -92,10 +92,10 @@ impl Lane {
     /// Moves the calls of the next attempt to `calls`.
     pub(super) fn take(
         &mut self,
-        calls: &mut Vec<Pending>,
+        calls: &mut Vec<PendingCall>,
         count_max: usize,
         now: Instant,
-    ) -> Turn {
+    ) -> NextStep {
         self.end_wait_for_upgrade(now);
 
         // A lost command without a caller is sent again only before one that is wanted.
@@ -106,7 +106,7 @@ impl Lane {
                 latest = latest.max(kept_until);
                 kept_until.is_some()
             });
-            return latest.map_or(Turn::End, Turn::Park);
+            return latest.map_or(NextStep::End, NextStep::Park);
         };
         let (last, last_deadline) = (last.serial, last.call.deadline());
 
@@ -120,7 +120,7 @@ impl Lane {
             bytes += next.call.command.len();
             let own_deadline = next.has_caller().then(|| next.call.deadline());
             let is_near = |(own, earliest)| may_share_attempt(own, earliest, now);
-            let fits = |first: &Pending| {
+            let fits = |first: &PendingCall| {
                 calls.len() < count_max
                     && bytes <= BYTES_MAX
                     && first.call.finder.term() == next.call.finder.term()
@@ -133,7 +133,7 @@ impl Lane {
             deadline = deadline.into_iter().chain(own_deadline).min();
             calls.extend(self.waiting.pop_front());
         }
-        Turn::Attempt(deadline.unwrap_or(last_deadline))
+        NextStep::Attempt(deadline.unwrap_or(last_deadline))
     }
 
     /// A command that waits for an upgrade would use up the time of the later ones. So it fails when they have used half of that.
@@ -156,7 +156,11 @@ impl Pace {
     };
 
     /// Returns the pause after an attempt, if it needs one. Ends the waits of the callers who have no time for it.
-    pub(super) fn after(&mut self, effect: &Effect, calls: &mut [Pending]) -> Option<Duration> {
+    pub(super) fn after(
+        &mut self,
+        effect: &AttemptSummary,
+        calls: &mut [PendingCall],
+    ) -> Option<Duration> {
         let taken = effect.room.unwrap_or(self.commands_max);
         self.commands_max = (2 * taken).clamp(COMMANDS_MIN, COMMANDS_MAX);
         if effect.has_advanced {
@@ -184,7 +188,7 @@ impl Pace {
 }
 
 /// Answers the calls that have ended, and puts their fallbacks into their places.
-pub(super) async fn replace_by_fallbacks(calls: &mut Vec<Pending>) {
+pub(super) async fn replace_by_fallbacks(calls: &mut Vec<PendingCall>) {
     let places = Vec::from_iter(calls.drain(..).map(|mut pending| {
         let has_ended = pending.has_ended();
         let fallback = pending.answer();

@@ -23,7 +23,7 @@ use super::error::{CallError, Kind};
 
 /// One start of a replica.
 #[derive(Debug)]
-pub(crate) struct Local {
+pub(crate) struct LocalReplica {
     pub(crate) node: Node,
     /// The term of a leader task. Without one, a follower forwards the commands.
     pub(crate) term: Option<Term>,
@@ -68,7 +68,7 @@ pub(super) struct Lineage {
 pub(super) type Payloads = SmallVec<[Bytes; 1]>;
 pub(super) type Results = SmallVec<[Result<Applied, CallError>; 1]>;
 
-impl Local {
+impl LocalReplica {
     pub(crate) fn new(
         node: Node,
         sessions: SessionLimits,

@@ -31,7 +31,7 @@ mod route;
 mod session;
 
 pub(crate) use error::CallError;
-pub(crate) use local::Local;
+pub(crate) use local::LocalReplica;
 pub(crate) use queue::Queues;
-pub(crate) use response::{Failed, Place, Response};
+pub(crate) use response::{CallFailure, CallFuture, FallbackSlot};
 pub(crate) use route::{Call, Finder, Route};

@@ -18,7 +18,7 @@ pub(super) const NAME_MARGIN: Duration = Duration::from_secs(5);
 /// The longest time for which a lane keeps a lost command without a caller. TCP gives up earlier, and a session expires then.
 const KEPT_MAX: Duration = Duration::from_secs(600);
 
-pub(super) struct Pending {
+pub(super) struct PendingCall {
     pub(super) call: Call,
     /// Its position in the lane.
     pub(super) serial: u64,
@@ -33,7 +33,7 @@ pub(super) struct Pending {
     /// Whether a name with the estimated time has failed, so that the command needs a session or the real time.
     pub(super) has_failed_name: bool,
     /// Whether a host has got it in the form of 0.1.8, and so has chosen the deadline of its name.
-    pub(super) was_sent_singly: bool,
+    pub(super) was_sent_to_older_host: bool,
     pub(super) outcome: Outcome,
     /// Set if an attempt may still be on its way to the log: the time until which the lane keeps the command without a caller.
     lost_until: Option<Instant>,
@@ -46,7 +46,7 @@ pub(super) struct Pending {
 pub(super) enum Answer {
     Ended(Result<Applied, CallError>),
     /// An older command may succeed, and is safe to submit. The lane waits for it.
-    NeedsFallback(CallError, oneshot::Sender<Box<Pending>>),
+    NeedsFallback(CallError, oneshot::Sender<Box<PendingCall>>),
 }
 
 /// The means by which the group recognises a command. Each can fail for its own reason: a full table, or an expiry.
@@ -64,7 +64,7 @@ pub(super) struct Successors {
     pub(super) are_in_doubt: bool,
 }
 
-impl Pending {
+impl PendingCall {
     pub(super) fn new(call: Call) -> (Self, oneshot::Receiver<Answer>) {
         let (caller, answer) = oneshot::channel();
         let pending = Self {
@@ -75,7 +75,7 @@ impl Pending {
             lineage: None,
             is_opening: false,
             has_failed_name: false,
-            was_sent_singly: false,
+            was_sent_to_older_host: false,
             outcome: Outcome::NeverApplied,
             lost_until: None,
             error: None,
@@ -145,8 +145,8 @@ impl Pending {
         })
     }
 
-    pub(super) fn is_in_doubt_singly(&self) -> bool {
-        self.was_sent_singly && self.outcome == Outcome::Unknown
+    pub(super) fn is_in_doubt_at_older_host(&self) -> bool {
+        self.was_sent_to_older_host && self.outcome == Outcome::Unknown
     }
 
     pub(super) fn has_caller(&self) -> bool {
@@ -183,7 +183,7 @@ impl Pending {
             Progress::Continue => (ProposeError::Overloaded.into(), true),
             Progress::Retry => (ProposeError::Overloaded.into(), false),
             Progress::Done(Ok(applied)) => return self.end(Ok(applied)),
-            Progress::Done(Err(error)) if self.may_begin_anew(&error) => {
+            Progress::Done(Err(error)) if self.may_start_over(&error) => {
                 self.has_failed_name |= self.ticket().is_none();
                 self.exchange = None;
                 (error.into(), true)
@@ -204,7 +204,7 @@ impl Pending {
     }
 
     /// A new session or deadline is safe only if no attempt can have been applied, because the group has forgotten those.
-    fn may_begin_anew(&self, error: &SessionError) -> bool {
+    fn may_start_over(&self, error: &SessionError) -> bool {
         let has_read_time = self.call.name.is_some() && self.has_failed_name;
         matches!(error, SessionError::Expired { .. })
             && error.outcome() == Outcome::NeverApplied
@@ -253,7 +253,7 @@ impl Pending {
         }
         // A command that is sent again only for the sake of the order must not keep the later ones waiting for an upgrade.
         let is_obstacle = error.kind == Kind::HeldBack && !self.has_caller();
-        if is_obstacle || !error.kind.may_pass() || !self.call.finder.may_retry() {
+        if is_obstacle || !error.kind.is_transient() || !self.call.finder.may_retry() {
             return self.fail(error);
         }
 

@@ -18,11 +18,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::error::{CallError, Kind};
-use super::local::Local;
-use super::pending::{Pending, Successors};
+use super::local::LocalReplica;
+use super::pending::{PendingCall, Successors};
 use super::remote::Remote;
 use super::remote::wire::{Address, PATH, Rejection};
-use super::request::Name;
+use super::request::CommandName;
 use super::route::Call;
 
 pub(crate) const ENVELOPE: HeaderName = HeaderName::from_static("raft-command");
@@ -46,12 +46,12 @@ pub(crate) struct Envelope {
 }
 
 /// Sends each call in a request of its own, so they may overtake each other. Returns whether the next attempt needs no pause.
-pub(super) async fn submit_singly(remote: &Remote, calls: &mut [Pending]) -> bool {
+pub(super) async fn submit_singly(remote: &Remote, calls: &mut [PendingCall]) -> bool {
     let submitted = join_all(calls.iter_mut().map(|pending| submit(remote, pending))).await;
     submitted.contains(&true)
 }
 
-async fn submit(remote: &Remote, pending: &mut Pending) -> bool {
+async fn submit(remote: &Remote, pending: &mut PendingCall) -> bool {
     let (now, call) = (Instant::now(), &pending.call);
     // The member chooses a new deadline for the name, so that protects a repetition only while the group surely remembers it.
     let is_remembered = call.name.is_some() && now < call.began + call.limits.lifetime / 2;
@@ -71,9 +71,9 @@ async fn submit(remote: &Remote, pending: &mut Pending) -> bool {
     }
 
     // The command gets a name, because its repetition may reach a different host.
-    let name = *call.name.get_or_insert_with(Name::random);
+    let name = *call.name.get_or_insert_with(CommandName::random);
     call.retry_until = call.retry_until.min(call.began + call.limits.lifetime / 2);
-    (pending.exchange, pending.was_sent_singly) = (None, true);
+    (pending.exchange, pending.was_sent_to_older_host) = (None, true);
 
     match send(remote, &pending.call, name, now).await {
         Ok(response) => pending.end(Ok(Applied {
@@ -85,7 +85,12 @@ async fn submit(remote: &Remote, pending: &mut Pending) -> bool {
     }
 }
 
-async fn send(remote: &Remote, call: &Call, name: Name, now: Instant) -> Result<Bytes, CallError> {
+async fn send(
+    remote: &Remote,
+    call: &Call,
+    name: CommandName,
+    now: Instant,
+) -> Result<Bytes, CallError> {
     let timeout = call.deadline().saturating_duration_since(now);
     let envelope = Envelope {
         cluster: remote.cluster(),
@@ -124,9 +129,9 @@ impl Envelope {
         }
     }
 
-    pub(crate) fn into_call(self, local: Arc<Local>, command: Bytes) -> Call {
+    pub(crate) fn into_call(self, local: Arc<LocalReplica>, command: Bytes) -> Call {
         let mut call = Call::new(local, command, self.timeout.min(Retry::TIMEOUT_MAX));
-        call.name = Some(Name {
+        call.name = Some(CommandName {
             key: self.name,
             request_hash: self.request_hash,
             anonymous_hash: self.anonymous_hash,

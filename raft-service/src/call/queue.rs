@@ -18,15 +18,15 @@ use tokio::runtime::{self, Handle};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::attempt::{Attempt, Shared};
+use super::attempt::{Attempt, QueueAccess};
 use super::error::CallError;
-use super::lane::{Lane, Pace, Turn, replace_by_fallbacks};
+use super::lane::{Lane, NextStep, Pace, replace_by_fallbacks};
 use super::local::Facts;
-use super::pending::{Answer, Pending};
+use super::pending::{Answer, PendingCall};
 use super::remote::Outbox;
-use super::response::{Driver, Response, Timer};
+use super::response::{CallFuture, Driver, Timer};
 use super::route::{Call, Route};
-use super::session::{Opener, SharedSession};
+use super::session::{OpeningDuty, SharedSession};
 
 /// The number of lanes that may be kept only for their lost commands.
 const PARKED_MAX: usize = 4_096;
@@ -68,14 +68,14 @@ struct Lanes {
 type Task = (Origin, runtime::Id);
 
 /// The loop's hold on its lane. If the runtime ends first, dropping this answers the callers.
-struct Running {
+struct LaneLoop {
     queue: Arc<Queue>,
     /// `None` for a caller without a runtime, whose lane no other call can join, and when the lane is removed.
     task: Option<Task>,
 }
 
 impl Queues {
-    pub(crate) fn submit(&self, group: GroupId, call: Call) -> Response {
+    pub(crate) fn submit(&self, group: GroupId, call: Call) -> CallFuture {
         let now = call.began;
         let mut recent = self.0.lock();
         if recent.by_group.len() >= recent.sweep_at {
@@ -102,12 +102,16 @@ impl Queues {
 
 impl Queue {
     /// Puts a call behind the earlier ones of the current task.
-    pub(crate) fn submit(self: Arc<Self>, call: Call) -> Response {
-        let (pending, answer) = Pending::new(call);
+    pub(crate) fn submit(self: Arc<Self>, call: Call) -> CallFuture {
+        let (pending, answer) = PendingCall::new(call);
         self.enter(pending, answer)
     }
 
-    fn enter(self: Arc<Self>, pending: Pending, answer: oneshot::Receiver<Answer>) -> Response {
+    fn enter(
+        self: Arc<Self>,
+        pending: PendingCall,
+        answer: oneshot::Receiver<Answer>,
+    ) -> CallFuture {
         let (runtime, origin) = (Handle::try_current().ok(), Origin::current());
         let task = runtime.as_ref().map(|runtime| (origin, runtime.id()));
 
@@ -132,7 +136,7 @@ impl Queue {
                     deadline: Box::pin(sleep_until(deadline)),
                     expire: Box::new(expire),
                 };
-                return Response::new(answer, None, Some(timer));
+                return CallFuture::new(answer, None, Some(timer));
             }
             Some((_, Entry::Vacant(new_lane))) => Some(new_lane),
             None => None,
@@ -146,13 +150,13 @@ impl Queue {
         drop(lanes);
 
         let first = (pending.call.began, pending.call.deadline());
-        let work = Running { queue: self, task }.run(vec![pending], first, gathers);
+        let work = LaneLoop { queue: self, task }.run(vec![pending], first, gathers);
         driver.set(Box::pin(work));
-        Response::new(answer, Some(driver), None)
+        CallFuture::new(answer, Some(driver), None)
     }
 }
 
-impl Shared for Queue {
+impl QueueAccess for Queue {
     fn session(&self) -> &SharedSession {
         &self.session
     }
@@ -163,17 +167,17 @@ impl Shared for Queue {
 
     fn open_session(
         self: &Arc<Self>,
-        opener: Opener,
-        wish: &Pending,
+        opener: OpeningDuty,
+        caller: &PendingCall,
         route: &Route,
         facts: &Facts,
     ) {
-        let (queue, finder) = (Arc::clone(self), Arc::clone(&wish.call.finder));
+        let (queue, finder) = (Arc::clone(self), Arc::clone(&caller.call.finder));
         let (limits, lineage) = (route.session_limits(), facts.lineage);
         let open = async move {
             let exchange = Exchange::open(limits).map_err(SessionError::from)?;
             let (mut pending, answer) =
-                Pending::new(Call::new(finder, Bytes::new(), Retry::TIMEOUT));
+                PendingCall::new(Call::new(finder, Bytes::new(), Retry::TIMEOUT));
             (pending.exchange, pending.is_opening) = (Some(exchange), true);
 
             let opened = Arc::clone(&queue).enter(pending, answer).await;
@@ -184,7 +188,7 @@ impl Shared for Queue {
             Ok::<(), CallError>(())
         };
 
-        if let Some(runtime) = wish
+        if let Some(runtime) = caller
             .call
             .finder
             .runtime()
@@ -195,9 +199,9 @@ impl Shared for Queue {
     }
 }
 
-impl Running {
+impl LaneLoop {
     /// `calls` has the first call, and `first` its beginning and its deadline. If it `gathers`, the calls that its task begins in the same poll share its attempt.
-    async fn run(mut self, mut calls: Vec<Pending>, first: (Instant, Instant), gathers: bool) {
+    async fn run(mut self, mut calls: Vec<PendingCall>, first: (Instant, Instant), gathers: bool) {
         let mut pace = Pace::FIRST;
         let (mut own, mut proven) = (Lane::default(), 0);
         let mut next = Some(first);
@@ -229,7 +233,7 @@ impl Running {
             let effect = attempt.make().await;
 
             let pause = pace.after(&effect, &mut calls);
-            if calls.iter().any(Pending::needs_fallback) {
+            if calls.iter().any(PendingCall::needs_fallback) {
                 Box::pin(replace_by_fallbacks(&mut calls)).await;
             }
 
@@ -256,26 +260,26 @@ impl Running {
     async fn next_attempt(
         &mut self,
         own: &mut Lane,
-        calls: &mut Vec<Pending>,
+        calls: &mut Vec<PendingCall>,
         pace: &Pace,
     ) -> Option<(Instant, Instant)> {
         loop {
-            let (now, mut turn) = (Instant::now(), Turn::End);
+            let (now, mut turn) = (Instant::now(), NextStep::End);
             let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
             let parked = Arc::clone(self.queue.parked.get_or_init(Arc::default));
             self.end_unless(own, |lane| {
                 turn = match lane.take(calls, pace.commands_max, now) {
-                    Turn::Park(_) if Arc::strong_count(&parked) > PARKED_MAX => Turn::End,
+                    NextStep::Park(_) if Arc::strong_count(&parked) > PARKED_MAX => NextStep::End,
                     turn => turn,
                 };
-                lane.parked = matches!(turn, Turn::Park(_)).then_some(waker);
-                !matches!(turn, Turn::End)
+                lane.parked = matches!(turn, NextStep::Park(_)).then_some(waker);
+                !matches!(turn, NextStep::End)
             });
 
             match turn {
-                Turn::Attempt(deadline) => return Some((now, deadline)),
-                Turn::End => return None,
-                Turn::Park(until) => drop(timeout_at(until, next_poll()).await),
+                NextStep::Attempt(deadline) => return Some((now, deadline)),
+                NextStep::End => return None,
+                NextStep::Park(until) => drop(timeout_at(until, next_poll()).await),
             }
         }
     }
@@ -303,7 +307,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for LaneLoop {
     fn drop(&mut self) {
         if let Some(task) = self.task {
             let lane = self.queue.lanes.lock().by_task.remove(&task);

@@ -16,10 +16,10 @@ use raft_core::sessions::{NamedLimits, SessionError, SessionLimits};
 use raft_http::Retry;
 use tokio::time::{Instant, timeout_at};
 
-use super::local::Local;
+use super::local::LocalReplica;
 use super::queue::Queue;
-use super::request::{Name, note_effect, note_failure};
-use super::response::Response;
+use super::request::{CommandName, note_effect, note_failure};
+use super::response::CallFuture;
 use super::route::Call;
 use crate::session::LIMITS;
 
@@ -31,7 +31,7 @@ use crate::session::LIMITS;
 /// client can shorten the retries with the header `Prefer: wait=SECONDS`.
 #[derive(Clone, Debug)]
 pub struct Replica {
-    local: Arc<Local>,
+    local: Arc<LocalReplica>,
     queue: Arc<Queue>,
     timeout: Duration,
     fence: Fence,
@@ -46,10 +46,10 @@ impl Replica {
 
     /// As [`Replica::new`], with different limits for the session of its commands.
     pub fn with_limits(node: Node, limits: SessionLimits) -> Self {
-        Self::of(Local::new(node, limits, None, None))
+        Self::of(LocalReplica::new(node, limits, None, None))
     }
 
-    pub(crate) fn of(local: Local) -> Self {
+    pub(crate) fn of(local: LocalReplica) -> Self {
         Self {
             local: Arc::new(local),
             queue: Arc::default(),
@@ -70,7 +70,7 @@ impl Replica {
         }
     }
 
-    pub(crate) fn local(&self) -> &Arc<Local> {
+    pub(crate) fn local(&self) -> &Arc<LocalReplica> {
         &self.local
     }
 
@@ -115,7 +115,7 @@ impl Replica {
         noted(self.submit(call)).await
     }
 
-    pub(crate) fn submit(&self, call: Call) -> Response {
+    pub(crate) fn submit(&self, call: Call) -> CallFuture {
         Arc::clone(&self.queue).submit(call)
     }
 
@@ -207,13 +207,13 @@ impl NamedRequests<'_> {
     pub async fn execute(&self, name: u128, command: Bytes) -> Result<Bytes, SessionError> {
         let left = self.deadline.saturating_duration_since(Instant::now());
         let mut call = Call::new(self.replica.local.clone(), command, left);
-        (call.name, call.limits) = (Some(Name::new(name)), self.limits);
+        (call.name, call.limits) = (Some(CommandName::new(name)), self.limits);
         noted(self.replica.submit(call)).await
     }
 }
 
 /// Adds the result of a command to the record of the current HTTP request.
-async fn noted(response: Response) -> Result<Bytes, SessionError> {
+async fn noted(response: CallFuture) -> Result<Bytes, SessionError> {
     match response.await {
         Ok(applied) => {
             note_effect();

@@ -15,7 +15,7 @@ use raft_core::sessions::{Proposer as _, SessionLimits};
 use raft_http::Retry;
 use tokio::runtime::Handle;
 
-use super::local::Local;
+use super::local::LocalReplica;
 use super::remote::Remote;
 use super::replica::Replica;
 use super::request::{Lookup, note_lookup, take_lookups};
@@ -23,9 +23,9 @@ use super::request::{Lookup, note_lookup, take_lookups};
 /// The replicas of the local host, with commands as bytes. [`Groups`](crate::Groups) is the typed handle. A clone is a handle
 /// to the same host and sessions.
 #[derive(Clone)]
-pub struct Replicas(Arc<Shared>);
+pub struct Replicas(Arc<HostReplicas>);
 
-struct Shared {
+struct HostReplicas {
     host: Host,
     admin: HostAdmin,
     /// The hosts of the configuration file, or the reason why they cannot be a group's voters.
@@ -48,7 +48,7 @@ impl Replicas {
         listed: Result<Membership, String>,
         sessions: SessionLimits,
     ) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(HostReplicas {
             host,
             admin,
             listed,
@@ -168,7 +168,7 @@ impl Replicas {
         };
         // It may have started meanwhile.
         self.running(group).ok_or_else(|| {
-            let reason = summary.problem.map(|it| format!(" ({it})")).unwrap_or_default();
+            let reason = summary.problem.map(|problem| format!(" ({problem})")).unwrap_or_default();
             Problem::unavailable(&format!(
                 "the replica of group {group} does not run on this host{reason}: try again, or ask a different host"
             ))
@@ -209,12 +209,12 @@ impl Replicas {
         let node = self.host().node(group)?;
 
         let mut used = self.0.used.lock();
-        if let Some(replica) = used.get(&group).filter(|it| !it.node().is_gone()) {
+        if let Some(replica) = used.get(&group).filter(|replica| !replica.node().is_gone()) {
             return Some(replica.clone());
         }
         let directory = self.admin().directory().cloned();
         let runtime = Some(self.0.runtime.clone());
-        let replica = Replica::of(Local::new(node, self.0.sessions, directory, runtime));
+        let replica = Replica::of(LocalReplica::new(node, self.0.sessions, directory, runtime));
         used.insert(group, replica.clone());
         Some(replica)
     }

@@ -19,7 +19,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::{Sleep, sleep};
 
 use super::error::CallError;
-use super::pending::{Answer, Pending};
+use super::pending::{Answer, PendingCall};
 use super::route::Call;
 use crate::boxed::Boxed;
 
@@ -27,7 +27,7 @@ use crate::boxed::Boxed;
 const HANDED_OVER_AFTER: Duration = Duration::from_millis(1);
 
 /// The future of a call.
-pub(crate) struct Response {
+pub(crate) struct CallFuture {
     answer: oneshot::Receiver<Answer>,
     driver: Option<Arc<Driver>>,
     timer: Option<Timer>,
@@ -40,14 +40,14 @@ pub(super) struct Timer {
 }
 
 /// The reason why a call has no response.
-pub(crate) struct Failed {
+pub(crate) struct CallFailure {
     pub(crate) error: CallError,
     /// Set if an older command may succeed, and is safe to submit.
-    pub(crate) place: Option<Place>,
+    pub(crate) place: Option<FallbackSlot>,
 }
 
 /// The position of a call in its lane, for the fallback of its command.
-pub(crate) struct Place(oneshot::Sender<Box<Pending>>, CallError);
+pub(crate) struct FallbackSlot(oneshot::Sender<Box<PendingCall>>, CallError);
 
 /// The loop of a lane while its first caller runs it, and the waker of that caller.
 pub(super) struct Driver {
@@ -109,7 +109,7 @@ impl Driver {
     }
 }
 
-impl Response {
+impl CallFuture {
     pub(super) fn new(
         answer: oneshot::Receiver<Answer>,
         driver: Option<Arc<Driver>>,
@@ -143,25 +143,27 @@ impl Response {
     }
 }
 
-impl Future for Response {
-    type Output = Result<Applied, Failed>;
+impl Future for CallFuture {
+    type Output = Result<Applied, CallFailure>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let (error, place) = match std::task::ready!(self.poll_answer(context)) {
             Some(Answer::Ended(Ok(applied))) => return Poll::Ready(Ok(applied)),
             Some(Answer::Ended(Err(error))) => (error, None),
-            Some(Answer::NeedsFallback(error, place)) => (error.clone(), Some(Place(place, error))),
+            Some(Answer::NeedsFallback(error, place)) => {
+                (error.clone(), Some(FallbackSlot(place, error)))
+            }
             None => {
                 let text = "the runtime of the call has ended: the command may have been applied";
                 let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unknown", &text);
                 (problem.into(), None)
             }
         };
-        Poll::Ready(Err(Failed { error, place }))
+        Poll::Ready(Err(CallFailure { error, place }))
     }
 }
 
-impl Drop for Response {
+impl Drop for CallFuture {
     fn drop(&mut self) {
         let Some(driver) = &self.driver else { return };
         self.answer.close();
@@ -178,18 +180,18 @@ impl Drop for Response {
     }
 }
 
-impl Place {
+impl FallbackSlot {
     /// Puts the fallback into the place of its command.
     ///
     /// # Errors
     /// That of the command, if the lane has gone on without it.
-    pub(crate) fn submit(self, call: Call) -> Result<Response, Failed> {
+    pub(crate) fn submit(self, call: Call) -> Result<CallFuture, CallFailure> {
         let Self(lane, error) = self;
-        let (mut pending, answer) = Pending::new(call);
+        let (mut pending, answer) = PendingCall::new(call);
         pending.outcome = error.outcome();
 
         lane.send(Box::new(pending))
-            .map_err(|_| Failed { error, place: None })?;
-        Ok(Response::new(answer, None, None))
+            .map_err(|_| CallFailure { error, place: None })?;
+        Ok(CallFuture::new(answer, None, None))
     }
 }

@@ -12,14 +12,14 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::error::CallError;
-use super::local::Local;
+use super::local::LocalReplica;
 use super::remote::Remote;
-use super::request::Name;
+use super::request::CommandName;
 
 /// An encoded command, and everything that its caller wishes.
 pub(crate) struct Call {
     pub(crate) command: Bytes,
-    pub(crate) name: Option<Name>,
+    pub(crate) name: Option<CommandName>,
     pub(crate) limits: NamedLimits,
     /// The command version from which every member has sessions. `None` if the command is idempotent.
     pub(crate) sessions_since: Option<u16>,
@@ -47,7 +47,7 @@ pub(crate) trait Finder: Send + Sync {
 }
 
 pub(crate) enum Route {
-    Local(Arc<Local>),
+    Local(Arc<LocalReplica>),
     Remote(Box<Remote>),
 }
 
@@ -79,7 +79,7 @@ impl Call {
 }
 
 /// A handle that keeps to one start of a replica.
-impl Finder for Local {
+impl Finder for LocalReplica {
     fn find(self: Arc<Self>) -> Result<Route, CallError> {
         Ok(Route::Local(self))
     }

@@ -15,8 +15,8 @@ use tokio::time::Instant;
 
 use super::error::CallError;
 use super::local::{Facts, Lineage};
-use super::pending::{NAME_MARGIN, Pending};
-use super::request::Name;
+use super::pending::{NAME_MARGIN, PendingCall};
+use super::request::CommandName;
 
 /// This many commands within [`STREAM_WITHIN`] are a stream.
 const STREAM_COMMANDS: u32 = 16;
@@ -24,13 +24,13 @@ const STREAM_WITHIN: Duration = Duration::from_secs(10);
 
 /// The session that all lanes of a queue share.
 #[derive(Default)]
-pub(super) struct SharedSession(Mutex<Slot>);
+pub(super) struct SharedSession(Mutex<SessionSlot>);
 
 #[derive(Default)]
-struct Slot {
+struct SessionSlot {
     open: Option<OpenSession>,
     /// An opening is under way while its sender exists.
-    opening: Option<Opening>,
+    opening: Option<OpeningResult>,
     /// The number of commands that have found no session, and the time of the first.
     counted: Option<(u32, Instant)>,
 }
@@ -42,13 +42,13 @@ struct OpenSession {
 }
 
 /// Closes when an opening has ended. It then has the error, if there is one.
-pub(super) type Opening = watch::Receiver<Option<CallError>>;
+pub(super) type OpeningResult = watch::Receiver<Option<CallError>>;
 /// The duty to open the session.
-pub(super) type Opener = watch::Sender<Option<CallError>>;
+pub(super) type OpeningDuty = watch::Sender<Option<CallError>>;
 
 /// The reason why a command has no exchange yet.
-pub(super) enum Wait {
-    Opening(Opening),
+pub(super) enum SessionWait {
+    Opening(OpeningResult),
     Window(Arc<Window>),
 }
 
@@ -56,11 +56,11 @@ impl SharedSession {
     /// Gives a call its exchange, unless it has to wait. Also returns the duty to open the session, if this call has got it.
     pub(super) fn protect(
         &self,
-        pending: &mut Pending,
+        pending: &mut PendingCall,
         facts: &Facts,
         limits: SessionLimits,
         now: Instant,
-    ) -> (Option<Wait>, Option<Opener>) {
+    ) -> (Option<SessionWait>, Option<OpeningDuty>) {
         let call = &pending.call;
         let has_sessions = |since| since <= facts.log_version;
         if !call.sessions_since.is_some_and(has_sessions) {
@@ -87,7 +87,7 @@ impl SharedSession {
         if let Some(open) = &mut slot.open {
             open.used_at = open.used_at.max(now);
             let Some(ticket) = open.window.try_enter() else {
-                return (Some(Wait::Window(Arc::clone(&open.window))), None);
+                return (Some(SessionWait::Window(Arc::clone(&open.window))), None);
             };
             pending.exchange = Some(Exchange::in_session(ticket));
             pending.lineage = Some(open.lineage);
@@ -98,7 +98,7 @@ impl SharedSession {
         let may_take_name = !pending.has_failed_name && slot.opening_under_way().is_none();
         let Some(time) = facts.time.filter(|_| may_take_name) else {
             let (opening, opener) = slot.begin_opening();
-            return (Some(Wait::Opening(opening)), opener);
+            return (Some(SessionWait::Opening(opening)), opener);
         };
         let opener = slot.count(now).then(|| slot.begin_opening().1).flatten();
         drop(slot);
@@ -108,7 +108,7 @@ impl SharedSession {
         named.response_bytes_max = limits.response_bytes_max;
         // A table full of idempotency keys must not stop other commands. The session of a stream bounds these names.
         named.table_bytes_max = u64::MAX;
-        give_name(pending, Name::random(), named, time);
+        give_name(pending, CommandName::random(), named, time);
         (None, opener)
     }
 
@@ -126,7 +126,7 @@ impl SharedSession {
     }
 }
 
-impl Slot {
+impl SessionSlot {
     /// Counts a command without a session. Returns whether it makes a stream.
     fn count(&mut self, now: Instant) -> bool {
         let recent = self
@@ -137,13 +137,13 @@ impl Slot {
         self.counted.is_none()
     }
 
-    fn opening_under_way(&self) -> Option<&Opening> {
+    fn opening_under_way(&self) -> Option<&OpeningResult> {
         let has_no_result =
-            |opening: &&Opening| opening.has_changed().is_ok() && opening.borrow().is_none();
+            |opening: &&OpeningResult| opening.has_changed().is_ok() && opening.borrow().is_none();
         self.opening.as_ref().filter(has_no_result)
     }
 
-    fn begin_opening(&mut self) -> (Opening, Option<Opener>) {
+    fn begin_opening(&mut self) -> (OpeningResult, Option<OpeningDuty>) {
         if let Some(opening) = self.opening_under_way() {
             return (opening.clone(), None);
         }
@@ -152,7 +152,7 @@ impl Slot {
     }
 }
 
-fn give_name(pending: &mut Pending, name: Name, limits: NamedLimits, now: ClusterTime) {
+fn give_name(pending: &mut PendingCall, name: CommandName, limits: NamedLimits, now: ClusterTime) {
     // A node that was asked at its own address has stored the anonymous hash.
     let hashes = [name.request_hash, name.anonymous_hash];
     match Exchange::named(name.key, hashes, limits, now) {

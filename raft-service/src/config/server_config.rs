@@ -116,8 +116,8 @@ impl ServerConfig {
             .peers
             .iter()
             .map(|(name, peer)| (name.0, peer.raft.to_string()));
-        let founders = Membership::of_voters(voters);
-        founders.map(Some).or_fail(|| "the [peers] tables".into())
+        let members = Membership::of_voters(voters);
+        members.map(Some).or_fail(|| "the [peers] tables".into())
     }
 
     /// The addresses at which others reach this node.

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 /// Watches the contact of one replica with its leader.
-pub(super) struct Contact {
+pub(super) struct LeaderContact {
     node: Node,
     /// Runs the timer, because the subscriber's thread may have no runtime. `None` if there is none, or if it has ended.
     runtime: Option<Handle>,
@@ -28,7 +28,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 const TIMEOUT_MIN: Duration = Duration::from_secs(10);
 const ELECTION_TIMEOUTS_MIN: u32 = 10;
 
-impl Contact {
+impl LeaderContact {
     /// `timeout` is that of the group's handle.
     pub(super) fn new(node: Node, timeout: Duration, runtime: Option<Handle>) -> Self {
         let of_elections = ELECTION_TIMEOUTS_MIN * node.config().election_timeout;
@@ -73,7 +73,7 @@ impl Contact {
             && node
                 .status()
                 .await
-                .is_ok_and(|it| it.unknown_entry.is_some())
+                .is_ok_and(|status| status.unknown_entry.is_some())
         {
             return false;
         }

@@ -7,15 +7,15 @@ use raft_core::id::{GroupId, Term};
 use raft_core::sessions::Proposer as _;
 use tokio::runtime::Handle;
 
-use super::link::{Link, Stage};
-use crate::call::{CallError, Finder, Local, Route};
+use super::link::{ServiceLink, Stage};
+use crate::call::{CallError, Finder, LocalReplica, Route};
 
 /// The replicas of one group in a service.
 pub(super) struct GroupFinder {
-    pub(super) link: Arc<Link>,
+    pub(super) link: Arc<ServiceLink>,
     pub(super) group: GroupId,
     /// The only replica that a leader task uses.
-    pub(super) pinned: Option<Arc<Local>>,
+    pub(super) pinned: Option<Arc<LocalReplica>>,
 }
 
 impl GroupFinder {
@@ -68,7 +68,8 @@ impl Finder for GroupFinder {
     fn may_retry(&self) -> bool {
         let is_open =
             |stage: &Stage| !matches!(stage, Stage::Ended) && self.check_fence(stage).is_ok();
-        self.link.with_stage(is_open) && self.pinned.as_deref().is_none_or(Local::may_recover)
+        self.link.with_stage(is_open)
+            && self.pinned.as_deref().is_none_or(LocalReplica::may_recover)
     }
 
     fn runtime(&self) -> Option<Handle> {

@@ -9,7 +9,7 @@ use raft_admin::server::Problem;
 use raft_core::id::GroupId;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-use crate::call::request::{self, IDEMPOTENCY_KEY, Name};
+use crate::call::request::{self, CommandName, IDEMPOTENCY_KEY};
 
 /// The key of a request that a client may repeat, for [`Group::execute_keyed`](crate::Group::execute_keyed). The default is
 /// no key.
@@ -37,7 +37,7 @@ enum Key {
     Absent,
     /// Usually an unset variable of a client, whose requests would all count as retries of each other.
     Empty,
-    Given(Name),
+    Given(CommandName),
 }
 
 impl IdempotencyKey {
@@ -47,7 +47,7 @@ impl IdempotencyKey {
             // Clients may quote the header's value.
             b"" | b"\"\"" => Self(Key::Empty),
             // All nodes and releases must compute the same hash.
-            key => Self(Key::Given(Name::new(xxh3_128(key)))),
+            key => Self(Key::Given(CommandName::new(xxh3_128(key)))),
         }
     }
 
@@ -72,7 +72,7 @@ impl IdempotencyKey {
     }
 
     /// The name for one command to `group`, which its fallbacks share. `None` without a key.
-    pub(crate) fn name_in(self, group: GroupId) -> Result<Option<Name>, Problem> {
+    pub(crate) fn name_in(self, group: GroupId) -> Result<Option<CommandName>, Problem> {
         match self.0 {
             Key::Absent => Ok(None),
             Key::Empty => {

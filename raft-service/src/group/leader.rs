@@ -11,8 +11,8 @@ use raft_core::id::{GroupId, Term};
 use raft_core::sessions::Proposer as _;
 use tokio::task::JoinSet;
 
-use super::link::{Hosted, Local, Stage};
-use super::target::Target;
+use super::link::{ReplicaWithView, RunningHost, Stage};
+use super::target::UntypedGroup;
 use crate::boxed::Boxed;
 
 pub(super) type Work = Boxed<'static, ()>;
@@ -20,14 +20,14 @@ pub(super) type Work = Boxed<'static, ()>;
 #[derive(Clone)]
 pub(super) struct LeaderTask {
     /// The handle from which those of the task are derived.
-    pub(super) origin: Target,
+    pub(super) origin: UntypedGroup,
     /// `None` stands for all groups.
     pub(super) only: Option<GroupId>,
-    pub(super) start: Arc<dyn Fn(Target) -> Work + Send + Sync>,
+    pub(super) start: Arc<dyn Fn(UntypedGroup) -> Work + Send + Sync>,
 }
 
 /// The task of one group on a host. Only leaders have one, so that a follower costs nothing.
-struct Led {
+struct LedGroup {
     node: raft_core::Node,
     /// Dropping it ends the task.
     _task: JoinSet<()>,
@@ -68,7 +68,7 @@ impl LeaderTask {
         }
     }
 
-    async fn on_host(&self, hosted: &Hosted) -> Result<(), StopReason> {
+    async fn on_host(&self, hosted: &RunningHost) -> Result<(), StopReason> {
         let mut events = hosted.replicas.host().events();
         let mut missed = None;
         let mut led = BTreeMap::new();
@@ -100,8 +100,8 @@ impl LeaderTask {
 
     async fn find_leaders(
         &self,
-        hosted: &Hosted,
-        led: &mut BTreeMap<GroupId, Led>,
+        hosted: &RunningHost,
+        led: &mut BTreeMap<GroupId, LedGroup>,
     ) -> Result<(), StopReason> {
         led.retain(|group, _| leads(hosted, *group));
         let mut query = GroupQuery::default();
@@ -118,8 +118,8 @@ impl LeaderTask {
         }
     }
 
-    fn begin(&self, hosted: &Hosted, group: GroupId, led: &mut BTreeMap<GroupId, Led>) {
-        let is_running = led.get(&group).is_some_and(|it| !it.node.is_gone());
+    fn begin(&self, hosted: &RunningHost, group: GroupId, led: &mut BTreeMap<GroupId, LedGroup>) {
+        let is_running = led.get(&group).is_some_and(|known| !known.node.is_gone());
         if is_running || self.only.is_some_and(|only| only != group) {
             return;
         }
@@ -127,20 +127,20 @@ impl LeaderTask {
             let node = local.replica.node().clone();
             let mut task = JoinSet::new();
             task.spawn(self.clone().on_replica(local));
-            led.insert(group, Led { node, _task: task });
+            led.insert(group, LedGroup { node, _task: task });
         }
     }
 
     /// Ends when the replica has stopped.
-    async fn on_replica(self, local: Local) {
+    async fn on_replica(self, local: ReplicaWithView) {
         let node = local.replica.node();
         let _stopped = node.while_leader(|term| self.in_term(&local, term)).await;
     }
 
     /// Never ends, so that a task which has ended starts again only with the next leadership.
-    async fn in_term(&self, local: &Local, term: Term) {
+    async fn in_term(&self, local: &ReplicaWithView, term: Term) {
         let group = local.replica.node().identity().group;
-        let fenced = Local {
+        let fenced = ReplicaWithView {
             replica: local.replica.leading(term),
             view: Arc::clone(&local.view),
         };
@@ -158,7 +158,7 @@ impl LeaderTask {
     }
 }
 
-fn leads(hosted: &Hosted, group: GroupId) -> bool {
+fn leads(hosted: &RunningHost, group: GroupId) -> bool {
     let node = hosted.replicas.host().node(group);
     node.is_some_and(|node| node.watch().borrow().role == RoleName::Leader)
 }

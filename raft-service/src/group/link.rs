@@ -22,12 +22,12 @@ use crate::call::Queues;
 use crate::call::replica::Replica;
 use crate::call::replicas::Replicas;
 use crate::edits::by_name::LostFields;
-use crate::edits::shape::{Exchange, Program};
-use crate::state::machines::{Machines, Marker, Opener, View};
-use crate::state::{Loading, StateType};
+use crate::edits::shape::{Program, ProgramExchange};
+use crate::state::machines::{Machines, MemoryLogMarker, Opener, View};
+use crate::state::{LoadContext, StateType};
 
 /// The part that all handles of one service share.
-pub(crate) struct Link {
+pub(crate) struct ServiceLink {
     opener: Opener,
     pub(super) is_for_host: bool,
     /// The name of the handles' type, such as `Group<Orders>`.
@@ -44,33 +44,33 @@ pub(super) enum Stage {
     /// No service has taken the handles yet.
     Unused,
     Starting,
-    Lone(Local),
-    Host(Hosted),
+    Lone(ReplicaWithView),
+    Host(RunningHost),
     /// The service has stopped. A different one may take the handles.
     Ended,
 }
 
 /// One start of a replica in this process, with its own state.
 #[derive(Clone)]
-pub(super) struct Local {
+pub(super) struct ReplicaWithView {
     pub(super) replica: Replica,
     pub(super) view: View,
 }
 
 #[derive(Clone)]
-pub(super) struct Hosted {
+pub(super) struct RunningHost {
     pub(super) replicas: Replicas,
     machines: Machines,
 }
 
-/// The use of a [`Link`] by a service. Its end tells the handles that the service has stopped.
+/// The use of a [`ServiceLink`] by a service. Its end tells the handles that the service has stopped.
 pub(crate) struct Attachment {
-    link: Arc<Link>,
+    link: Arc<ServiceLink>,
     /// Set while the log is in memory, and the states are on disk.
-    marker: Option<Marker>,
+    marker: Option<MemoryLogMarker>,
 }
 
-impl Link {
+impl ServiceLink {
     pub(super) fn for_node(opener: Opener, handle_type: &'static str) -> Self {
         Self {
             opener,
@@ -120,7 +120,7 @@ impl Link {
         self.opener.sampler.save();
     }
 
-    pub(crate) fn connect(&self, exchange: &mut Exchange) {
+    pub(crate) fn connect(&self, exchange: &mut ProgramExchange) {
         exchange.connect(&self.opener.sampler, &self.opener.lost_fields);
     }
 
@@ -128,8 +128,8 @@ impl Link {
         self.opener.lost_fields.clone()
     }
 
-    /// As [`Link::state_type`].
-    pub(crate) fn loading(&self) -> Option<Arc<Loading>> {
+    /// As [`ServiceLink::state_type`].
+    pub(crate) fn loading(&self) -> Option<Arc<LoadContext>> {
         let (_, loading) = self.opener.replicated.as_ref()?;
         Some(Arc::clone(loading))
     }
@@ -142,12 +142,12 @@ impl Link {
     pub(crate) fn set_node(&self, replica: Replica, machines: &Machines) {
         // Without a view, the node has stopped already.
         if let Some(view) = machines.view(GroupId::default()) {
-            self.set(Stage::Lone(Local { replica, view }));
+            self.set(Stage::Lone(ReplicaWithView { replica, view }));
         }
     }
 
     pub(crate) fn set_host(&self, replicas: Replicas, machines: Machines) {
-        self.set(Stage::Host(Hosted { replicas, machines }));
+        self.set(Stage::Host(RunningHost { replicas, machines }));
     }
 
     pub(super) fn runtime(&self) -> Option<Handle> {
@@ -166,7 +166,7 @@ impl Link {
         self.stage.borrow().clone()
     }
 
-    /// As [`Link::stage`], without a copy. `look` must not block.
+    /// As [`ServiceLink::stage`], without a copy. `look` must not block.
     pub(super) fn with_stage<T>(&self, look: impl FnOnce(&Stage) -> T) -> T {
         look(&self.stage.borrow())
     }
@@ -207,13 +207,13 @@ impl Stage {
     }
 }
 
-impl Hosted {
+impl RunningHost {
     /// The view is looked up after the replica. In the other order, a replica that has just restarted could confirm a read
     /// of its predecessor's state.
-    pub(super) fn local(&self, group: GroupId) -> Option<Local> {
+    pub(super) fn local(&self, group: GroupId) -> Option<ReplicaWithView> {
         let replica = self.replicas.running(group)?;
         let view = self.machines.view(group)?;
-        Some(Local { replica, view })
+        Some(ReplicaWithView { replica, view })
     }
 }
 
@@ -221,15 +221,19 @@ impl Attachment {
     /// Attaches `link`, unless `current` has it already. A different link ends the current one.
     pub(crate) fn renew(
         current: &mut Option<Self>,
-        link: Option<Arc<Link>>,
+        link: Option<Arc<ServiceLink>>,
     ) -> Result<(), Failure> {
-        if current.as_ref().map(|it| Arc::as_ptr(&it.link)) != link.as_ref().map(Arc::as_ptr) {
+        if current
+            .as_ref()
+            .map(|attachment| Arc::as_ptr(&attachment.link))
+            != link.as_ref().map(Arc::as_ptr)
+        {
             *current = link.map(Self::new).transpose()?;
         }
         Ok(())
     }
 
-    fn new(link: Arc<Link>) -> Result<Self, Failure> {
+    fn new(link: Arc<ServiceLink>) -> Result<Self, Failure> {
         let is_taken = link.stage.send_if_modified(|stage| {
             let is_free = matches!(stage, Stage::Unused | Stage::Ended);
             if is_free {
@@ -248,7 +252,7 @@ impl Attachment {
     /// Records that the log is in memory, if the states are on disk.
     pub(crate) fn mark_states(&mut self, data_directory: &Path) -> Result<(), Failure> {
         if self.link.opener.is_on_disk {
-            self.marker = Some(Marker::create(data_directory)?);
+            self.marker = Some(MemoryLogMarker::create(data_directory)?);
         }
         Ok(())
     }
@@ -257,7 +261,7 @@ impl Attachment {
         self.marker = None;
     }
 
-    pub(crate) fn link(&self) -> Arc<Link> {
+    pub(crate) fn link(&self) -> Arc<ServiceLink> {
         Arc::clone(&self.link)
     }
 

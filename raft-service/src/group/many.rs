@@ -17,10 +17,10 @@ use raft_core::typed::{
 use raft_http::Retry;
 
 use super::engine::Engine;
-use super::link::Link;
-use super::names::Names;
+use super::link::ServiceLink;
+use super::names::UntypedGroups;
 use super::one::Group;
-use super::target::Target;
+use super::target::UntypedGroup;
 use crate::call::replicas::Replicas;
 use crate::state::machines::{Opener, Opening};
 use crate::state::{Machine, OnDisk, Replicated, StateCodec, TypedState};
@@ -38,7 +38,7 @@ use crate::state::{Machine, OnDisk, Replicated, StateCodec, TypedState};
 /// A host without a replica sends its commands to a member through `POST /raft/commands`, which needs the operate permission.
 /// Reads and subscriptions need a local replica. They wait for it on a voter of the group, and fail with the status 503 elsewhere.
 pub struct Groups<S> {
-    names: Names,
+    names: UntypedGroups,
     state: PhantomData<fn() -> S>,
 }
 
@@ -140,7 +140,7 @@ impl<S> Groups<S> {
 
     /// The group with this id, such as one without a name. If there is none, the calls of the handle fail with the status 404.
     pub fn by_id(&self, id: GroupId) -> Group<S> {
-        let mut target = Target::in_service(self.link(), id);
+        let mut target = UntypedGroup::in_service(self.link(), id);
         target.timeout = self.names.timeout;
         Group::of(target)
     }
@@ -183,12 +183,12 @@ impl<S> Groups<S> {
     }
 
     fn opened_by(opener: Opener) -> Self {
-        Self::of_link(Arc::new(Link::for_host(opener, type_name::<Self>())))
+        Self::of_link(Arc::new(ServiceLink::for_host(opener, type_name::<Self>())))
     }
 
-    pub(crate) fn of_link(link: Arc<Link>) -> Self {
+    pub(crate) fn of_link(link: Arc<ServiceLink>) -> Self {
         Self {
-            names: Names {
+            names: UntypedGroups {
                 link,
                 timeout: Retry::TIMEOUT,
             },
@@ -202,7 +202,7 @@ impl<S> Groups<S> {
         self
     }
 
-    pub(crate) fn link(&self) -> Arc<Link> {
+    pub(crate) fn link(&self) -> Arc<ServiceLink> {
         Arc::clone(&self.names.link)
     }
 

@@ -17,7 +17,7 @@ mod target;
 
 pub use engine::Engine;
 pub use key::IdempotencyKey;
-pub(crate) use link::{Attachment, Link};
+pub(crate) use link::{Attachment, ServiceLink};
 pub use many::Groups;
 pub use one::Group;
 pub use subscription::Subscription;

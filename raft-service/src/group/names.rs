@@ -9,19 +9,19 @@ use raft_admin::server::Problem;
 use raft_core::id::GroupId;
 use raft_http::Retry;
 
-use super::link::Link;
+use super::link::ServiceLink;
 use crate::boxed::Boxed;
 use crate::call::replicas::Replicas;
 use crate::call::request::{Lookup, note_failure, note_lookup};
 
 /// [`Groups`](super::Groups) without its types.
 #[derive(Clone)]
-pub(super) struct Names {
-    pub(super) link: Arc<Link>,
+pub(super) struct UntypedGroups {
+    pub(super) link: Arc<ServiceLink>,
     pub(super) timeout: Duration,
 }
 
-impl Names {
+impl UntypedGroups {
     pub(super) fn get<'a>(&'a self, name: &'a str) -> Boxed<'a, Result<GroupId, Problem>> {
         Box::pin(async move {
             let replicas = self.replicas().await?;

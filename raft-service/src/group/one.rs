@@ -17,16 +17,16 @@ use raft_core::typed::{
 };
 use raft_http::Retry;
 
-use super::contact::Contact;
+use super::contact::LeaderContact;
 use super::engine::Engine;
 use super::key::IdempotencyKey;
 use super::leader::{LeaderTask, Work};
-use super::link::{Link, Local};
+use super::link::{ReplicaWithView, ServiceLink};
 use super::subscription::Subscription;
-use super::target::Target;
+use super::target::UntypedGroup;
 use crate::call::replica::{Replica, decode, encode};
-use crate::call::request::{Name, note_effect, note_failure};
-use crate::call::{Failed, Place};
+use crate::call::request::{CommandName, note_effect, note_failure};
+use crate::call::{CallFailure, FallbackSlot};
 use crate::state::machines::{Opener, Opening};
 use crate::state::{InMemory, Machine, OnDisk, Replicated, StateCodec, TypedState};
 
@@ -52,7 +52,7 @@ const FALLBACKS_MAX: usize = 256;
 /// | 422 | The idempotency key belongs to a different request, which was applied. |
 /// | 503 | No quorum answered in time, the group is overloaded, the replica has moved away, or the group is being restored. The client may repeat the request with the same key at any node. |
 pub struct Group<S> {
-    target: Target,
+    target: UntypedGroup,
     state: PhantomData<fn() -> S>,
 }
 
@@ -75,7 +75,7 @@ impl<S: Replicated> Group<S> {
 
     pub(crate) fn of_replica(replica: Replica, state: &InMemory<S>) -> Self {
         let view = state.view();
-        Self::of(Target::pinned(Local { replica, view }))
+        Self::of(UntypedGroup::pinned(ReplicaWithView { replica, view }))
     }
 }
 
@@ -258,9 +258,9 @@ impl<S: TypedState> Group<S> {
     /// Tries the command and then its fallbacks, in the `place` of an earlier form if there was one.
     async fn execute_named(
         &self,
-        name: Option<Name>,
+        name: Option<CommandName>,
         mut command: S::Command,
-        mut place: Option<Place>,
+        mut place: Option<FallbackSlot>,
     ) -> Result<S::Response, Problem> {
         let mut replaced = Vec::new();
         loop {
@@ -303,8 +303,8 @@ impl<S: TypedState> Group<S> {
 
         let executed = match self.submit(name, encoded, true, None).await {
             Ok(response) => decode(&response),
-            Err(Failed { error, place: None }) => Err(self.target.explain(error).await),
-            Err(Failed { place, .. }) => {
+            Err(CallFailure { error, place: None }) => Err(self.target.explain(error).await),
+            Err(CallFailure { place, .. }) => {
                 let older = fallback().unwrap_or(command);
                 self.execute_named(name, older, place).await
             }
@@ -385,13 +385,13 @@ impl<S: TypedState> Group<S> {
     ) -> Result<Subscription<S::Command>, Problem> {
         let node = self.node().await?;
         let link = self.target.link.as_deref();
-        let lost_fields = link.map(Link::lost_fields).unwrap_or_default();
-        let runtime = link.and_then(Link::runtime);
+        let lost_fields = link.map(ServiceLink::lost_fields).unwrap_or_default();
+        let runtime = link.and_then(ServiceLink::runtime);
         let runtime = runtime.or_else(|| tokio::runtime::Handle::try_current().ok());
 
         Ok(Subscription::new(
             node.subscribe(from, held_bytes_max),
-            Contact::new(node, self.target.timeout, runtime),
+            LeaderContact::new(node, self.target.timeout, runtime),
             lost_fields,
         ))
     }
@@ -446,11 +446,11 @@ impl<S: TypedState> Group<S> {
 
     async fn submit(
         &self,
-        name: Option<Name>,
+        name: Option<CommandName>,
         command: Bytes,
         has_fallback: bool,
-        place: Option<Place>,
-    ) -> Result<Bytes, Failed> {
+        place: Option<FallbackSlot>,
+    ) -> Result<Bytes, CallFailure> {
         let response = {
             let mut call = self.target.call(command);
             (call.name, call.has_fallback) = (name, has_fallback);
@@ -504,14 +504,14 @@ impl<S> Group<S> {
     }
 
     fn opened_by(opener: Opener) -> Self {
-        Self::of_link(Arc::new(Link::for_node(opener, type_name::<Self>())))
+        Self::of_link(Arc::new(ServiceLink::for_node(opener, type_name::<Self>())))
     }
 
-    pub(crate) fn of_link(link: Arc<Link>) -> Self {
-        Self::of(Target::in_service(link, GroupId::default()))
+    pub(crate) fn of_link(link: Arc<ServiceLink>) -> Self {
+        Self::of(UntypedGroup::in_service(link, GroupId::default()))
     }
 
-    pub(super) fn of(target: Target) -> Self {
+    pub(super) fn of(target: UntypedGroup) -> Self {
         Self {
             target,
             state: PhantomData,
@@ -527,7 +527,7 @@ impl<S> Group<S> {
     }
 
     /// `None` unless the handle was made for a service with one group.
-    pub(crate) fn link(&self) -> Option<Arc<Link>> {
+    pub(crate) fn link(&self) -> Option<Arc<ServiceLink>> {
         self.target.link.clone().filter(|link| !link.is_for_host)
     }
 }

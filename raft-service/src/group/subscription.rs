@@ -8,14 +8,14 @@ use raft_core::node::{self, SubscriptionError};
 use raft_core::{EntryMeta, codec};
 use serde::de::DeserializeOwned;
 
-use super::contact::Contact;
+use super::contact::LeaderContact;
 use crate::edits::by_name::LostFields;
 
 /// The commands that a group has applied, in log order and without retries. See
 /// [`Group::subscribe`](crate::Group::subscribe).
 pub struct Subscription<C> {
     encoded: node::Subscription,
-    contact: Contact,
+    contact: LeaderContact,
     lost_fields: LostFields,
     /// The command that cannot be decoded, which must not be skipped.
     failed: Option<(LogIndex, SubscriptionError)>,
@@ -25,7 +25,7 @@ pub struct Subscription<C> {
 impl<C: DeserializeOwned> Subscription<C> {
     pub(super) fn new(
         encoded: node::Subscription,
-        contact: Contact,
+        contact: LeaderContact,
         lost_fields: LostFields,
     ) -> Self {
         Self {

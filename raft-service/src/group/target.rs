@@ -14,32 +14,32 @@ use raft_http::Retry;
 use tokio::time::{Instant, sleep};
 
 use super::finder::GroupFinder;
-use super::link::{Link, Local, Stage};
+use super::link::{ReplicaWithView, ServiceLink, Stage};
 use crate::boxed::Boxed;
 use crate::call::replicas::Replicas;
-use crate::call::{Call, CallError, Finder, Response, Route};
+use crate::call::{Call, CallError, CallFuture, Finder, Route};
 
 /// A handle without its types.
 #[derive(Clone)]
-pub(super) struct Target {
+pub(super) struct UntypedGroup {
     pub(super) group: GroupId,
     /// `None` for a node that no service runs.
-    pub(super) link: Option<Arc<Link>>,
+    pub(super) link: Option<Arc<ServiceLink>>,
     /// The only replica that the handle uses: that of a leader task, or a node that no service runs.
-    pub(super) pinned: Option<Local>,
+    pub(super) pinned: Option<ReplicaWithView>,
     finder: Arc<dyn Finder>,
     pub(super) timeout: Duration,
     pub(super) limits: NamedLimits,
 }
 
-enum Place {
-    Here(Local),
+enum ReplicaLocation {
+    Here(ReplicaWithView),
     /// This host runs no replica of the group.
     Elsewhere(Replicas),
 }
 
-impl Target {
-    pub(super) fn in_service(link: Arc<Link>, group: GroupId) -> Self {
+impl UntypedGroup {
+    pub(super) fn in_service(link: Arc<ServiceLink>, group: GroupId) -> Self {
         let finder = GroupFinder {
             link: Arc::clone(&link),
             group,
@@ -56,7 +56,7 @@ impl Target {
         }
     }
 
-    pub(super) fn pinned(local: Local) -> Self {
+    pub(super) fn pinned(local: ReplicaWithView) -> Self {
         Self {
             group: local.replica.node().identity().group,
             link: None,
@@ -68,7 +68,7 @@ impl Target {
     }
 
     /// The handle of a leader task, which uses only this replica.
-    pub(super) fn pinned_to(&self, local: Local) -> Self {
+    pub(super) fn pinned_to(&self, local: ReplicaWithView) -> Self {
         let group = local.replica.node().identity().group;
         let replica = Arc::clone(local.replica.local());
         let finder: Arc<dyn Finder> = match self.link.clone() {
@@ -96,7 +96,7 @@ impl Target {
     }
 
     /// Puts a call into the queue of the group.
-    pub(super) fn submit(&self, call: Call) -> Response {
+    pub(super) fn submit(&self, call: Call) -> CallFuture {
         match (&self.link, &self.pinned) {
             (Some(link), _) => link.queues.submit(self.group, call),
             (None, Some(local)) => local.replica.submit(call),
@@ -122,14 +122,14 @@ impl Target {
     pub(super) fn read_point(
         &self,
         mode: ReadMode,
-    ) -> Boxed<'_, Result<(Local, ReadPoint), Problem>> {
+    ) -> Boxed<'_, Result<(ReplicaWithView, ReadPoint), Problem>> {
         Box::pin(self.read_point_with_retries(mode))
     }
 
     async fn read_point_with_retries(
         &self,
         mut mode: ReadMode,
-    ) -> Result<(Local, ReadPoint), Problem> {
+    ) -> Result<(ReplicaWithView, ReadPoint), Problem> {
         let began = Instant::now();
         let retry = Retry::within(self.timeout);
         loop {
@@ -197,11 +197,11 @@ impl Target {
     }
 
     /// The local replica. Waits while it is created, starts or is repaired.
-    async fn local(&self, retry: Retry) -> Result<Local, Problem> {
+    async fn local(&self, retry: Retry) -> Result<ReplicaWithView, Problem> {
         loop {
             match self.place() {
-                Ok(Place::Here(local)) => return Ok(local),
-                Ok(Place::Elsewhere(replicas)) => {
+                Ok(ReplicaLocation::Here(local)) => return Ok(local),
+                Ok(ReplicaLocation::Elsewhere(replicas)) => {
                     Box::pin(self.await_replica(&replicas, retry)).await?;
                 }
                 Err(_) if self.may_get_replica() && retry.pause().await => {}
@@ -215,10 +215,11 @@ impl Target {
         let own = replicas.host().id().get();
         let record = replicas.directory().cached(self.group);
         // A group is live when a quorum has it, so the replica of a further voter may not exist yet.
-        let is_voter =
-            record.is_some_and(|it| it.state == RecordState::Live && it.voters.contains(&own));
+        let is_voter = record.is_some_and(|record| {
+            record.state == RecordState::Live && record.voters.contains(&own)
+        });
         let summary = replicas.host().group(self.group).await?;
-        let is_starting = summary.is_some_and(|it| it.state == GroupState::Starting);
+        let is_starting = summary.is_some_and(|summary| summary.state == GroupState::Starting);
         if (is_voter || is_starting) && retry.pause().await {
             return Ok(());
         }
@@ -230,17 +231,19 @@ impl Target {
         }
     }
 
-    fn place(&self) -> Result<Place, Problem> {
+    fn place(&self) -> Result<ReplicaLocation, Problem> {
         if let Some(pinned) = &self.pinned {
-            return Ok(Place::Here(pinned.clone()));
+            return Ok(ReplicaLocation::Here(pinned.clone()));
         }
         match self.stage() {
-            Stage::Lone(local) if !local.replica.node().is_gone() => Ok(Place::Here(local)),
+            Stage::Lone(local) if !local.replica.node().is_gone() => {
+                Ok(ReplicaLocation::Here(local))
+            }
             Stage::Host(hosted) => {
                 hosted.replicas.directory().restores().check(self.group)?;
                 Ok(match hosted.local(self.group) {
-                    Some(local) => Place::Here(local),
-                    None => Place::Elsewhere(hosted.replicas),
+                    Some(local) => ReplicaLocation::Here(local),
+                    None => ReplicaLocation::Elsewhere(hosted.replicas),
                 })
             }
             stage => Err(stage.problem()),
@@ -248,6 +251,8 @@ impl Target {
     }
 
     fn stage(&self) -> Stage {
-        self.link.as_deref().map_or(Stage::Unused, Link::stage)
+        self.link
+            .as_deref()
+            .map_or(Stage::Unused, ServiceLink::stage)
     }
 }

@@ -8,12 +8,12 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 /// Lines that wait to be written. A line that does not fit is dropped and counted.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    state: Mutex<State>,
+    state: Mutex<QueuedLines>,
     changed: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct QueuedLines {
     lines: Vec<Vec<u8>>,
     /// The size of `lines`, and of the lines that are being written.
     bytes: usize,
@@ -50,7 +50,11 @@ impl Queue {
         drop(self.wait(within, |state| state.bytes > 0));
     }
 
-    fn wait(&self, within: Duration, during: fn(&mut State) -> bool) -> MutexGuard<'_, State> {
+    fn wait(
+        &self,
+        within: Duration,
+        during: fn(&mut QueuedLines) -> bool,
+    ) -> MutexGuard<'_, QueuedLines> {
         let mut state = self.state.lock();
         self.changed.wait_while_for(&mut state, during, within);
         state

@@ -12,7 +12,7 @@ use raft_base::erased::spawn_blocking;
 use raft_core::internal::cluster::{BuildId, BuildLedger, fingerprint};
 use raft_core::store::publish;
 
-use crate::service::Parts;
+use crate::service::ServiceParts;
 
 /// A ledger with its file. No failure of the file stops a node: without it, all stored commands count as those of a
 /// different build.
@@ -125,7 +125,7 @@ impl BuildFile {
 }
 
 /// The build that the service has named, or else that of the executable and its type of state. Blocks.
-pub(super) fn identify(parts: &Parts) -> BuildId {
+pub(super) fn identify(parts: &ServiceParts) -> BuildId {
     if let Some(named) = parts.build {
         return named;
     }

@@ -16,7 +16,7 @@ use crate::boxed::Boxed;
 use crate::config::Members;
 use crate::logging::{Log, LogFormat};
 use crate::service::untyped::Application;
-use crate::service::{Parts, Service};
+use crate::service::{Service, ServiceParts};
 
 /// One node of a replicated service.
 #[derive(Parser)]
@@ -67,7 +67,7 @@ impl<A: DeserializeOwned> Service<A> {
     }
 }
 
-fn run(mut parts: Parts, application: Application<'_>) -> Boxed<'_, ExitCode> {
+fn run(mut parts: ServiceParts, application: Application<'_>) -> Boxed<'_, ExitCode> {
     Box::pin(async move {
         let name = parts.name;
         let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
@@ -104,7 +104,7 @@ fn run(mut parts: Parts, application: Application<'_>) -> Boxed<'_, ExitCode> {
 }
 
 /// Ends the process if the command line is invalid, or asks for the help or the version.
-fn parse(parts: &mut Parts, arguments: &[OsString]) -> Command {
+fn parse(parts: &mut ServiceParts, arguments: &[OsString]) -> Command {
     let own = concat!("(raft-service ", env!("CARGO_PKG_VERSION"), ")");
     let parser = Options::command()
         .name(parts.name)

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use super::run::Runtime;
 use crate::boxed::Boxed;
 use crate::service::untyped::Application;
-use crate::service::{Parts, Service};
+use crate::service::{Service, ServiceParts};
 
 /// The flags of [`Service::dev`], for a program with its own `clap` command line.
 #[derive(Args, Clone, Debug)]
@@ -42,7 +42,7 @@ impl<A: DeserializeOwned> Service<A> {
 }
 
 pub(crate) fn dev(
-    mut parts: Parts,
+    mut parts: ServiceParts,
     application: Application<'_>,
     options: DevOptions,
 ) -> Boxed<'_, Result<(), Failure>> {

@@ -18,14 +18,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tower_service::Service as _;
 
 use super::http::Api;
-use super::port::{Front, Serving};
+use super::port::{PortOwner, Serving};
 use super::reload::{ReloadReply, Reloads};
 use super::run::Runtime;
 use crate::boxed::Boxed;
 use crate::config::ServiceConfig;
-use crate::group::Link;
+use crate::group::ServiceLink;
 use crate::service::untyped::Application;
-use crate::service::{Parts, Service};
+use crate::service::{Service, ServiceParts};
 
 /// A service that runs in the background of your application. See [`Service::start`].
 ///
@@ -114,7 +114,7 @@ impl<A: DeserializeOwned + Send + Sync + 'static> Service<A> {
 
 impl Embedded {
     fn start(
-        parts: Parts,
+        parts: ServiceParts,
         application: Application<'static>,
         path: PathBuf,
     ) -> Boxed<'static, Result<Self, Failure>> {
@@ -127,12 +127,12 @@ impl Embedded {
         tokio::spawn(boxed(async move {
             // Also ready when the handle is dropped.
             let told_to_stop = async { drop(told.changed().await) };
-            let front = Front::Application(publish);
+            let port_owner = PortOwner::Application(publish);
             let runtime = Runtime {
                 parts: &parts,
                 application,
             };
-            let served = runtime.supervise(&path, front, Reloads::Calls(asked), told_to_stop);
+            let served = runtime.supervise(&path, port_owner, Reloads::Calls(asked), told_to_stop);
             let served = Box::pin(served).await;
             if let Err(failure) = &served {
                 tracing::error!("the service has stopped: {failure}");
@@ -141,7 +141,10 @@ impl Embedded {
         }));
 
         Box::pin(async move {
-            let first = serving.wait_for(Option::is_some).await.map(|it| it.clone());
+            let first = serving
+                .wait_for(Option::is_some)
+                .await
+                .map(|serving| serving.clone());
             let Ok(Some(Serving { config, api, .. })) = first else {
                 result_of(ended).await?;
                 return Err(Failure::new(
@@ -237,7 +240,7 @@ impl Embedded {
     }
 
     /// `None` while the node restarts, and if the application has no typed handle.
-    pub(crate) fn link(&self) -> Option<Arc<Link>> {
+    pub(crate) fn link(&self) -> Option<Arc<ServiceLink>> {
         self.serving.borrow().as_ref()?.link.clone()
     }
 }
@@ -262,7 +265,10 @@ async fn respond(
         return answer(request, PeerProof::default());
     }
 
-    let routes = serving.borrow().as_ref().map(|it| it.routes.clone());
+    let routes = serving
+        .borrow()
+        .as_ref()
+        .map(|serving| serving.routes.clone());
     match routes {
         Some(mut routes) => routes.call(request).await.into_response(),
         None => {

@@ -8,12 +8,12 @@ use std::time::Duration;
 use raft_core::internal::stores::least_free_bytes;
 use tokio::time::Instant;
 
-use super::repair::End;
+use super::repair::NodeExit;
 use crate::config::ServiceConfig;
 
 /// The backoff between the starts.
 #[derive(Default)]
-pub(super) struct Retries {
+pub(super) struct FullDiskBackoff {
     /// The last pause, and its end.
     last: Option<(Duration, Instant)>,
 }
@@ -22,16 +22,20 @@ const PAUSE_MIN: Duration = Duration::from_millis(500);
 /// A node that has run for longer than this begins with the shortest pause again.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-impl Retries {
+impl FullDiskBackoff {
     /// The pause before the next start. `None` unless a full disk may have caused this end.
-    pub(super) fn pause_after(&mut self, end: &End, config: &ServiceConfig) -> Option<Duration> {
+    pub(super) fn pause_after(
+        &mut self,
+        end: &NodeExit,
+        config: &ServiceConfig,
+    ) -> Option<Duration> {
         let last = self
             .last
             .take()
             .filter(|(_, ended)| ended.elapsed() < PAUSE_MAX);
         let failure = match end {
-            End::MachineFailed(failure) => failure,
-            End::NotStarted(failure) if last.is_some() => failure,
+            NodeExit::MachineFailed(failure) => failure,
+            NodeExit::NotStarted(failure) if last.is_some() => failure,
             _ => return None,
         };
         let free = least_free_bytes(&config.raft.directory)?;

@@ -9,11 +9,11 @@ use raft_core::id::GroupId;
 use raft_core::internal::cluster::StateRepair;
 use raft_core::{Config, Node, ReadMode, StopReason};
 
-use super::repair::{End, corrupt_state_or, corrupt_stores_or};
+use super::repair::{NodeExit, corrupt_state_or, corrupt_stores_or};
 use super::tuning::Tuning;
 use crate::call::replicas::Replicas;
 use crate::config::ServiceConfig;
-use crate::edits::shape::{Everybody, Exchange};
+use crate::edits::shape::{ClusterGroup, ProgramExchange};
 
 #[derive(Clone)]
 pub(super) enum Instance {
@@ -22,7 +22,7 @@ pub(super) enum Instance {
 }
 
 /// The reason why an instance is served no longer.
-pub(super) enum Cause {
+pub(super) enum StopCause {
     /// The service was told to stop, or its host has stopped.
     Stop,
     NodeStopped(StopReason),
@@ -32,31 +32,31 @@ pub(super) enum Cause {
 
 impl Instance {
     /// Does the background work until the instance cannot go on.
-    pub(super) async fn run(&self, exchange: Option<&mut Exchange>) -> Cause {
+    pub(super) async fn run(&self, exchange: Option<&mut ProgramExchange>) -> StopCause {
         let Some(exchange) = exchange else {
             return self.watch().await;
         };
 
-        let everybody = match self {
-            Self::Node(node) => Everybody::OfNode(node.clone()),
-            Self::Host(replicas, _) => Everybody::OfHost(replicas.clone()),
+        let cluster = match self {
+            Self::Node(node) => ClusterGroup::OfNode(node.clone()),
+            Self::Host(replicas, _) => ClusterGroup::OfHost(replicas.clone()),
         };
         tokio::select! {
             cause = self.watch() => cause,
-            failure = exchange.run(&everybody) => Cause::WrongProgram(failure),
+            failure = exchange.run(&cluster) => StopCause::WrongProgram(failure),
         }
     }
 
-    async fn watch(&self) -> Cause {
+    async fn watch(&self) -> StopCause {
         match self {
-            Self::Node(node) => Cause::NodeStopped(node.stopped().await),
+            Self::Node(node) => StopCause::NodeStopped(node.stopped().await),
             Self::Host(replicas, tuning) => {
                 // Both end with the host.
                 tokio::select! {
                     () = replicas.forget_stopped() => {}
                     () = Box::pin(tuning.follow_starts()) => {}
                 }
-                Cause::Stop
+                StopCause::Stop
             }
         }
     }
@@ -90,13 +90,17 @@ impl Instance {
     }
 
     /// Transfers the leaderships and closes the stores. Without an error, the service stops too.
-    pub(super) async fn stop(self, cause: Cause, config: &ServiceConfig) -> Result<(), End> {
-        if let Cause::NodeStopped(reason) = &cause {
+    pub(super) async fn stop(
+        self,
+        cause: StopCause,
+        config: &ServiceConfig,
+    ) -> Result<(), NodeExit> {
+        if let StopCause::NodeStopped(reason) = &cause {
             let stopped = Failure::new(format!("node {}: {}", config.id, Failure::of(reason)));
             return Err(match StateRepair::after_stop(reason) {
                 Some(repair) => corrupt_state_or(config, repair, stopped),
                 None if matches!(reason, StopReason::StateMachine(_)) => {
-                    End::MachineFailed(stopped)
+                    NodeExit::MachineFailed(stopped)
                 }
                 None => corrupt_stores_or(config, reason.is_damage(), stopped),
             });
@@ -114,8 +118,8 @@ impl Instance {
         stopped.or_fail(|| format!("node {} did not stop cleanly", config.id))?;
 
         match cause {
-            Cause::WrongProgram(failure) => Err(End::Failed(failure)),
-            Cause::Stop | Cause::NodeStopped(_) => Ok(()),
+            StopCause::WrongProgram(failure) => Err(NodeExit::Failed(failure)),
+            StopCause::Stop | StopCause::NodeStopped(_) => Ok(()),
         }
     }
 

@@ -27,10 +27,10 @@ pub(super) struct MembersFile {
     /// `None` if the node stores nothing.
     path: Option<PathBuf>,
     /// It is locked during a write.
-    written: Mutex<Written>,
+    written: Mutex<LastWrite>,
 }
 
-struct Written {
+struct LastWrite {
     members: LastMembers,
     has_failed: bool,
 }
@@ -56,7 +56,7 @@ impl MembersFile {
         Arc::new(Self {
             known: KnownMembers::new(members.clone()),
             path,
-            written: Mutex::new(Written {
+            written: Mutex::new(LastWrite {
                 members,
                 has_failed: false,
             }),

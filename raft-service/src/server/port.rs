@@ -10,11 +10,11 @@ use tokio::sync::watch;
 use super::http::Api;
 use super::process::{READY, STOPPING, notify};
 use crate::config::ServiceConfig;
-use crate::group::Link;
+use crate::group::ServiceLink;
 use crate::service::untyped::Application;
 
 /// The owner of the HTTP port.
-pub(super) enum Front {
+pub(super) enum PortOwner {
     Service,
     /// It gets the routes of each start.
     Application(watch::Sender<Option<Serving>>),
@@ -32,10 +32,10 @@ pub(super) struct Serving {
     pub(super) api: Api,
     pub(super) routes: Router,
     /// `None` if the application has no typed handle.
-    pub(super) link: Option<Arc<Link>>,
+    pub(super) link: Option<Arc<ServiceLink>>,
 }
 
-impl Front {
+impl PortOwner {
     pub(super) async fn open(&self, config: &ServiceConfig) -> Result<Port<'_>, Failure> {
         match self {
             Self::Service => {

@@ -11,8 +11,8 @@ use raft_http::{Credentials, TlsConfig};
 use super::process::raise_limit;
 use super::repair::repairs_itself;
 use crate::config::{ServiceConfig, is_of_this_machine};
-use crate::edits::shape::History;
-use crate::service::Parts;
+use crate::edits::shape::StoredShapes;
+use crate::service::ServiceParts;
 
 /// Raises the limit of open files, and loads the certificate.
 pub(super) fn prepare(config: &ServiceConfig) -> Result<Option<Arc<Credentials>>, Failure> {
@@ -25,10 +25,10 @@ pub(super) fn prepare(config: &ServiceConfig) -> Result<Option<Arc<Credentials>>
 
 /// Reads the recorded shape, and compares the program's with it if that is known already. Writes nothing.
 pub(super) fn history<'a>(
-    parts: &Parts,
+    parts: &ServiceParts,
     config: &'a ServiceConfig,
-) -> Result<History<'a>, Failure> {
-    let mut history = History::load(config, config.is_durable(), repairs_itself(config))?;
+) -> Result<StoredShapes<'a>, Failure> {
+    let mut history = StoredShapes::load(config, config.is_durable(), repairs_itself(config))?;
     history.is_for_dev = parts.dev_config.is_some();
 
     if let Some(shape) = &parts.shape {
@@ -38,7 +38,7 @@ pub(super) fn history<'a>(
 }
 
 /// Says that the server is up.
-pub(super) fn announce(parts: &Parts, config: &ServiceConfig) {
+pub(super) fn announce(parts: &ServiceParts, config: &ServiceConfig) {
     tracing::info!(
         "node {} of cluster {} is up: nodes on {}, clients on {}, data in {}",
         config.id,
@@ -95,7 +95,7 @@ pub(super) fn credentials(
 }
 
 /// Warns of settings that are risky.
-pub(super) fn warn_of(parts: &Parts, config: &ServiceConfig) {
+pub(super) fn warn_of(parts: &ServiceParts, config: &ServiceConfig) {
     let id = config.id;
     if !config.is_durable() {
         tracing::warn!("node {id} keeps its log in memory: a restart loses its entries and votes");

@@ -12,13 +12,13 @@ use super::http::Api;
 use super::instance::Instance;
 use super::process::Hangups;
 use crate::config::ServiceConfig;
-use crate::service::Parts;
+use crate::service::ServiceParts;
 
 /// A running server that takes new settings.
 pub(super) struct Reload<'a> {
     /// Reads the configuration file.
     pub(super) read: &'a (dyn Fn() -> Result<ServiceConfig, Failure> + Sync),
-    pub(super) parts: &'a Parts,
+    pub(super) parts: &'a ServiceParts,
     /// The configuration in use, except `raft.tuning`, which `instance` knows.
     pub(super) config: ServiceConfig,
     pub(super) instance: &'a Instance,

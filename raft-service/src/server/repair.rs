@@ -13,7 +13,7 @@ use super::members_file::stored_members;
 use crate::config::ServiceConfig;
 
 /// The reason why a node has ended, or has not started, although nobody has told it to stop.
-pub(super) enum End {
+pub(super) enum NodeExit {
     /// The service ends too.
     Failed(Failure),
     /// The state machine has failed without corruption. The service ends too, unless the disk is full.
@@ -34,7 +34,7 @@ pub(super) struct StateRepairs {
     replaced: usize,
 }
 
-impl End {
+impl NodeExit {
     /// Prepares the next start, or fails if there is to be none.
     pub(super) async fn repair(
         self,
@@ -76,13 +76,13 @@ impl StateRepairs {
     }
 }
 
-impl From<Failure> for End {
+impl From<Failure> for NodeExit {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure)
     }
 }
 
-impl From<OpenError> for End {
+impl From<OpenError> for NodeExit {
     fn from(error: OpenError) -> Self {
         Self::Failed(Failure::of(&error))
     }
@@ -110,10 +110,14 @@ fn has_peer(config: &ServiceConfig) -> bool {
 }
 
 /// A repair of the stores if they are corrupt and the node repairs itself, and otherwise the failure.
-pub(super) fn corrupt_stores_or(config: &ServiceConfig, is_corrupt: bool, failure: Failure) -> End {
+pub(super) fn corrupt_stores_or(
+    config: &ServiceConfig,
+    is_corrupt: bool,
+    failure: Failure,
+) -> NodeExit {
     match is_corrupt && repairs_itself(config) {
-        true => End::CorruptStores(failure.to_string()),
-        false => End::Failed(failure),
+        true => NodeExit::CorruptStores(failure.to_string()),
+        false => NodeExit::Failed(failure),
     }
 }
 
@@ -122,11 +126,11 @@ pub(super) fn corrupt_state_or(
     config: &ServiceConfig,
     repair: StateRepair,
     failure: Failure,
-) -> End {
+) -> NodeExit {
     if config.self_repair && has_peer(config) {
-        End::CorruptState(repair)
+        NodeExit::CorruptState(repair)
     } else {
-        End::Failed(failure)
+        NodeExit::Failed(failure)
     }
 }
 

@@ -11,27 +11,27 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use super::full_disk::Retries;
+use super::full_disk::FullDiskBackoff;
 use super::http::Api;
-use super::instance::Cause;
-use super::port::{Front, Serving};
+use super::instance::StopCause;
+use super::port::{PortOwner, Serving};
 use super::preflight::{announce, credentials, history, prepare, warn_of};
 use super::process::Hangups;
 use super::reload::{Reload, Reloads};
-use super::repair::{End, StateRepairs, await_closed};
+use super::repair::{NodeExit, StateRepairs, await_closed};
 use super::start::{Start, Started};
 use super::transport::SharedPort;
 use super::upgrades::{snapshot_before_stop, watch_builds};
 use crate::boxed::Boxed;
 use crate::config::{Members, ServiceConfig, Source, app_prefix, read_text};
-use crate::edits::shape::Exchange;
+use crate::edits::shape::ProgramExchange;
 use crate::group::Attachment;
 use crate::service::untyped::Application;
-use crate::service::{Parts, Service};
+use crate::service::{Service, ServiceParts};
 
 /// A [`Service`] without the type of its settings.
 pub(crate) struct Runtime<'a> {
-    pub(crate) parts: &'a Parts,
+    pub(crate) parts: &'a ServiceParts,
     pub(crate) application: Application<'a>,
 }
 
@@ -42,9 +42,9 @@ pub(super) struct ConfigFile {
 }
 
 /// The state that outlasts a restart.
-struct Lasting<'a> {
+struct AcrossRestarts<'a> {
     path: &'a Path,
-    front: Front,
+    port_owner: PortOwner,
     reloads: Reloads,
     limits: watch::Sender<HttpLimits>,
     port: SharedPort,
@@ -102,7 +102,7 @@ impl<'a> Runtime<'a> {
             };
 
             let reloads = Reloads::Hangups(hangups);
-            Box::pin(self.supervise(path, Front::Service, reloads, told_to_stop)).await
+            Box::pin(self.supervise(path, PortOwner::Service, reloads, told_to_stop)).await
         })
     }
 
@@ -111,7 +111,7 @@ impl<'a> Runtime<'a> {
     pub(super) async fn supervise(
         &self,
         path: &Path,
-        front: Front,
+        port_owner: PortOwner,
         reloads: Reloads,
         told_to_stop: impl Future<Output = ()>,
     ) -> Result<(), Failure> {
@@ -119,22 +119,22 @@ impl<'a> Runtime<'a> {
         let mut file = self.read(path)?;
         warn_of(self.parts, &file.config);
 
-        let mut lasting = Lasting {
+        let mut kept = AcrossRestarts {
             path,
-            front,
+            port_owner,
             reloads,
             limits: watch::Sender::default(),
             port: SharedPort::default(),
             handles: None,
             repairs: StateRepairs::default(),
         };
-        let mut retries = Retries::default();
+        let mut retries = FullDiskBackoff::default();
 
         // Only a full disk is retried without limit: the number of repairs is bounded.
         loop {
-            let served = self.serve_once(&file, &mut lasting, told_to_stop.as_mut());
+            let served = self.serve_once(&file, &mut kept, told_to_stop.as_mut());
             let served = Box::pin(served).await;
-            lasting.port.close().await;
+            kept.port.close().await;
             let Err(end) = served else {
                 return Ok(());
             };
@@ -147,7 +147,7 @@ impl<'a> Runtime<'a> {
                 continue;
             }
 
-            end.repair(&file.config, &mut lasting.repairs).await?;
+            end.repair(&file.config, &mut kept.repairs).await?;
             // The file may have changed since the start. If it cannot be used now, the former settings stay.
             file = self.read(path).unwrap_or(file);
         }
@@ -157,17 +157,17 @@ impl<'a> Runtime<'a> {
     async fn serve_once(
         &self,
         ConfigFile { config, source }: &ConfigFile,
-        lasting: &mut Lasting<'_>,
+        kept: &mut AcrossRestarts<'_>,
         told_to_stop: impl Future<Output = ()>,
-    ) -> Result<(), End> {
+    ) -> Result<(), NodeExit> {
         let parts = self.parts;
         let credentials = prepare(config)?;
         let api = Api::new(
             parts,
             config,
             credentials,
-            lasting.limits.clone(),
-            lasting.port.route.clone(),
+            kept.limits.clone(),
+            kept.port.route.clone(),
         );
 
         // Before the port is bound, or nodes that start together would wait for each other's answers.
@@ -175,16 +175,16 @@ impl<'a> Runtime<'a> {
         history
             .ask_peers(&api.client(config), api.other_urls(config))
             .await;
-        let port = lasting.front.open(config).await?;
+        let port = kept.port_owner.open(config).await?;
 
         let start = Start {
             parts,
             config,
             api: &api,
-            port: &mut lasting.port,
+            port: &mut kept.port,
             history,
-            bad_state: lasting.repairs.awaited.take(),
-            handles: &mut lasting.handles,
+            bad_state: kept.repairs.awaited.take(),
+            handles: &mut kept.handles,
         };
         let Started {
             instance,
@@ -192,30 +192,31 @@ impl<'a> Runtime<'a> {
             mut exchange,
             builds,
         } = match Box::pin(start.run(&self.application.open, source)).await {
-            Err(End::Failed(failure)) => return Err(End::NotStarted(failure)),
+            Err(NodeExit::Failed(failure)) => return Err(NodeExit::NotStarted(failure)),
             started => started?,
         };
         announce(parts, config);
-        lasting
-            .port
-            .hand_over_before_close(instance.clone(), config);
+        kept.port.hand_over_before_close(instance.clone(), config);
 
         let reload = Reload {
-            read: &|| Ok(self.read(lasting.path)?.config),
+            read: &|| Ok(self.read(kept.path)?.config),
             parts,
             config: config.clone(),
             instance: &instance,
             api: api.clone(),
         };
-        let loading = lasting.handles.as_ref().and_then(|it| it.link().loading());
+        let loading = kept
+            .handles
+            .as_ref()
+            .and_then(|handles| handles.link().loading());
         let members = Arc::clone(&api.members);
-        let first_uses = exchange.as_ref().map(Exchange::first_uses);
-        let mut cause = Cause::Stop;
+        let first_uses = exchange.as_ref().map(ProgramExchange::first_uses);
+        let mut cause = StopCause::Stop;
         let stop = async {
             tokio::select! {
                 ended = instance.run(exchange.as_mut()) => cause = ended,
                 () = told_to_stop => {}
-                () = Box::pin(reload.at_each(&mut lasting.reloads)) => {} // It never ends.
+                () = Box::pin(reload.at_each(&mut kept.reloads)) => {} // It never ends.
                 () = Box::pin(watch_builds(&instance, &builds, loading.as_deref(), first_uses)) => {} // Nor does this.
                 () = Box::pin(members.keep_saved()) => {} // Nor this.
             }
@@ -225,15 +226,15 @@ impl<'a> Runtime<'a> {
             config: Arc::new(config.clone()),
             api,
             routes,
-            link: lasting.handles.as_ref().map(Attachment::link),
+            link: kept.handles.as_ref().map(Attachment::link),
         };
         port.serve(serving, Box::pin(stop)).await;
 
-        if let Some(handles) = &lasting.handles {
+        if let Some(handles) = &kept.handles {
             handles.suspend();
         }
 
-        if matches!(cause, Cause::Stop) {
+        if matches!(cause, StopCause::Stop) {
             let tuning = &config.raft.tuning;
             Box::pin(snapshot_before_stop(
                 &instance,

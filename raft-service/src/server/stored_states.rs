@@ -20,20 +20,20 @@ use serde_json::{Value, json};
 
 use super::build_file::identify;
 use crate::config::ServiceConfig;
-use crate::service::Parts;
-use crate::state::{Loading, StateType};
+use crate::service::ServiceParts;
+use crate::state::{LoadContext, StateType};
 
 /// Loads the newest snapshot of each group.
-struct Check {
+struct SnapshotCheck {
     state_type: StateType,
-    loading: Loading,
+    loading: LoadContext,
     /// A host also has the snapshots of the cluster directory.
     is_host: bool,
     loaded: usize,
 }
 
 /// The newest snapshot of a group, if it has one.
-type Opened = Result<Option<(SnapshotMeta, Box<dyn SnapshotRead>)>, StoreError>;
+type OpenedSnapshot = Result<Option<(SnapshotMeta, Box<dyn SnapshotRead>)>, StoreError>;
 
 /// The folders of a data directory in which the stores keep snapshot files.
 const FOLDERS: [&str; 2] = ["snapshots", "groups"];
@@ -42,15 +42,19 @@ const LEVELS_MAX: usize = 2;
 const BACKUP_BYTES_MAX: usize = u32::MAX as usize;
 
 /// Fails if this program would not load a snapshot in the data directory. Takes no lock, and writes nothing. Blocks.
-pub(super) fn check(parts: &Parts, config: &ServiceConfig, is_host: bool) -> Result<(), Failure> {
+pub(super) fn check(
+    parts: &ServiceParts,
+    config: &ServiceConfig,
+    is_host: bool,
+) -> Result<(), Failure> {
     let Some(state_type) = parts.stored_state else {
         return Ok(());
     };
 
     let directory = &config.raft.directory;
-    let mut check = Check {
+    let mut check = SnapshotCheck {
         state_type,
-        loading: Loading::new(state_type.name),
+        loading: LoadContext::new(state_type.name),
         is_host,
         loaded: 0,
     };
@@ -83,7 +87,7 @@ pub(super) fn routes(state_type: StateType) -> Router {
     Router::new().route("/dropped-fields", post(answer))
 }
 
-impl Check {
+impl SnapshotCheck {
     fn load_groups(&mut self, host: &ReadOnlyHostStore) -> Result<(), Failure> {
         if let Some(error) = host.damage() {
             tracing::warn!(%error, "some states may be left out, because the log has changed while it was read, or is corrupt");
@@ -118,7 +122,7 @@ impl Check {
     }
 
     /// A running node may replace a snapshot while it is being opened, so only a state that does not load is a failure.
-    fn load(&mut self, opened: Opened, place: &dyn Display) -> Result<(), Failure> {
+    fn load(&mut self, opened: OpenedSnapshot, place: &dyn Display) -> Result<(), Failure> {
         let (meta, mut data) = match opened {
             Ok(Some(snapshot)) => snapshot,
             Ok(None) => return Ok(()),
@@ -135,13 +139,13 @@ impl Check {
     }
 }
 
-fn newest_of(host: &ReadOnlyHostStore, group: GroupId) -> Opened {
+fn newest_of(host: &ReadOnlyHostStore, group: GroupId) -> OpenedSnapshot {
     let stores = host.open(group)?;
     let newest = stores.snapshots()?.first().map(SnapshotMeta::id);
     newest.map(|id| stores.open_snapshot(id)).transpose()
 }
 
-fn newest_in(folder: &Path) -> Opened {
+fn newest_in(folder: &Path) -> OpenedSnapshot {
     let snapshots = snapshots_in(folder.to_owned());
     let newest = snapshots.list()?.first().map(SnapshotMeta::id);
     newest.map(|id| snapshots.open(id)).transpose()

@@ -344,7 +344,10 @@ async fn keys_of_the_other_kind_of_service_are_rejected_with_the_fix() {
         fs::read_to_string(cluster.file(1)).unwrap(),
     );
     let without = |start| {
-        let lines: Vec<&str> = file.lines().filter(|it| !it.starts_with(start)).collect();
+        let lines: Vec<&str> = file
+            .lines()
+            .filter(|line| !line.starts_with(start))
+            .collect();
         fs::write(&path, lines.join("\n")).unwrap();
         host().check(&path).map_err(|error| error.to_string())
     };

@@ -10,12 +10,12 @@ use tokio::time::timeout;
 
 use super::instance::Instance;
 use crate::config::ServiceConfig;
-use crate::service::Parts;
+use crate::service::ServiceParts;
 
 /// In election timeouts: two for the transfer of a leadership, and one for the successor's first entry.
 const HAND_OVER_TIMEOUTS: u32 = 3;
 
-pub(super) struct Opened {
+pub(super) struct OpenedTransport {
     pub(super) transport: Box<dyn Transport>,
     /// A second handle to a built-in transport. Others expect their fallback addresses only once.
     pub(super) built_in: Option<Arc<dyn Transport>>,
@@ -37,11 +37,11 @@ pub(super) struct SharedPort {
 impl SharedPort {
     pub(super) fn open_transport(
         &mut self,
-        parts: &Parts,
+        parts: &ServiceParts,
         config: &ServiceConfig,
-    ) -> Result<Opened, Failure> {
+    ) -> Result<OpenedTransport, Failure> {
         if let Some(bind) = &parts.transport {
-            return Ok(Opened {
+            return Ok(OpenedTransport {
                 transport: bind(config)?,
                 built_in: None,
             });
@@ -58,13 +58,13 @@ impl SharedPort {
         let is_built_in = backends.transport_name() == TransportName::from(backends.transport)
             || backends.can_mount_transport();
         if !is_built_in {
-            return Ok(Opened {
+            return Ok(OpenedTransport {
                 transport,
                 built_in: None,
             });
         }
         let shared = Arc::from(transport);
-        Ok(Opened {
+        Ok(OpenedTransport {
             built_in: Some(Arc::clone(&shared)),
             transport: Box::new(BuiltIn { shared }),
         })

@@ -102,7 +102,8 @@ impl Tuning {
         next: &Config,
     ) -> Result<(), SetConfigError> {
         let node = self.host.node(group);
-        let Some(node) = node.filter(|it| [current, self.host.config()].contains(&&it.config()))
+        let Some(node) =
+            node.filter(|node| [current, self.host.config()].contains(&&node.config()))
         else {
             return Ok(());
         };
@@ -167,7 +168,7 @@ mod tests {
                 (1, 7)
             );
             assert_eq!(
-                [&plain, &special].map(|it| it.config().reads_max),
+                [&plain, &special].map(|node| node.config().reads_max),
                 [reads_max, 5]
             );
         }

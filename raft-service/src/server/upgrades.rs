@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::build_file::BuildFile;
 use super::instance::Instance;
-use crate::state::Loading;
+use crate::state::LoadContext;
 
 /// The time in which a new command is applied after its first use was recorded, and further ones may join it.
 const FIRST_USE_SETTLES: Duration = Duration::from_secs(5);
@@ -32,7 +32,7 @@ const OUTDATED_PAUSE_MAX: Duration = Duration::from_secs(3600);
 pub(super) async fn watch_builds(
     instance: &Instance,
     file: &Arc<BuildFile>,
-    loading: Option<&Loading>,
+    loading: Option<&LoadContext>,
     first_uses: Option<Arc<Notify>>,
 ) {
     tokio::join!(
@@ -43,7 +43,7 @@ pub(super) async fn watch_builds(
 }
 
 /// A new snapshot needs a new entry. An idle group gets one from a comparison, which the next attempt finds.
-async fn replace_outdated(instance: &Instance, loading: Option<&Loading>) {
+async fn replace_outdated(instance: &Instance, loading: Option<&LoadContext>) {
     let Some(loading) = loading else {
         return;
     };
@@ -87,12 +87,14 @@ async fn verify_new_commands(instance: &Instance, first_uses: Option<Arc<Notify>
 pub(super) async fn snapshot_before_stop(
     instance: &Instance,
     ledger: &BuildLedger,
-    loading: Option<&Loading>,
+    loading: Option<&LoadContext>,
     config: &Config,
 ) {
-    let outdated = loading.map(Loading::outdated_groups).unwrap_or_default();
+    let outdated = loading
+        .map(LoadContext::outdated_groups)
+        .unwrap_or_default();
     let has_work = !ledger.groups_to_snapshot().is_empty() || !outdated.is_empty();
-    if !has_work || loading.is_some_and(Loading::has_rejected) {
+    if !has_work || loading.is_some_and(LoadContext::has_rejected) {
         return;
     }
 

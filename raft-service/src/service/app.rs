@@ -18,14 +18,14 @@ use tokio::task::spawn_blocking;
 use crate::boxed::Boxed;
 use crate::call::replica::Replica;
 use crate::config::ServiceConfig;
-use crate::group::{Group, Link};
+use crate::group::{Group, ServiceLink};
 use crate::state::machines::Machines;
 
 /// A state machine and the HTTP routes that use it, for one run of a node. See
 /// [`Service::open`](crate::Service::open).
 pub struct App {
     pub(crate) machine: PendingMachine,
-    pub(crate) link: Option<Arc<Link>>,
+    pub(crate) link: Option<Arc<ServiceLink>>,
     pub(crate) routes: Box<dyn FnOnce(Replica) -> Router + Send>,
 }
 

@@ -9,13 +9,13 @@ use raft_core::host::StateMachines;
 use crate::call::replicas::Replicas;
 use crate::config::ServiceConfig;
 use crate::edits::shape::Program;
-use crate::group::{Groups, Link};
+use crate::group::{Groups, ServiceLink};
 
 /// The state machines of a host, and the HTTP routes that use them. See
 /// [`Service::open_host`](crate::Service::open_host).
 pub struct HostApp {
     pub(crate) machines: Box<dyn StateMachines>,
-    pub(crate) link: Option<Arc<Link>>,
+    pub(crate) link: Option<Arc<ServiceLink>>,
     /// `None` if the groups may have any machines.
     pub(crate) program: Option<Program>,
     pub(crate) routes: Box<dyn FnOnce(Replicas) -> Router + Send>,

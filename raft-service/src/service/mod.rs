@@ -46,7 +46,7 @@ use crate::state::StateType;
 #[must_use = "a service does nothing until it runs"]
 pub struct Service<A = NoSettings> {
     pub(crate) open: Open<'static, A>,
-    pub(crate) parts: Parts,
+    pub(crate) parts: ServiceParts,
 }
 
 type Make<T> = Box<dyn Fn(&ServiceConfig) -> T + Send + Sync>;
@@ -54,7 +54,7 @@ pub(crate) type Permission = Arc<dyn Fn(&Request) -> Option<Right> + Send + Sync
 type ReadText = Box<dyn Fn(&Path) -> Result<String, Failure> + Send + Sync>;
 
 /// Everything but the application. `None` stands for the part that the configuration selects.
-pub(crate) struct Parts {
+pub(crate) struct ServiceParts {
     pub(crate) name: &'static str,
     pub(crate) version: Option<&'static str>,
     /// `None` if the executable and `state_type` identify the build.
@@ -189,7 +189,7 @@ impl<A> Service<A> {
     }
 
     fn of(name: &'static str, open: Open<'static, A>) -> Self {
-        let parts = Parts::new(name);
+        let parts = ServiceParts::new(name);
         Self { open, parts }
     }
 
@@ -313,7 +313,7 @@ impl<A> Service<A> {
     }
 }
 
-impl Parts {
+impl ServiceParts {
     fn new(name: &'static str) -> Self {
         Self {
             name,

@@ -15,8 +15,10 @@ use raft_core::internal::states::Spellings;
 use raft_core::{StateMachineError, codec};
 use serde::{Deserialize, Serialize};
 
-use super::loading::{Loading, encoded};
-use super::state_type::{Decoded, Encoding, Input, Paths, State, StateType, Stored, output};
+use super::loading::{LoadContext, encoded};
+use super::state_type::{
+    AnyState, Decoded, Encoding, ErrorPaths, Input, StateType, StoredEncoding, output,
+};
 use crate::edits::message_pack::Marks;
 
 /// The program that has written a state, as far as the state tells.
@@ -53,14 +55,14 @@ impl Writer {
 
     /// Tells it from other programs, in the key `accept_loss`.
     pub(super) fn id(&self) -> String {
-        let build = self.origin.as_ref().map(|it| encoded(it.build));
+        let build = self.origin.as_ref().map(|origin| encoded(origin.build));
         format!("{:08x}", crc32c::crc32c(&build.unwrap_or_default()))
     }
 
     pub(super) fn retired_fields(&self) -> impl Iterator<Item = &str> {
         self.origin
             .iter()
-            .flat_map(|it| &it.retired_fields)
+            .flat_map(|origin| &origin.retired_fields)
             .map(String::as_str)
     }
 }
@@ -79,7 +81,7 @@ impl Origin {
 
 /// Writes a state without its [`trailer`].
 pub(super) fn encode(
-    state: &dyn State,
+    state: &dyn AnyState,
     encoding: Encoding,
     spellings: &Spellings,
     out: &mut dyn Write,
@@ -117,7 +119,7 @@ pub(super) fn split_header(stored: &[u8]) -> Option<(Marks, &[u8])> {
 /// The bytes after a state that this build writes.
 pub(super) fn trailer(
     state_type: StateType,
-    loading: &Loading,
+    loading: &LoadContext,
 ) -> Result<Vec<u8>, StateMachineError> {
     if let Encoding::Json = state_type.encoding {
         return Ok(Vec::new());
@@ -125,7 +127,7 @@ pub(super) fn trailer(
 
     let retired_fields = state_type.retired_fields.iter();
     let origin = Origin {
-        retired_fields: retired_fields.map(|it| (*it).to_owned()).collect(),
+        retired_fields: retired_fields.map(|entry| (*entry).to_owned()).collect(),
         build: loading.build(),
     };
     let origin = codec::encode("RETIRED_FIELDS", &origin).map_err(StateMachineError::new)?;
@@ -137,10 +139,10 @@ pub(super) fn is_written_by(stored: &[u8], build: BuildId) -> bool {
 }
 
 /// Reads a state in any encoding, and leaves its trailer in `from`.
-pub(super) fn decode(state_type: StateType, paths: Paths, from: &mut Input<'_>) -> Decoded {
+pub(super) fn decode(state_type: StateType, paths: ErrorPaths, from: &mut Input<'_>) -> Decoded {
     if from.fill_buf()?.first() != Some(&MARK) {
         let Some(read_former) = state_type.read_former else {
-            return (state_type.decode)(Stored::Json, paths, from);
+            return (state_type.decode)(StoredEncoding::Json, paths, from);
         };
 
         let mut stored = Vec::new();
@@ -151,7 +153,7 @@ pub(super) fn decode(state_type: StateType, paths: Paths, from: &mut Input<'_>) 
     let mut header = [0; HEADER_BYTES];
     from.read_exact(&mut header)?;
     match split_header(&header) {
-        Some((marks, _)) => (state_type.decode)(Stored::MessagePack(marks), paths, from),
+        Some((marks, _)) => (state_type.decode)(StoredEncoding::MessagePack(marks), paths, from),
         None => Err(StateMachineError::new(format!(
             "the state has format {}, and this program reads formats 1 and 2: upgrade it",
             header[1]

@@ -10,7 +10,7 @@ use raft_core::id::GroupId;
 use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
 
-use super::loading::Loading;
+use super::loading::LoadContext;
 use super::replicated::Replicated;
 use super::state_codec::StateCodec;
 use super::state_type::{Encoding, StateType};
@@ -20,7 +20,7 @@ use super::state_type::{Encoding, StateType};
 #[derive(Debug)]
 pub struct InMemory<S> {
     state: Arc<RwLock<S>>,
-    loading: Arc<Loading>,
+    loading: Arc<LoadContext>,
     group: GroupId,
     /// Whether the next snapshot is that of a service's initial state. It is taken at the start, when no command can wait for it.
     is_starting: bool,
@@ -29,7 +29,7 @@ pub struct InMemory<S> {
 impl<S> InMemory<S> {
     /// A machine with this initial state.
     pub fn new(state: S) -> Self {
-        let loading = Arc::new(Loading::new(type_name::<S>()));
+        let loading = Arc::new(LoadContext::new(type_name::<S>()));
         Self {
             is_starting: false,
             ..Self::of_service(state, loading, GroupId::default())
@@ -37,7 +37,7 @@ impl<S> InMemory<S> {
     }
 
     /// A machine whose service names its build.
-    pub(crate) fn of_service(state: S, loading: Arc<Loading>, group: GroupId) -> Self {
+    pub(crate) fn of_service(state: S, loading: Arc<LoadContext>, group: GroupId) -> Self {
         let state = Arc::new(RwLock::new(state));
         Self {
             state,
@@ -311,7 +311,8 @@ mod tests {
 
     #[test]
     fn numbers_and_texts_are_read_across_the_ends_of_the_buffer() {
-        let value = Vec::from_iter((0..30_000).map(|it| (u64::MAX - it, it.to_string())));
+        let value =
+            Vec::from_iter((0..30_000).map(|number| (u64::MAX - number, number.to_string())));
         let bytes = snapshot::<_, false>(value.clone());
 
         assert!(load::<Vec<(u64, String)>>(&bytes).unwrap().value == value);

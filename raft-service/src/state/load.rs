@@ -10,8 +10,10 @@ use raft_core::internal::states::{Spellings, skip_sessions};
 
 use super::draining::Draining;
 use super::format::{HEADER_BYTES, Writer, decode, encode, is_written_by, split_header, trailer};
-use super::loading::Loading;
-use super::state_type::{Decoded, Encoding, Paths, State, StateType, Stored, input};
+use super::loading::LoadContext;
+use super::state_type::{
+    AnyState, Decoded, Encoding, ErrorPaths, StateType, StoredEncoding, input,
+};
 use crate::edits::dropped::{
     Author, Decoder, DroppedField, Loss, LossPolicy, Occurrence, dropped_fields,
 };
@@ -25,7 +27,7 @@ impl StateType {
     /// state, or one that it cannot decode, waits for an upgrade. `group` is `None` if the state is only tried.
     pub(crate) fn load(
         self,
-        loading: &Loading,
+        loading: &LoadContext,
         group: Option<GroupId>,
         from: &mut dyn Read,
     ) -> Decoded {
@@ -50,7 +52,7 @@ impl StateType {
         // The path of an error takes a second reading. A build has loaded what it has written, so for that a large state is not kept.
         let (state, _) = match group {
             None if stored.len() <= REREAD_BYTES_MAX => self.load_unchecked(&stored)?,
-            None | Some(_) => self.read(Paths::Untracked, &mut Draining::new(stored))?,
+            None | Some(_) => self.read(ErrorPaths::Untracked, &mut Draining::new(stored))?,
         };
         Ok(state)
     }
@@ -58,10 +60,10 @@ impl StateType {
     /// Returns the state too, if the check still has it.
     fn check_losses(
         self,
-        loading: &Loading,
+        loading: &LoadContext,
         group: Option<GroupId>,
         stored: &[u8],
-    ) -> Result<Option<Box<dyn State>>, StateMachineError> {
+    ) -> Result<Option<Box<dyn AnyState>>, StateMachineError> {
         let (state, writer) = self.load_unchecked(stored)?;
         let author = Author {
             revision: writer.revision,
@@ -78,7 +80,7 @@ impl StateType {
         let has_dropped_blank = Cell::new(false);
         let (dropped, state) = self.dropped(stored, state, &|field| {
             let loss = policy.judge(field);
-            has_dropped_blank.update(|it| it || loss == Loss::Harmless);
+            has_dropped_blank.update(|earlier| earlier || loss == Loss::Harmless);
             loss
         });
         if let Some(rejection) = policy.rejection(&dropped) {
@@ -102,7 +104,7 @@ impl StateType {
     /// Loads and drops a snapshot with its sessions. Passes over one that is not MessagePack, unless it `must_be_state`.
     pub(crate) fn check_snapshot(
         self,
-        loading: &Loading,
+        loading: &LoadContext,
         snapshot: &mut dyn Read,
         must_be_state: bool,
     ) -> Result<(), StateMachineError> {
@@ -132,7 +134,7 @@ impl StateType {
 
     /// The same backup without the fields that this program lacks: the operator has asked for it. `None` if it has no such field.
     /// Also if it does not load, which the check of the restore then reports.
-    pub(crate) fn convert_backup(self, loading: &Loading, backup: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn convert_backup(self, loading: &LoadContext, backup: &[u8]) -> Option<Vec<u8>> {
         if is_written_by(backup, loading.build()) {
             return None;
         }
@@ -156,16 +158,19 @@ impl StateType {
         Some(converted)
     }
 
-    fn load_unchecked(self, stored: &[u8]) -> Result<(Box<dyn State>, Writer), StateMachineError> {
-        self.read(Paths::Untracked, &mut &*stored)
-            .or_else(|_| self.read(Paths::Tracked, &mut &*stored))
+    fn load_unchecked(
+        self,
+        stored: &[u8],
+    ) -> Result<(Box<dyn AnyState>, Writer), StateMachineError> {
+        self.read(ErrorPaths::Untracked, &mut &*stored)
+            .or_else(|_| self.read(ErrorPaths::Tracked, &mut &*stored))
     }
 
     fn read(
         self,
-        paths: Paths,
+        paths: ErrorPaths,
         from: &mut dyn Read,
-    ) -> Result<(Box<dyn State>, Writer), StateMachineError> {
+    ) -> Result<(Box<dyn AnyState>, Writer), StateMachineError> {
         let mut from = input(from);
         let state = decode(self, paths, &mut from).map_err(|error| unreadable(&error))?;
 
@@ -180,15 +185,15 @@ impl StateType {
     fn dropped(
         self,
         stored: &[u8],
-        state: Box<dyn State>,
+        state: Box<dyn AnyState>,
         judge: &dyn Fn(&Occurrence<'_>) -> Loss,
-    ) -> (Vec<DroppedField>, Option<Box<dyn State>>) {
+    ) -> (Vec<DroppedField>, Option<Box<dyn AnyState>>) {
         let Some((marks, body)) = body_of(stored) else {
             return (Vec::new(), Some(state));
         };
 
         // A state that cannot be written is reported at its next snapshot.
-        let rewrite = |state: &dyn State| {
+        let rewrite = |state: &dyn AnyState| {
             let mut rewritten = Vec::with_capacity(stored.len());
             encode(
                 state,
@@ -209,8 +214,8 @@ impl StateType {
             drop(state.take());
             filter_panic_hook();
             (self.decode)(
-                Stored::MessagePack(marks),
-                Paths::Untracked,
+                StoredEncoding::MessagePack(marks),
+                ErrorPaths::Untracked,
                 &mut input(from),
             )
             .ok()
@@ -300,20 +305,20 @@ mod tests {
 
     const PHONE: Phone = Phone { phone: Some(555) };
 
-    struct Program(StateType, Loading);
+    struct Program(StateType, LoadContext);
 
     impl Program {
         fn new<S: Serialize + DeserializeOwned + Send + 'static>(
             build: &str,
             retired_fields: &'static [&'static str],
         ) -> Self {
-            let loading = Loading::new("State");
+            let loading = LoadContext::new("State");
             loading.begin(BuildId::of(build.as_bytes()), Some(Vec::new()));
             let state_type = StateType::of::<S>(Encoding::MessagePack, retired_fields);
             Self(state_type, loading)
         }
 
-        fn write(&self, state: &dyn State) -> Vec<u8> {
+        fn write(&self, state: &dyn AnyState) -> Vec<u8> {
             let mut stored = Vec::new();
             encode(
                 state,

@@ -9,23 +9,23 @@ use raft_core::id::GroupId;
 use raft_core::internal::cluster::{BuildId, fingerprint};
 use raft_core::internal::states::{Nil, Outline, Spellings};
 
-use super::state_type::Paths;
+use super::state_type::ErrorPaths;
 
 /// All replicas of a host share it.
 #[derive(Debug)]
-pub(crate) struct Loading {
+pub(crate) struct LoadContext {
     state_type: &'static str,
-    known: Mutex<Known>,
+    known: Mutex<LoadFacts>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct LoadFacts {
     /// Without a service, it is made from the executable at its first use.
     build: Option<BuildId>,
     accepted: Option<Vec<String>>,
     outdated: BTreeSet<GroupId>,
     has_rejected: bool,
-    paths: Paths,
+    paths: ErrorPaths,
     spellings: Spellings,
     /// The nils whose spellings are known.
     tried: BTreeSet<Nil>,
@@ -34,7 +34,7 @@ struct Known {
 /// A recursive type has no end of sites. Forgetting them costs only a further trial.
 const TRIED_MAX: usize = 1 << 16;
 
-impl Loading {
+impl LoadContext {
     pub(crate) fn new(state_type: &'static str) -> Self {
         Self {
             state_type,
@@ -44,10 +44,10 @@ impl Loading {
 
     /// `accepted` is the key `accept_loss`, or `None` if the program reads no configuration.
     pub(crate) fn begin(&self, build: BuildId, accepted: Option<Vec<String>>) {
-        *self.known.lock() = Known {
+        *self.known.lock() = LoadFacts {
             build: Some(self.build_of(&encoded(build))),
             accepted,
-            ..Known::default()
+            ..LoadFacts::default()
         };
     }
 
@@ -68,12 +68,12 @@ impl Loading {
     }
 
     /// The checks of snapshots track paths once one of them has failed.
-    pub(super) fn paths(&self) -> Paths {
+    pub(super) fn paths(&self) -> ErrorPaths {
         self.known.lock().paths
     }
 
     pub(super) fn note_unloadable(&self) {
-        self.known.lock().paths = Paths::Tracked;
+        self.known.lock().paths = ErrorPaths::Tracked;
     }
 
     /// The spellings for a state with this outline. `None` if it needs a trial first.

@@ -16,7 +16,7 @@ mod typed;
 
 pub use in_memory::InMemory;
 pub(crate) use in_memory::state_type_of;
-pub(crate) use loading::Loading;
+pub(crate) use loading::LoadContext;
 pub use machines::Opening;
 pub use replicated::Replicated;
 #[cfg(test)]

@@ -44,7 +44,8 @@ impl Lists {
     /// But only the wrapper has the size of the list.
     pub(super) fn has(&self, value: ValueType, source: &'static str) -> bool {
         let mut seen = self.0.borrow_mut();
-        let is_same = |it: &&Judged| ptr::eq(it.name, value.name) && ptr::eq(it.source, source);
+        let is_same =
+            |judged: &&Judged| ptr::eq(judged.name, value.name) && ptr::eq(judged.source, source);
 
         let judged = seen.iter().find(is_same).copied().unwrap_or_else(|| {
             let judged = Judged {

@@ -16,8 +16,8 @@ use raft_core::{SnapshotView, StateMachineError};
 
 use super::draining::Pieces;
 use super::format::{decode, encode, trailer};
-use super::loading::Loading;
-use super::state_type::{Decoded, Encoding, Paths, State, StateType, input};
+use super::loading::LoadContext;
+use super::state_type::{AnyState, Decoded, Encoding, ErrorPaths, StateType, input};
 
 /// A state without its trailer.
 pub(crate) struct Encoded {
@@ -30,9 +30,9 @@ pub(crate) type Encoder = Box<dyn FnOnce() -> Option<Encoded> + Send>;
 
 /// Loads the bytes of one state.
 #[derive(Clone, Copy)]
-struct Check<'a> {
+struct LoadCheck<'a> {
     state_type: StateType,
-    loading: &'a Loading,
+    loading: &'a LoadContext,
     /// It is by site if the check tracks paths.
     saved: &'a Outline,
 }
@@ -40,8 +40,8 @@ struct Check<'a> {
 impl StateType {
     pub(crate) fn encoded(
         self,
-        state: &dyn State,
-        loading: &Loading,
+        state: &dyn AnyState,
+        loading: &LoadContext,
     ) -> Result<Encoded, StateMachineError> {
         let (outline, spellings) = self.prepare(state, loading);
 
@@ -52,10 +52,14 @@ impl StateType {
 
     /// The outline of a state, and the spellings that it needs. The first state with a doubtful nil at some site is loaded once
     /// with plain nils, to learn them.
-    pub(super) fn prepare(self, state: &dyn State, loading: &Loading) -> (Outline, Spellings) {
+    pub(super) fn prepare(
+        self,
+        state: &dyn AnyState,
+        loading: &LoadContext,
+    ) -> (Outline, Spellings) {
         let outline = state.outline(match loading.paths() {
-            Paths::Untracked => Detail::Brief,
-            Paths::Tracked => Detail::BySite,
+            ErrorPaths::Untracked => Detail::Brief,
+            ErrorPaths::Tracked => Detail::BySite,
         });
 
         let known = match self.encoding {
@@ -71,14 +75,14 @@ impl StateType {
         (outline, spellings)
     }
 
-    fn reloaded_plainly(self, state: &dyn State) -> Decoded {
+    fn reloaded_plainly(self, state: &dyn AnyState) -> Decoded {
         let mut bytes = Pieces::default();
         encode(state, self.encoding, &Spellings::default(), &mut bytes)?;
-        self.load_without_panic(Paths::Untracked, &mut bytes)
+        self.load_without_panic(ErrorPaths::Untracked, &mut bytes)
     }
 
     /// All members take snapshots of the same state, so a panic must not stop them.
-    fn load_without_panic(self, paths: Paths, from: &mut dyn Read) -> Decoded {
+    fn load_without_panic(self, paths: ErrorPaths, from: &mut dyn Read) -> Decoded {
         catch_unwind(AssertUnwindSafe(|| decode(self, paths, &mut input(from))))
             .unwrap_or_else(|_| Err(StateMachineError::new("its `Deserialize` panicked")))
     }
@@ -90,13 +94,13 @@ pub(crate) fn encoded_view(
     encoded: Encoded,
     encode_again: Encoder,
     state_type: StateType,
-    loading: Arc<Loading>,
+    loading: Arc<LoadContext>,
 ) -> SnapshotView {
     SnapshotView::new(move |out| {
         encoded.bytes.copy_to(out)?;
 
         let check = |Encoded { mut bytes, outline }| {
-            let check = Check {
+            let check = LoadCheck {
                 state_type,
                 loading: &loading,
                 saved: &outline,
@@ -113,9 +117,9 @@ pub(crate) fn encoded_view(
 
 /// Leaves all work to the thread that writes the view.
 pub(super) fn streamed_view(
-    frozen: Box<dyn State>,
+    frozen: Box<dyn AnyState>,
     state_type: StateType,
-    loading: Arc<Loading>,
+    loading: Arc<LoadContext>,
 ) -> SnapshotView {
     SnapshotView::new(move |out| {
         let paths = loading.paths();
@@ -133,13 +137,13 @@ pub(super) fn streamed_view(
 /// A second thread loads the bytes as they pass, so they are in memory as a whole only if they need spellings. The inner result is
 /// that thread's.
 fn stream(
-    state: &dyn State,
+    state: &dyn AnyState,
     state_type: StateType,
-    loading: &Loading,
+    loading: &LoadContext,
     out: &mut dyn Write,
 ) -> Result<Result<(), StateMachineError>, StateMachineError> {
     let (outline, spellings) = state_type.prepare(state, loading);
-    let check = Check {
+    let check = LoadCheck {
         state_type,
         loading,
         saved: &outline,
@@ -168,26 +172,26 @@ fn stream(
 /// The `error` of a check, or that of its repetition with paths. The snapshot fails even if a command has fixed the state since.
 fn with_path(
     error: StateMachineError,
-    paths: Paths,
-    loading: &Loading,
+    paths: ErrorPaths,
+    loading: &LoadContext,
     repeat: impl FnOnce() -> Option<StateMachineError>,
 ) -> StateMachineError {
     loading.note_unloadable();
 
     match paths {
-        Paths::Tracked => error,
-        Paths::Untracked => repeat().unwrap_or(error),
+        ErrorPaths::Tracked => error,
+        ErrorPaths::Untracked => repeat().unwrap_or(error),
     }
 }
 
-fn paths_of(outline: &Outline) -> Paths {
+fn paths_of(outline: &Outline) -> ErrorPaths {
     match outline.detail() {
-        Detail::BySite => Paths::Tracked,
-        _ => Paths::Untracked,
+        Detail::BySite => ErrorPaths::Tracked,
+        _ => ErrorPaths::Untracked,
     }
 }
 
-impl Check<'_> {
+impl LoadCheck<'_> {
     fn run(self, from: &mut dyn Read) -> Result<(), StateMachineError> {
         let loaded = self
             .state_type
@@ -247,8 +251,8 @@ mod tests {
         paused: Vec<u8>,
     }
 
-    fn loading() -> Arc<Loading> {
-        let loading = Loading::new("State");
+    fn loading() -> Arc<LoadContext> {
+        let loading = LoadContext::new("State");
         loading.begin(BuildId::of(b"any"), None);
         Arc::new(loading)
     }
@@ -305,7 +309,7 @@ mod tests {
         assert!(steps < 200, "{steps}");
         assert!(stored[2..].starts_with(&rmp_serde::to_vec_named(&files).unwrap()));
 
-        let other_build = Loading::new("State");
+        let other_build = LoadContext::new("State");
         other_build.begin(BuildId::of(b"other"), None);
         for reader in [&*writer, &other_build] {
             let group = Some(GroupId::default());

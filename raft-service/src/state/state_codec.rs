@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::digest::{digest_of, digest_version};
-use super::loading::Loading;
+use super::loading::LoadContext;
 use super::snapshot::{Encoder, encoded_view, streamed_view};
 use super::state_type::{Decoded, Encoding, StateType};
 
@@ -89,7 +89,7 @@ use super::state_type::{Decoded, Encoding, StateType};
 /// In a test or on a plain `Node`, give the machine a new codec directly. It then knows no `accept_loss`.
 pub struct StateCodec<T> {
     pub(crate) state_type: StateType,
-    pub(crate) loading: Arc<Loading>,
+    pub(crate) loading: Arc<LoadContext>,
     group: GroupId,
     digest_version: u32,
     digest_ignores_order: bool,
@@ -103,10 +103,10 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> StateCodec<T> {
             list_of_retired: "StateCodec::retired_fields",
             ..StateType::of::<T>(Encoding::MessagePack, &[])
         };
-        Self::of(state_type, Arc::new(Loading::new(type_name::<T>())))
+        Self::of(state_type, Arc::new(LoadContext::new(type_name::<T>())))
     }
 
-    pub(super) fn of(state_type: StateType, loading: Arc<Loading>) -> Self {
+    pub(super) fn of(state_type: StateType, loading: Arc<LoadContext>) -> Self {
         Self {
             state_type,
             loading,
@@ -257,7 +257,7 @@ impl<T> fmt::Debug for StateCodec<T> {
     }
 }
 
-fn restore_check(state_type: StateType, loading: &Arc<Loading>) -> RestoreCheck {
+fn restore_check(state_type: StateType, loading: &Arc<LoadContext>) -> RestoreCheck {
     let for_check = Arc::clone(loading);
     let check = RestoreCheck::new(move |_, from| state_type.load(&for_check, None, from).map(drop));
 

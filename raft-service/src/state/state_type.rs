@@ -19,14 +19,14 @@ pub(crate) enum Encoding {
 
 /// The encoding in which a state was written.
 #[derive(Clone, Copy)]
-pub(super) enum Stored {
+pub(super) enum StoredEncoding {
     MessagePack(Marks),
     Json,
 }
 
 /// Whether an error names the path of the value that cannot be read. In JSON it always does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Paths {
+pub(super) enum ErrorPaths {
     #[default]
     Untracked,
     /// Copies every key and the name of every field.
@@ -44,11 +44,11 @@ pub(crate) struct StateType {
     /// Reads a state without a header, in place of JSON.
     pub(super) read_former: Option<&'static ReadFormer>,
     /// The bytes after a MessagePack value stay in the input.
-    pub(super) decode: fn(Stored, Paths, &mut Input<'_>) -> Decoded,
+    pub(super) decode: fn(StoredEncoding, ErrorPaths, &mut Input<'_>) -> Decoded,
 }
 
 /// A state of any type.
-pub(crate) trait State: Any + Send {
+pub(crate) trait AnyState: Any + Send {
     /// Writes every nil plainly.
     fn encode(&self, encoding: Encoding, out: &mut Output<'_>) -> Result<(), StateMachineError>;
 
@@ -58,7 +58,7 @@ pub(crate) trait State: Any + Send {
     fn outline(&self, detail: Detail) -> Outline;
 }
 
-pub(crate) type Decoded = Result<Box<dyn State>, StateMachineError>;
+pub(crate) type Decoded = Result<Box<dyn AnyState>, StateMachineError>;
 
 type ReadFormer = dyn Fn(&[u8]) -> Decoded + Send + Sync;
 
@@ -85,7 +85,7 @@ impl StateType {
     }
 }
 
-impl<S: Serialize + Send + 'static> State for S {
+impl<S: Serialize + Send + 'static> AnyState for S {
     fn encode(&self, encoding: Encoding, out: &mut Output<'_>) -> Result<(), StateMachineError> {
         match encoding {
             Encoding::Json => serde_json::to_writer(out, self).map_err(StateMachineError::new),
@@ -114,22 +114,24 @@ pub(super) fn output(to: &mut dyn Write) -> Output<'_> {
 }
 
 fn decode<S: Serialize + DeserializeOwned + Send + 'static>(
-    stored: Stored,
-    paths: Paths,
+    stored: StoredEncoding,
+    paths: ErrorPaths,
     from: &mut Input<'_>,
 ) -> Decoded {
     let state: S = match stored {
-        Stored::MessagePack(marks) => {
+        StoredEncoding::MessagePack(marks) => {
             let mut reader = Reader::new(from, marks, Audience::Programs);
 
             match paths {
-                Paths::Untracked => S::deserialize(&mut reader).map_err(StateMachineError::new)?,
-                Paths::Tracked => {
+                ErrorPaths::Untracked => {
+                    S::deserialize(&mut reader).map_err(StateMachineError::new)?
+                }
+                ErrorPaths::Tracked => {
                     serde_path_to_error::deserialize(&mut reader).map_err(StateMachineError::new)?
                 }
             }
         }
-        Stored::Json => {
+        StoredEncoding::Json => {
             let mut json = serde_json::Deserializer::from_reader(from);
             let state = serde_path_to_error::deserialize(&mut json);
             let state = state.map_err(StateMachineError::new)?;

@@ -22,7 +22,7 @@ use toml::{Table, Value};
 use super::build::Build;
 use super::http;
 use super::site::Site;
-use crate::group::{Group, Groups, Link};
+use crate::group::{Group, Groups, ServiceLink};
 use crate::server::Embedded;
 use crate::state::TypedState;
 
@@ -51,13 +51,13 @@ use crate::state::TypedState;
 /// Every method that takes the ID of a node fails if the cluster has no such node.
 #[must_use = "the nodes stop when this is dropped"]
 pub struct TestCluster {
-    running: BTreeMap<usize, Running>,
+    running: BTreeMap<usize, RunningNode>,
     /// The build with which each node has last started.
     builds: BTreeMap<usize, Build>,
     site: Site,
 }
 
-struct Running {
+struct RunningNode {
     service: Embedded,
     http: JoinHandle<()>,
     /// The HTTP server stops when this is dropped.
@@ -172,7 +172,7 @@ impl TestCluster {
         self.builds.insert(node, build.clone());
         self.running.insert(
             node,
-            Running {
+            RunningNode {
                 service,
                 http,
                 serves,
@@ -339,7 +339,7 @@ impl TestCluster {
     }
 
     /// The link of the node's handle, if that has the type `H`.
-    fn link<H>(&self, node: usize) -> Result<Arc<Link>, Failure> {
+    fn link<H>(&self, node: usize) -> Result<Arc<ServiceLink>, Failure> {
         let wanted = std::any::type_name::<H>();
         match self.service(node)?.link() {
             Some(link) if link.handle_type == wanted => Ok(link),
@@ -361,7 +361,7 @@ impl TestCluster {
 
     fn service(&self, node: usize) -> Result<&Embedded, Failure> {
         self.build_of(node)?;
-        let Some(Running { service, .. }) = self.running.get(&node) else {
+        let Some(RunningNode { service, .. }) = self.running.get(&node) else {
             return Err(Failure::new(format!(
                 "node {node} is stopped: restart it first"
             )));

@@ -13,7 +13,10 @@ const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// Sends `request` to its path below `url`, and reads the whole response.
 pub(super) async fn send(url: &str, mut request: Request) -> Result<Response<String>, Failure> {
-    let path = request.uri().path_and_query().map_or("/", |it| it.as_str());
+    let path = request
+        .uri()
+        .path_and_query()
+        .map_or("/", |path| path.as_str());
     let target = format!("{url}{path}");
     let failed = || format!("the request to {target} has failed");
     *request.uri_mut() = target.parse().or_fail(failed)?;

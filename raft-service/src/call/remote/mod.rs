@@ -58,10 +58,10 @@ pub(crate) struct Remote {
 
 /// The attempts that wait for the next request, and what the members have told.
 #[derive(Default)]
-pub(super) struct Outbox(Mutex<Waiting>);
+pub(super) struct Outbox(Mutex<OutboxContent>);
 
 #[derive(Default)]
-struct Waiting {
+struct OutboxContent {
     parcels: Vec<(Parcel, oneshot::Sender<Results>)>,
     bytes: usize,
     /// The last answer to a question for the facts, and the time of the question.

@@ -10,9 +10,9 @@ use tokio::time::Instant;
 
 use super::wire::{Parcel, Question, Rejection, Verdict, encode};
 use crate::call::error::{CallError, Kind};
-use crate::call::local::{Local, Results};
+use crate::call::local::{LocalReplica, Results};
 
-pub(crate) async fn serve(local: &Local, body: &[u8]) -> Result<Bytes, Rejection> {
+pub(crate) async fn serve(local: &LocalReplica, body: &[u8]) -> Result<Bytes, Rejection> {
     let question = rmp_serde::from_slice(body).map_err(|error| {
         let text = format!("only hosts use this route, and the body is invalid: {error}");
         Problem::new(StatusCode::BAD_REQUEST, "refused", &text)
@@ -47,7 +47,7 @@ pub(crate) async fn serve(local: &Local, body: &[u8]) -> Result<Bytes, Rejection
     Ok(encode(&Vec::from_iter(results.into_iter().map(verdicts))))
 }
 
-async fn propose(local: &Local, parcel: Parcel) -> Results {
+async fn propose(local: &LocalReplica, parcel: Parcel) -> Results {
     if !parcel.lineage.matches(&local.lineage()) {
         let problem = Problem::unavailable(&"the group has been recovered: try again");
         return smallvec![Err(problem.into()); parcel.payloads.len()];

@@ -24,7 +24,7 @@ pub(super) fn hash_of(request: &Request, is_node: impl Fn(&str) -> bool) -> Opti
 
     // The certificate of a node belongs to the host that has forwarded the request.
     let certificate = request.extensions().get::<ClientCertificate>();
-    let Some(client) = certificate.filter(|it| it.node.is_none()) else {
+    let Some(client) = certificate.filter(|certificate| certificate.node.is_none()) else {
         return of_site;
     };
     let add = |hash, name: &String| xxh3_64_with_seed(name.as_bytes(), hash);

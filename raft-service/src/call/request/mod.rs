@@ -18,7 +18,7 @@ use raft_core::node::Outcome;
 
 pub(crate) use self::asker::name_in_address;
 use self::hash::RequestHash;
-pub(crate) use self::name::Name;
+pub(crate) use self::name::CommandName;
 
 /// The record of one request.
 #[derive(Default)]
@@ -73,13 +73,13 @@ impl RequestRecord {
 
 /// The name of a command with this key. Only the first such command gets the hashes of the request, or a second one would pass
 /// for its retry.
-pub(crate) fn name_for_key(group: GroupId, key: u128) -> Name {
+pub(crate) fn name_for_key(group: GroupId, key: u128) -> CommandName {
     let of_request = with_current(|record| {
         let hash = record.hash.as_ref()?;
         let is_first = record.used_keys.insert((group, key));
-        is_first.then(|| Name::of_request(key, hash.value(), record.asker))
+        is_first.then(|| CommandName::of_request(key, hash.value(), record.asker))
     });
-    of_request.flatten().unwrap_or(Name::new(key))
+    of_request.flatten().unwrap_or(CommandName::new(key))
 }
 
 /// Records the group that the request has got for a name without asking a quorum.

@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Identifies the repetitions of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Name {
+pub(crate) struct CommandName {
     /// The hash of the idempotency key. It must not depend on who is asking, or a retry by a different route would be applied
     /// again.
     pub(crate) key: u128,
@@ -16,7 +16,7 @@ pub(crate) struct Name {
     pub(crate) anonymous_hash: Option<u64>,
 }
 
-impl Name {
+impl CommandName {
     pub(crate) fn new(key: u128) -> Self {
         Self {
             key,
@@ -49,7 +49,7 @@ mod tests {
     #[test]
     fn the_stored_hash_includes_the_asker_if_there_is_one() {
         let hashes = |asker| {
-            let name = Name::of_request(1, 7, asker);
+            let name = CommandName::of_request(1, 7, asker);
             (name.request_hash, name.anonymous_hash)
         };
         let with_asker = xxh3_64_with_seed(&[9, 0, 0, 0, 0, 0, 0, 0], 7);

@@ -64,7 +64,9 @@ impl<'a> Encoded<'a> {
         let values = self.values_of(fields);
         let Some(rewrite) = self.reader.rewriter() else {
             // A shape that the application has declared cannot be tried, and every older member accepts a null.
-            return values.iter().all(|(_, it)| marker(it) == Marker::Null);
+            return values
+                .iter()
+                .all(|(_, value)| marker(value) == Marker::Null);
         };
 
         self.without(fields, Appendix::Omitted)

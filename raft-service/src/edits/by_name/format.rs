@@ -99,7 +99,7 @@ pub(super) fn splice(
     body: &[u8],
     mut splices: Vec<Splice>,
 ) -> Option<(Vec<u8>, Vec<u8>)> {
-    splices.sort_by_key(|it| it.range.start);
+    splices.sort_by_key(|splice| splice.range.start);
 
     let mut value = vec![format_of(marks)];
     let mut appendix = APPENDIX.to_vec();

@@ -41,5 +41,5 @@ impl Drop for Scope {
 }
 
 pub(super) fn is_lost(name: &str) -> bool {
-    CURRENT.with_borrow(|current| current.as_ref().is_some_and(|it| it.contains(name)))
+    CURRENT.with_borrow(|current| current.as_ref().is_some_and(|lost| lost.contains(name)))
 }

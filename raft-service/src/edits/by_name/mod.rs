@@ -255,7 +255,7 @@ fn omits_defaults<T: Serialize + DeserializeOwned>() -> bool {
     const NO_FIELD: &[u8] = b"\x80";
 
     let rewrite = || encode(&decode::<T>(Marks::Absent, ONE_UNKNOWN_FIELD)?, Vec::new());
-    try_made_up(rewrite).is_some_and(|rewritten| rewritten.is_ok_and(|it| it == NO_FIELD))
+    try_made_up(rewrite).is_some_and(|rewritten| rewritten.is_ok_and(|bytes| bytes == NO_FIELD))
 }
 
 fn require_all_fields(
@@ -267,7 +267,7 @@ fn require_all_fields(
     let judge = |field: &Occurrence<'_>| loss_in_command(field, omits_defaults);
     let dropped = dropped_fields(stored, rewritten, decoder, &judge);
 
-    match dropped.iter().find(|it| !it.is_allowed) {
+    match dropped.iter().find(|field| !field.is_allowed) {
         Some(field) => Err(format!(
             "a `ByName` value has the {} `{}`, which this program lacks",
             if field.lost == Lost::Variant {

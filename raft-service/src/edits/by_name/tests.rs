@@ -27,7 +27,9 @@ fn encoded(value: impl Serialize) -> Vec<u8> {
 
 fn as_command<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let decoded = codec::decode_large::<ByName<T>>("command", bytes);
-    decoded.map(|it| it.0).map_err(|error| error.to_string())
+    decoded
+        .map(|wrapped| wrapped.0)
+        .map_err(|error| error.to_string())
 }
 
 #[test]

@@ -11,13 +11,13 @@ use std::collections::BTreeSet;
 use super::keys::Nested;
 use super::level::{FIELDS_MAX, Level};
 use super::loss::{DEPTH_MAX, DroppedField, Judge, Loss, Lost, Occurrence};
-use super::options::Options;
-use super::trials::{Decoder, Pair, QUESTIONS_MAX, Trials, UNKNOWN_NAME};
+use super::options::OptionDetector;
+use super::trials::{Decoder, MapPair, QUESTIONS_MAX, Trials, UNKNOWN_NAME};
 use super::unwritten::unwritten_fields;
 use super::variants::swallowed_variants;
 use crate::edits::message_pack::{Entry, add_maps, entries, is_null, is_reordering, is_zero, text};
 
-struct Search<'a> {
+struct FieldSearch<'a> {
     stored: &'a [u8],
     rewritten: &'a [u8],
     is_state: bool,
@@ -57,7 +57,7 @@ pub(crate) fn dropped_fields(
     add_maps(stored, &mut old);
     add_maps(rewritten, &mut new);
 
-    let mut search = Search {
+    let mut search = FieldSearch {
         stored,
         rewritten,
         is_state: decoder.is_state,
@@ -96,9 +96,11 @@ pub(super) fn ends_path(pattern: &str, parents: &[&str], name: &str) -> bool {
     };
 
     let mut parents = parents.iter().rev();
-    outer
-        .rsplit('.')
-        .all(|step| parents.next().is_some_and(|it| step == "*" || step == *it))
+    outer.rsplit('.').all(|step| {
+        parents
+            .next()
+            .is_some_and(|parent| step == "*" || step == *parent)
+    })
 }
 
 /// Whether `pattern` is the whole path to a field.
@@ -107,7 +109,7 @@ pub(super) fn is_path(pattern: &str, parents: &[&str], name: &str) -> bool {
     ends_path(pattern, parents, name) && pattern.matches('.').count() == dots
 }
 
-impl<'a> Search<'a> {
+impl<'a> FieldSearch<'a> {
     /// Compares all maps that the two values have at the current path.
     fn compare(&mut self, mut stored: Vec<&'a [u8]>, mut rewritten: Vec<&'a [u8]>) {
         for (old, new) in stored.iter_mut().zip(&mut rewritten) {
@@ -172,10 +174,10 @@ impl<'a> Search<'a> {
             return dropped;
         }
 
-        let mut options = Options::default();
+        let mut options = OptionDetector::default();
         for (position, map) in level.stored.iter().copied().enumerate() {
             let counterpart = level.rewritten.get(position).copied().unwrap_or_default();
-            dropped.extend(self.skipped_keys(Pair { map, counterpart }, level, &mut options));
+            dropped.extend(self.skipped_keys(MapPair { map, counterpart }, level, &mut options));
         }
         if !self.is_state {
             return dropped;
@@ -186,7 +188,7 @@ impl<'a> Search<'a> {
 
             // Even if it is blank now, the field would lose each later value.
             let suspect = self.suspect(entry, &[], false);
-            if let Some(suspect) = suspect.filter(|it| !self.has_found(it)) {
+            if let Some(suspect) = suspect.filter(|suspect| !self.has_found(suspect)) {
                 let field = self.field_of(map, &suspect);
                 self.found.push(DroppedField {
                     lost: Lost::UnwrittenField,
@@ -200,9 +202,9 @@ impl<'a> Search<'a> {
     /// Records and returns the keys that the program skips in one map.
     fn skipped_keys(
         &mut self,
-        pair: Pair<'a>,
+        pair: MapPair<'a>,
         level: &Level<'a>,
-        options: &mut Options<'a>,
+        options: &mut OptionDetector<'a>,
     ) -> Vec<&'a [u8]> {
         let (known, mut new): (Vec<_>, Vec<_>) = self
             .suspects(pair, level, options)
@@ -219,7 +221,11 @@ impl<'a> Search<'a> {
             let field = self.field_of(pair.map, suspect);
             self.found.push(field);
         }
-        known.iter().chain(&new).map(|it| it.key).collect()
+        known
+            .iter()
+            .chain(&new)
+            .map(|suspect| suspect.key)
+            .collect()
     }
 
     fn field_of(&mut self, map: &'a [u8], suspect: &Suspect<'a>) -> DroppedField {
@@ -240,9 +246,9 @@ impl<'a> Search<'a> {
 
     fn suspects(
         &mut self,
-        pair: Pair<'a>,
+        pair: MapPair<'a>,
         level: &Level<'a>,
-        options: &mut Options<'a>,
+        options: &mut OptionDetector<'a>,
     ) -> Vec<Suspect<'a>> {
         let changed = &level.changed;
         let missing = entries_only_in(pair.map, pair.counterpart, &|key| changed.is_rarer(key));
@@ -301,7 +307,12 @@ impl<'a> Search<'a> {
     }
 
     /// Whether an `added` field has a value that is not zero, and that it has not got from a `missing` one through an alias.
-    fn has_filled(&mut self, pair: Pair<'a>, missing: &[Entry<'a>], added: &[Entry<'a>]) -> bool {
+    fn has_filled(
+        &mut self,
+        pair: MapPair<'a>,
+        missing: &[Entry<'a>],
+        added: &[Entry<'a>],
+    ) -> bool {
         let values = added.iter().filter(|(_, value)| !is_zero(value)).count();
         let sources: Vec<_> = missing
             .iter()
@@ -323,8 +334,8 @@ impl<'a> Search<'a> {
     fn has_found(&self, suspect: &Suspect<'_>) -> bool {
         self.found
             .iter()
-            .filter(|it| it.name == suspect.name && it.is_allowed == suspect.is_allowed)
-            .any(|it| it.is_allowed || is_path(&it.path, &self.path, suspect.name))
+            .filter(|field| field.name == suspect.name && field.is_allowed == suspect.is_allowed)
+            .any(|field| field.is_allowed || is_path(&field.path, &self.path, suspect.name))
     }
 
     /// The current path, which leads to `target`, with `*` for each key that is not the field of a struct.
@@ -341,7 +352,7 @@ impl<'a> Search<'a> {
                 .find(has_target)
                 .expect("the search came this way");
 
-            let pair = Pair::alone(map);
+            let pair = MapPair::alone(map);
             if *step != "*" && (step.contains('.') || !self.trials.skips(pair, UNKNOWN_NAME)) {
                 *step = "*";
             }
@@ -474,7 +485,8 @@ pub(super) mod tests {
             new: Option<bool>,
         }
 
-        let users = (0..HASHED_BYTES_MIN / 8).map(|it| (it.to_string(), json!({"new": true})));
+        let users =
+            (0..HASHED_BYTES_MIN / 8).map(|number| (number.to_string(), json!({"new": true})));
         let mut stored = Value::from_iter(users);
         type Users = BTreeMap<Reverse<String>, User>;
         assert_eq!(dropped::<Users>(&stored), [""; 0]);
@@ -521,7 +533,10 @@ pub(super) mod tests {
         }
 
         fn is_found<T: Default + DeserializeOwned>(values: &[Value]) -> bool {
-            let accounts = values.iter().map(|it| json!({"_secret": it})).collect();
+            let accounts = values
+                .iter()
+                .map(|value| json!({"_secret": value}))
+                .collect();
             dropped::<Vec<Account<T>>>(&accounts) == ["_secret"]
         }
 
@@ -647,7 +662,8 @@ pub(super) mod tests {
             ["*.tries"]
         );
 
-        let stored = (0..2 * QUESTIONS_MAX).map(|it| (format!("Job {it}"), json!({"tries": 3})));
+        let stored =
+            (0..2 * QUESTIONS_MAX).map(|number| (format!("Job {number}"), json!({"tries": 3})));
         let stored = Value::from_iter(stored);
         assert_eq!(dropped::<BTreeMap<Lowercase, Job>>(&stored), ["*.tries"]);
     }

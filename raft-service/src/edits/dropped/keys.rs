@@ -39,23 +39,29 @@ impl<'a> ChangedKeys<'a> {
     }
 
     pub(super) fn is_any_rarer(&self) -> bool {
-        self.0.values().any(|it| it.rewritten < it.stored)
+        self.0
+            .values()
+            .any(|counts| counts.rewritten < counts.stored)
     }
 
     pub(super) fn is_rarer(&self, key: &[u8]) -> bool {
-        self.0.get(key).is_some_and(|it| it.rewritten < it.stored)
+        self.0
+            .get(key)
+            .is_some_and(|counts| counts.rewritten < counts.stored)
     }
 
     pub(super) fn is_more_frequent(&self, key: &[u8]) -> bool {
-        self.0.get(key).is_some_and(|it| it.rewritten > it.stored)
+        self.0
+            .get(key)
+            .is_some_and(|counts| counts.rewritten > counts.stored)
     }
 
     pub(super) fn is_gone(&self, key: &[u8]) -> bool {
-        self.0.get(key).is_some_and(|it| it.rewritten == 0)
+        self.0.get(key).is_some_and(|counts| counts.rewritten == 0)
     }
 
     pub(super) fn is_new(&self, key: &[u8]) -> bool {
-        self.0.get(key).is_some_and(|it| it.stored == 0)
+        self.0.get(key).is_some_and(|counts| counts.stored == 0)
     }
 }
 
@@ -84,12 +90,12 @@ impl<'a> Nested<'a> {
     /// The outermost maps in the values of `key`, in their order.
     pub(super) fn maps_under(&self, key: &[u8]) -> Vec<&'a [u8]> {
         let hash = xxh3_64(key);
-        let first = self.entries.partition_point(|it| it.0 < hash);
+        let first = self.entries.partition_point(|entry| entry.0 < hash);
         let values = self
             .entries
             .iter()
             .skip(first)
-            .take_while(|it| it.0 == hash)
+            .take_while(|entry| entry.0 == hash)
             .filter_map(|(_, offset)| take_value(&mut self.whole.get(offset + key.len()..)?));
 
         let mut maps = Vec::new();
@@ -108,7 +114,7 @@ pub(super) fn hash_of_keys(maps: &[&[u8]]) -> u64 {
 /// The same for one map, as if it lacked `key`.
 pub(super) fn hash_of_other_keys(map: &[u8], key: &[u8]) -> u64 {
     keys_of(&[map])
-        .filter(|it| *it != key)
+        .filter(|other| *other != key)
         .map(xxh3_64)
         .fold(0, u64::wrapping_add)
 }

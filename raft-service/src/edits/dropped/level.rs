@@ -37,6 +37,6 @@ impl<'a> Level<'a> {
 }
 
 pub(super) fn value_of<'a>(map: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
-    let (_, value) = entries(map).find(|(it, _)| *it == key)?;
+    let (_, value) = entries(map).find(|(other, _)| *other == key)?;
     Some(value)
 }

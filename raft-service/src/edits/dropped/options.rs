@@ -7,18 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::keys::hash_of_other_keys;
 use super::level::{Level, value_of};
-use super::trials::{Pair, Trials};
+use super::trials::{MapPair, Trials};
 use crate::edits::message_pack::{Entry, entries, is_null, text};
 
 /// The facts about the dropped zeros of one level.
 #[derive(Default)]
-pub(super) struct Options<'a> {
-    facts: BTreeMap<&'a [u8], Facts<'a>>,
+pub(super) struct OptionDetector<'a> {
+    facts: BTreeMap<&'a [u8], OptionEvidence<'a>>,
     /// Whether each first key is the tag of an enum.
     tags: BTreeMap<&'a [u8], bool>,
 }
 
-enum Facts<'a> {
+enum OptionEvidence<'a> {
     IsOption,
     /// The types of the records that leave the field out. In a different type, it need not exist at all.
     LeftOutOf(BTreeSet<RecordType<'a>>),
@@ -27,7 +27,7 @@ enum Facts<'a> {
 /// A hash of the record's other keys, and its tag if it has one.
 type RecordType<'a> = (u64, Option<&'a [u8]>);
 
-impl<'a> Options<'a> {
+impl<'a> OptionDetector<'a> {
     /// Whether the `zero` in this map is known to be the content of an `Option`.
     pub(super) fn is_some(
         &mut self,
@@ -43,8 +43,8 @@ impl<'a> Options<'a> {
         };
 
         let is_some = match &facts {
-            Facts::IsOption => true,
-            Facts::LeftOutOf(types) => {
+            OptionEvidence::IsOption => true,
+            OptionEvidence::LeftOutOf(types) => {
                 !types.is_empty() && types.contains(&self.type_of(trials, map, key))
             }
         };
@@ -58,13 +58,13 @@ impl<'a> Options<'a> {
         level: &Level<'a>,
         map: &'a [u8],
         (key, zero): Entry<'a>,
-    ) -> Facts<'a> {
-        let pair = Pair::alone(map);
+    ) -> OptionEvidence<'a> {
+        let pair = MapPair::alone(map);
         if !trials.skips(pair, key) {
-            return Facts::LeftOutOf(BTreeSet::new());
+            return OptionEvidence::LeftOutOf(BTreeSet::new());
         }
         if level.changed.is_gone(key) && level.values_of(key).any(is_null) {
-            return Facts::IsOption;
+            return OptionEvidence::IsOption;
         }
 
         let new_options: BTreeSet<_> = level
@@ -76,7 +76,7 @@ impl<'a> Options<'a> {
             .into_iter()
             .any(|option| trials.accepts(pair, (option, zero)) && !trials.skips(pair, option));
         if has_successor {
-            return Facts::IsOption;
+            return OptionEvidence::IsOption;
         }
 
         let types = level
@@ -85,7 +85,7 @@ impl<'a> Options<'a> {
             .filter(|map| !map.is_empty() && value_of(map, key).is_none())
             .map(|map| self.type_of(trials, map, key))
             .collect();
-        Facts::LeftOutOf(types)
+        OptionEvidence::LeftOutOf(types)
     }
 
     /// Serde writes a tag first.
@@ -94,7 +94,7 @@ impl<'a> Options<'a> {
             .find(|(first, _)| *first != key)
             .filter(|(_, value)| text(value).is_some())
             .filter(|first| {
-                let is_tag = || trials.is_tag(Pair::alone(map), *first);
+                let is_tag = || trials.is_tag(MapPair::alone(map), *first);
                 *self.tags.entry(first.0).or_insert_with(is_tag)
             });
 

@@ -81,7 +81,7 @@ impl<'a> LossPolicy<'a> {
 
     /// The message for a program that drops these fields. `None` if it may.
     pub(crate) fn rejection(&self, dropped: &[DroppedField]) -> Option<String> {
-        let forbidden = dropped.iter().filter(|it| !it.is_allowed);
+        let forbidden = dropped.iter().filter(|field| !field.is_allowed);
         let field = forbidden.clone().next()?;
         let DroppedField { path, name, .. } = field;
 
@@ -111,7 +111,7 @@ impl<'a> LossPolicy<'a> {
         };
 
         if let Some(mut entries) = self.accepted.clone() {
-            entries.extend(forbidden.map(|it| format!("{}{}", it.path, self.suffix)));
+            entries.extend(forbidden.map(|field| format!("{}{}", field.path, self.suffix)));
             message += &format!(
                 ". To delete it in a rollback, take a backup and set accept_loss = {entries:?}"
             );

@@ -28,7 +28,7 @@ type Rewriter<'a> = dyn Fn(&mut dyn Read) -> Option<Vec<u8>> + 'a;
 /// A stored map, and the rewritten one at the same position. That is a different element if the order has changed, so only a trial
 /// shows that a field is dropped.
 #[derive(Clone, Copy)]
-pub(super) struct Pair<'a> {
+pub(super) struct MapPair<'a> {
     pub(super) map: &'a [u8],
     pub(super) counterpart: &'a [u8],
 }
@@ -38,15 +38,15 @@ pub(super) struct Trials<'a> {
     stored: &'a [u8],
     rewritten: &'a [u8],
     decoder: Decoder<'a>,
-    answers: BTreeMap<(Kind, Question<'a>), bool>,
+    answers: BTreeMap<(TypeHash, Question<'a>), bool>,
     pub(super) has_reached_limit: bool,
 }
 
 /// Hashes of the keys that a map has before and after. They stand for its type, which the bytes do not name.
-type Kind = [u64; 2];
+type TypeHash = [u64; 2];
 
 /// A hash of the way to some values, which is the same for all entries of a real map. It stands for their type too.
-pub(super) type Place = u64;
+pub(super) type PathHash = u64;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Question<'a> {
@@ -75,7 +75,7 @@ const UNKNOWN_VARIANTS: [&[u8]; 2] = [
 /// Each question decodes the bytes again.
 pub(super) const QUESTIONS_MAX: usize = 64;
 
-impl<'a> Pair<'a> {
+impl<'a> MapPair<'a> {
     /// For a question that does not depend on the rewritten map.
     pub(super) fn alone(map: &'a [u8]) -> Self {
         Self {
@@ -84,7 +84,7 @@ impl<'a> Pair<'a> {
         }
     }
 
-    fn kind(self) -> Kind {
+    fn kind(self) -> TypeHash {
         [self.map, self.counterpart].map(|map| hash_of_keys(&[map]))
     }
 }
@@ -101,19 +101,19 @@ impl<'a> Trials<'a> {
     }
 
     /// Whether the program passes over this key in the map, whatever its value.
-    pub(super) fn skips(&mut self, pair: Pair<'_>, key: &'a [u8]) -> bool {
+    pub(super) fn skips(&mut self, pair: MapPair<'_>, key: &'a [u8]) -> bool {
         self.accepts(pair, (key, UNACCEPTABLE))
     }
 
     /// Whether the stored bytes still decode if the map begins with a further entry.
-    pub(super) fn accepts(&mut self, pair: Pair<'_>, entry: Entry<'a>) -> bool {
+    pub(super) fn accepts(&mut self, pair: MapPair<'_>, entry: Entry<'a>) -> bool {
         self.ask(pair.kind(), Question::Accepts(entry), |trials| {
             trials.loads_with(pair.map, entry)
         })
     }
 
     /// Whether this entry of the map takes only certain texts, as the tag of an enum does.
-    pub(super) fn is_tag(&mut self, pair: Pair<'_>, (key, value): Entry<'a>) -> bool {
+    pub(super) fn is_tag(&mut self, pair: MapPair<'_>, (key, value): Entry<'a>) -> bool {
         self.ask(pair.kind(), Question::IsTag(key), |trials| {
             !trials.loads(value, UNKNOWN_NAME)
         })
@@ -123,7 +123,7 @@ impl<'a> Trials<'a> {
     /// of the bytes. At least one of the `replacements` must decode.
     pub(super) fn ignores(
         &mut self,
-        pair: Pair<'_>,
+        pair: MapPair<'_>,
         key: &'a [u8],
         values: &[&[u8]],
         replacements: &[Vec<u8>],
@@ -144,14 +144,14 @@ impl<'a> Trials<'a> {
     }
 
     /// Whether the maps at a place pass over an unknown key. `map` is one of them.
-    pub(super) fn is_struct(&mut self, place: Place, map: &[u8]) -> bool {
+    pub(super) fn is_struct(&mut self, place: PathHash, map: &[u8]) -> bool {
         self.ask([place; 2], Question::IsStruct, |trials| {
             trials.loads_with(map, (UNKNOWN_NAME, UNACCEPTABLE))
         })
     }
 
     /// Whether the texts at a place are variants of an enum with `#[serde(other)]`. `text` is one of them.
-    pub(super) fn has_catch_all(&mut self, place: Place, text: &[u8]) -> bool {
+    pub(super) fn has_catch_all(&mut self, place: PathHash, text: &[u8]) -> bool {
         self.ask([place; 2], Question::HasCatchAll, |trials| {
             let takes = |replacement| trials.loads(text, replacement);
             UNKNOWN_VARIANTS.into_iter().any(takes) && !takes(UNACCEPTABLE)
@@ -159,7 +159,7 @@ impl<'a> Trials<'a> {
     }
 
     /// Whether the program makes the same of this `text` as of an unknown name.
-    pub(super) fn swallows(&mut self, place: Place, text: &'a [u8]) -> bool {
+    pub(super) fn swallows(&mut self, place: PathHash, text: &'a [u8]) -> bool {
         self.ask([place; 2], Question::Swallows(text), |trials| {
             let changed = trials.rewrites(&[text], UNKNOWN_NAME);
             changed.is_some_and(|changed| is_reordering(&changed, trials.rewritten))
@@ -168,7 +168,7 @@ impl<'a> Trials<'a> {
 
     fn ask(
         &mut self,
-        kind: Kind,
+        kind: TypeHash,
         question: Question<'a>,
         trial: impl FnOnce(&Self) -> bool,
     ) -> bool {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::level::{FIELDS_MAX, Level};
-use super::trials::{Pair, Trials, UNKNOWN_NAME};
+use super::trials::{MapPair, Trials, UNKNOWN_NAME};
 use crate::edits::message_pack::{Entry, elements, entries, is_empty, is_zero, offset_in, text};
 
 /// The map in which a field occurs first, and its key with a value that is zero only if all are.
@@ -40,11 +40,11 @@ pub(super) fn unwritten_fields<'a>(
             continue;
         }
 
-        let pair = Pair::alone(map);
+        let pair = MapPair::alone(map);
         for (key, value) in gone {
             examined.insert(key);
             if !trials.skips(pair, key) && !is_real_map(trials, pair, value) {
-                found.extend(lost_value(trials, level, pair, key).map(|it| (map, (key, it))));
+                found.extend(lost_value(trials, level, pair, key).map(|lost| (map, (key, lost))));
             }
         }
     }
@@ -52,22 +52,22 @@ pub(super) fn unwritten_fields<'a>(
 }
 
 /// A real map reads any key. It may normalize its keys, or drop entries on purpose.
-fn is_real_map<'a>(trials: &mut Trials<'a>, pair: Pair<'a>, value: &'a [u8]) -> bool {
+fn is_real_map<'a>(trials: &mut Trials<'a>, pair: MapPair<'a>, value: &'a [u8]) -> bool {
     !trials.skips(pair, UNKNOWN_NAME) && trials.accepts(pair, (UNKNOWN_NAME, value))
 }
 
 fn lost_value<'a>(
     trials: &mut Trials<'a>,
     level: &Level<'a>,
-    pair: Pair<'a>,
+    pair: MapPair<'a>,
     key: &'a [u8],
 ) -> Option<&'a [u8]> {
     let mut values: Vec<_> = level.values_of(key).collect();
     values.sort_unstable_by_key(|value| value.as_ptr());
 
-    let value = values.iter().copied().min_by_key(|it| is_zero(it))?;
+    let value = values.iter().copied().min_by_key(|value| is_zero(value))?;
     let mut replacements = others_than(value);
-    if values.iter().any(|it| *it != value) {
+    if values.iter().any(|other| *other != value) {
         replacements.insert(0, value.to_vec());
     }
 
@@ -88,7 +88,7 @@ fn others_than(value: &[u8]) -> Vec<Vec<u8>> {
     if !is_zero(value) {
         others.push(NULL.to_vec());
     }
-    others.retain(|it| it != value);
+    others.retain(|other| other != value);
     others
 }
 

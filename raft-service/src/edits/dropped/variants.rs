@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::loss::{DEPTH_MAX, DroppedField, Judge, Loss, Lost, Occurrence};
-use super::trials::{Place, Trials};
+use super::trials::{PathHash, Trials};
 use crate::edits::message_pack::{elements, entries, text, texts};
 
-struct Search<'a, 'b> {
+struct VariantSearch<'a, 'b> {
     /// The hashes of the encoded texts that are rarer after the rewriting.
     rarer: BTreeSet<u64>,
     dropped_fields: &'b [DroppedField],
@@ -42,7 +42,7 @@ pub(super) fn swallowed_variants<'a>(
     judge: &Judge<'_>,
     trials: &mut Trials<'a>,
 ) -> Vec<DroppedField> {
-    let mut search = Search {
+    let mut search = VariantSearch {
         rarer: rarer_texts(stored, rewritten),
         dropped_fields,
         judge,
@@ -85,7 +85,7 @@ fn rarer_texts(stored: &[u8], rewritten: &[u8]) -> BTreeSet<u64> {
     surplus.into_keys().collect()
 }
 
-impl<'a> Search<'a, '_> {
+impl<'a> VariantSearch<'a, '_> {
     fn walk(&mut self, value: &'a [u8]) {
         if let Some(name) = text(value) {
             return self.consider(value, name);
@@ -153,7 +153,7 @@ impl<'a> Search<'a, '_> {
     }
 
     /// The current place, and its keys with `*` for each one that is not the field of a struct. `None` at the name of a field.
-    fn place(&mut self) -> Option<(Place, Vec<&'a str>)> {
+    fn place(&mut self) -> Option<(PathHash, Vec<&'a str>)> {
         let mut place = 0;
         let mut pattern = Vec::new();
 

@@ -76,7 +76,8 @@ pub(crate) fn offset_in(whole: &[u8], part: &[u8]) -> usize {
 
 /// Whether the value is a map, or contains one.
 pub(crate) fn has_map(mut value: &[u8]) -> bool {
-    std::iter::from_fn(|| take_token_and_numbers(&mut value)).any(|it| matches!(it, Token::Map(_)))
+    std::iter::from_fn(|| take_token_and_numbers(&mut value))
+        .any(|token| matches!(token, Token::Map(_)))
 }
 
 /// The encoded texts in a value, keys included.
@@ -101,7 +102,7 @@ pub(crate) fn is_reordering(mut one: &[u8], mut other: &[u8]) -> bool {
 
     one.len() == other.len()
         && take_hash(&mut one, DEPTH_MAX)
-            .is_some_and(|it| Some(it) == take_hash(&mut other, DEPTH_MAX))
+            .is_some_and(|hash| Some(hash) == take_hash(&mut other, DEPTH_MAX))
 }
 
 fn take_hash(rest: &mut &[u8], levels: usize) -> Option<u64> {

@@ -32,13 +32,13 @@ use super::gate::{FirstUse, Gate, Inbox};
 use super::program::Program;
 use super::record::{Profile, Record};
 use super::sampler::Sampler;
-use super::startup::{History, routes};
+use super::startup::{StoredShapes, routes};
 use super::types::to_json;
 use crate::call::replicas::Replicas;
 use crate::edits::by_name::LostFields;
 
 /// The record of one start of a node or host, and the task that keeps it current.
-pub(crate) struct Exchange {
+pub(crate) struct ProgramExchange {
     id: NodeId,
     record: Record,
     accepted: Option<String>,
@@ -57,7 +57,7 @@ pub(crate) struct Exchange {
 }
 
 /// The group of which every process of the cluster is a member. It carries the announcements, also without a quorum.
-pub(crate) enum Everybody {
+pub(crate) enum ClusterGroup {
     OfNode(Node),
     /// The cluster directory.
     OfHost(Replicas),
@@ -89,10 +89,10 @@ const PAUSE_UNFORMED: Duration = Duration::from_millis(100);
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 const CLOSE_WITHIN: Duration = Duration::from_secs(5);
 
-impl Exchange {
+impl ProgramExchange {
     /// Fails if `program` would misread the data. Writes nothing.
     pub(crate) fn new(
-        history: &History<'_>,
+        history: &StoredShapes<'_>,
         program: &Program,
         is_host: bool,
     ) -> Result<Self, Failure> {
@@ -172,13 +172,13 @@ impl Exchange {
     /// Not `async`, because each program would then compile this module again.
     pub(crate) fn run<'a>(
         &'a mut self,
-        everybody: &'a Everybody,
+        cluster: &'a ClusterGroup,
     ) -> Pin<Box<dyn Future<Output = Failure> + Send + 'a>> {
         Box::pin(async {
             // Most steps of a rollout only decide on a command, and must not compare shapes for the gate.
             let mut followed = self.record.clone();
             loop {
-                if let Err(failure) = self.step(everybody).await {
+                if let Err(failure) = self.step(cluster).await {
                     return failure;
                 }
                 if followed != self.record {
@@ -201,12 +201,12 @@ impl Exchange {
         }
     }
 
-    async fn step(&mut self, everybody: &Everybody) -> Result<(), Failure> {
+    async fn step(&mut self, cluster: &ClusterGroup) -> Result<(), Failure> {
         let repeats_at = self.round.repeats_at;
         tokio::select! {
-            Some(heard) = self.inbox.announcements.recv() => self.hear(everybody, heard).await?,
+            Some(heard) = self.inbox.announcements.recv() => self.hear(cluster, heard).await?,
             Some(first_use) = self.inbox.first_uses.recv() => {
-                self.answer_first_uses(everybody, first_use).await?;
+                self.answer_first_uses(cluster, first_use).await?;
             }
             Ok(()) = self.samples.changed() => {
                 let samples = self.samples.borrow_and_update().clone();
@@ -214,15 +214,15 @@ impl Exchange {
                 self.round = Round::new();
             }
             () = sleep_until(repeats_at.unwrap_or_else(Instant::now)), if repeats_at.is_some() => {
-                self.repeat(everybody).await;
+                self.repeat(cluster).await;
             }
         }
         Ok(())
     }
 
     /// Asks the members that have not answered this round.
-    async fn repeat(&mut self, everybody: &Everybody) {
-        let Some(membership) = everybody.membership().await else {
+    async fn repeat(&mut self, cluster: &ClusterGroup) {
+        let Some(membership) = cluster.membership().await else {
             self.round.repeats_at = Some(Instant::now() + PAUSE_UNFORMED);
             return;
         };
@@ -242,14 +242,14 @@ impl Exchange {
 
         self.save().await;
         for peer in silent {
-            self.send(everybody, peer, self.round.number, false);
+            self.send(cluster, peer, self.round.number, false);
         }
     }
 
     /// Handles this announcement and those that wait behind it, with one write.
     async fn hear(
         &mut self,
-        everybody: &Everybody,
+        cluster: &ClusterGroup,
         first: (NodeId, Vec<u8>),
     ) -> Result<(), Failure> {
         let queue = &mut self.inbox.announcements;
@@ -274,7 +274,7 @@ impl Exchange {
 
         self.save().await;
         for (peer, round) in questions {
-            self.send(everybody, peer, round, true);
+            self.send(cluster, peer, round, true);
         }
         Ok(())
     }
@@ -320,7 +320,7 @@ impl Exchange {
     /// share one.
     async fn answer_first_uses(
         &mut self,
-        everybody: &Everybody,
+        cluster: &ClusterGroup,
         first: FirstUse,
     ) -> Result<(), Failure> {
         let queue = &mut self.inbox.first_uses;
@@ -333,7 +333,7 @@ impl Exchange {
                 continue;
             }
 
-            let decision = self.decide(everybody, &oldest).await?;
+            let decision = self.decide(cluster, &oldest).await?;
             for alike in waiting.extract_if(.., |other| other.asks_as(&oldest)) {
                 // Fails if the caller has given up.
                 drop(alike.reply.send(decision.clone()));
@@ -346,7 +346,7 @@ impl Exchange {
     /// Records the variants of a command as used, if every member of its group knows them. The outer error stops the node.
     async fn decide(
         &mut self,
-        everybody: &Everybody,
+        cluster: &ClusterGroup,
         command: &FirstUse,
     ) -> Result<Result<(), ProposeError>, Failure> {
         // A sample has given the variants new IDs. The caller tries again.
@@ -355,13 +355,13 @@ impl Exchange {
         }
 
         let is_used = command.variants.is_subset(&self.record.own.used);
-        if is_used && matches!(everybody, Everybody::OfNode(_)) {
+        if is_used && matches!(cluster, ClusterGroup::OfNode(_)) {
             return Ok(Ok(()));
         }
-        if !is_used && everybody.membership().await.is_none() {
-            return Ok(self.decide_without_members(everybody, command).await);
+        if !is_used && cluster.membership().await.is_none() {
+            return Ok(self.decide_without_members(cluster, command).await);
         }
-        let Some(membership) = everybody.membership_of(command.group).await else {
+        let Some(membership) = cluster.membership_of(command.group).await else {
             return Ok(Err(ProposeError::NotLeader { leader: None }));
         };
         let mut peers = self.peers_in(&membership);
@@ -376,7 +376,7 @@ impl Exchange {
             return Ok(Err(reason));
         }
 
-        self.ask(everybody, &peers).await?;
+        self.ask(cluster, &peers).await?;
         let answered = &self.round.answered & &peers;
         if let Some(reason) = self.objection(&peers, command) {
             return Ok(Err(reason));
@@ -388,17 +388,17 @@ impl Exchange {
         }
 
         self.record.own.used.extend(&command.variants);
-        self.ask(everybody, &answered).await?;
+        self.ask(cluster, &answered).await?;
         Ok(Ok(()))
     }
 
     /// Hosts that have never formed a cluster directory cannot ask each other, and must not wait permanently.
     async fn decide_without_members(
         &mut self,
-        everybody: &Everybody,
+        cluster: &ClusterGroup,
         command: &FirstUse,
     ) -> Result<(), ProposeError> {
-        if !(matches!(everybody, Everybody::OfHost(_)) && self.record.own.is_assumed) {
+        if !(matches!(cluster, ClusterGroup::OfHost(_)) && self.record.own.is_assumed) {
             return Err(ProposeError::NotLeader { leader: None });
         }
 
@@ -410,18 +410,18 @@ impl Exchange {
     /// Begins a round, and waits a short time for the answers of `awaited`.
     async fn ask(
         &mut self,
-        everybody: &Everybody,
+        cluster: &ClusterGroup,
         awaited: &BTreeSet<NodeId>,
     ) -> Result<(), Failure> {
         self.round = Round::new();
         self.save().await;
-        self.repeat(everybody).await;
+        self.repeat(cluster).await;
 
         let deadline = Instant::now() + ANSWER_WITHIN;
         while !awaited.is_subset(&self.round.answered)
             && let Ok(Some(heard)) = timeout_at(deadline, self.inbox.announcements.recv()).await
         {
-            self.hear(everybody, heard).await?;
+            self.hear(cluster, heard).await?;
         }
         Ok(())
     }
@@ -433,7 +433,7 @@ impl Exchange {
         peers.iter().copied().find_map(|member| {
             // The leader would reject it, and an attempt must not count as a use.
             let program = self.record.peers.get(&member);
-            let known = program.and_then(|it| it.version);
+            let known = program.and_then(|program| program.version);
             if known.is_some_and(|known| known < version) || (program.is_none() && version > 0) {
                 return Some(ProposeError::TooNew {
                     version,
@@ -460,8 +460,8 @@ impl Exchange {
         }
     }
 
-    fn send(&self, everybody: &Everybody, to: NodeId, round: u64, is_answer: bool) {
-        if let Some(node) = everybody.replica() {
+    fn send(&self, cluster: &ClusterGroup, to: NodeId, round: u64, is_answer: bool) {
+        if let Some(node) = cluster.replica() {
             let profile = self.record.own.clone();
             announce(
                 &node,
@@ -489,7 +489,7 @@ impl Exchange {
     }
 }
 
-impl Everybody {
+impl ClusterGroup {
     fn replica(&self) -> Option<Node> {
         match self {
             Self::OfNode(node) => Some(node.clone()),

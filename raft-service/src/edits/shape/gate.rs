@@ -29,7 +29,7 @@ pub(super) struct Gate {
     holds_optional_field: AtomicBool,
     /// The same for a command with a mark.
     holds_marks: AtomicBool,
-    known: RwLock<Known>,
+    known: RwLock<GateRules>,
     announcements: mpsc::Sender<(NodeId, Vec<u8>)>,
     first_uses: mpsc::Sender<FirstUse>,
     /// A caller may propose outside of any runtime.
@@ -55,13 +55,13 @@ pub(super) struct FirstUse {
 }
 
 /// A command with held variants.
-pub(super) struct Held {
+pub(super) struct HeldCommand {
     command: Bytes,
     shape: Shape,
     pub(super) variants: Variants,
 }
 
-struct Known {
+struct GateRules {
     shape: Shape,
     /// The variants that need a decision.
     held: Variants,
@@ -78,7 +78,7 @@ impl Gate {
     pub(super) fn new(record: &Record, is_host: bool) -> (Self, Inbox) {
         let (announcement_sender, announcements) = mpsc::channel(QUEUED_MAX);
         let (first_use_sender, first_uses) = mpsc::channel(QUEUED_MAX);
-        let known = Known::of(record, is_host);
+        let known = GateRules::of(record, is_host);
         let gate = Self {
             is_host,
             holds_any: AtomicBool::new(!known.held.is_empty()),
@@ -101,7 +101,7 @@ impl Gate {
 
     /// Lets the used variants of `record` pass, unless a host lacks them.
     pub(super) fn follow(&self, record: &Record) {
-        let next = Known::of(record, self.is_host);
+        let next = GateRules::of(record, self.is_host);
 
         let mut known = self.known.write();
         self.holds_any
@@ -114,7 +114,7 @@ impl Gate {
     }
 
     /// `None` if the payload has no held variant.
-    pub(super) fn held_in(&self, payload: &Bytes) -> Option<Held> {
+    pub(super) fn held_in(&self, payload: &Bytes) -> Option<HeldCommand> {
         if !self.holds_any.load(Ordering::Relaxed) {
             return None;
         }
@@ -128,7 +128,7 @@ impl Gate {
             }
         });
 
-        (!variants.is_empty()).then(|| Held {
+        (!variants.is_empty()).then(|| HeldCommand {
             command,
             shape: known.shape.clone(),
             variants,
@@ -136,7 +136,7 @@ impl Gate {
     }
 }
 
-impl Known {
+impl GateRules {
     fn of(record: &Record, is_host: bool) -> Self {
         let shape = record.own.program.shape.clone();
         let peers = record.peers.keys();
@@ -178,7 +178,7 @@ impl FirstUse {
     }
 }
 
-impl Held {
+impl HeldCommand {
     /// All variants of the command.
     pub(super) fn contained(&self) -> Variants {
         let mut contained = Variants::new();

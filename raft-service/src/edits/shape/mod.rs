@@ -28,9 +28,9 @@ mod watched;
 #[cfg(test)]
 mod year;
 
-pub(crate) use exchange::{Everybody, Exchange};
+pub(crate) use exchange::{ClusterGroup, ProgramExchange};
 pub(crate) use program::Program;
 pub(crate) use sampler::Sampler;
-pub(crate) use startup::History;
+pub(crate) use startup::StoredShapes;
 pub use types::Shape;
 pub(crate) use watched::watch;

@@ -91,7 +91,9 @@ impl Record {
         let mut compared = own.program.shape.compare(&peer.program.shape, &peer.used);
         if peer.is_assumed {
             // It counts all its variants as used, only because it knows no better.
-            compared.mismatches.retain(|it| !it.is_missing_variant());
+            compared
+                .mismatches
+                .retain(|mismatch| !mismatch.is_missing_variant());
         }
         report_doubtful(&mut compared, &own.program, &peer.program);
         if own.is_assumed {
@@ -207,8 +209,8 @@ fn accept(
     // The override covers the whole change, so the message must name a mismatch that it does not make safe.
     let worst = mismatches
         .into_iter()
-        .filter(|it| !program.retires(it, stored))
-        .min_by_key(|it| it.missing_optional_field().is_some());
+        .filter(|mismatch| !program.retires(mismatch, stored))
+        .min_by_key(|mismatch| mismatch.missing_optional_field().is_some());
 
     if let Some(mismatch) = worst {
         let change_id = program.shape.change_id(&stored.shape);

@@ -45,7 +45,7 @@ impl Sampled {
         };
 
         let parsed = serde_json::from_slice::<Self>(&bytes).ok();
-        let sampled = parsed.filter(|it| it.format == FORMAT);
+        let sampled = parsed.filter(|sampled| sampled.format == FORMAT);
         if sampled.is_none() {
             tracing::warn!("ignoring {}, which cannot be read", path.display());
         }
@@ -83,7 +83,9 @@ impl Sampled {
 
 /// A missing variant may never have been used, and a replica that meets it waits for an upgrade.
 fn misreading(mismatches: Vec<Mismatch>) -> Option<Mismatch> {
-    mismatches.into_iter().find(|it| !it.is_missing_variant())
+    mismatches
+        .into_iter()
+        .find(|mismatch| !mismatch.is_missing_variant())
 }
 
 /// Replaces the file atomically and durably, unless it has this content. Only logs a failure. Blocks.

@@ -18,12 +18,12 @@ pub(crate) struct Sampler {
     pub(super) shape: Shape,
     /// Without a gap, a batch of commands costs only a look at this flag.
     has_gaps: AtomicBool,
-    taken: RwLock<Taken>,
+    taken: RwLock<TakenSamples>,
     published: watch::Sender<RealSamples>,
 }
 
 #[derive(Default)]
-struct Taken {
+struct TakenSamples {
     samples: RealSamples,
     gaps: Gaps,
     /// The types that were sampled since the start. A second sample would not help.
@@ -48,10 +48,10 @@ impl Sampler {
     /// Begins with the samples of earlier starts and of peers. Writes nothing.
     pub(crate) fn begin(&self, samples: RealSamples, directory: Option<&Path>) {
         let mut taken = self.taken.write();
-        *taken = Taken {
+        *taken = TakenSamples {
             samples,
             directory: directory.map(Path::to_owned),
-            ..Taken::default()
+            ..TakenSamples::default()
         };
 
         if let Some(reader) = self.reader_with_gaps() {
@@ -106,13 +106,13 @@ impl Sampler {
         types.reader().filter(|_| types.command.has_opaque_part())
     }
 
-    fn find_gaps(&self, reader: TypeReader, taken: &mut Taken) {
+    fn find_gaps(&self, reader: TypeReader, taken: &mut TakenSamples) {
         taken.gaps = reader.gaps(&taken.samples);
         self.has_gaps
             .store(taken.gaps.first().is_some(), Ordering::Relaxed);
     }
 
-    fn save_taken(&self, taken: &Taken) {
+    fn save_taken(&self, taken: &TakenSamples) {
         if let (Some(directory), Some(reader)) = (&taken.directory, self.shape.0.reader())
             && !taken.samples.is_empty()
         {
@@ -121,7 +121,7 @@ impl Sampler {
     }
 }
 
-impl Taken {
+impl TakenSamples {
     /// The name of a type and its sample, if `command` has one that is worth taking.
     fn wanted_in(&self, command: &[u8]) -> Option<(String, Vec<u8>)> {
         let (type_name, sample) = self.gaps.sample_in(command)?;

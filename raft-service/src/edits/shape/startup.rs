@@ -30,7 +30,7 @@ use crate::checked_file::LoadError;
 use crate::config::ServiceConfig;
 
 /// The shapes with which the cluster's data was written, as far as a node knows them before its start.
-pub(crate) struct History<'a> {
+pub(crate) struct StoredShapes<'a> {
     pub(super) config: &'a ServiceConfig,
     /// `None` if the node stores nothing.
     pub(super) path: Option<PathBuf>,
@@ -58,7 +58,7 @@ const SAMPLED_BYTES_MAX: usize = 256 << 10;
 /// The longest delay of a start without a record.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-impl<'a> History<'a> {
+impl<'a> StoredShapes<'a> {
     /// Reads the record in the data directory, if the node `is_durable`. Writes nothing.
     pub(crate) fn load(
         config: &'a ServiceConfig,
@@ -127,8 +127,9 @@ impl<'a> History<'a> {
 
             if self.has_compared() {
                 let answers = self.of_peer.take().into_iter().chain([answer]);
-                self.of_peer =
-                    answers.max_by_key(|it| it.sampled.as_ref().map(|it| it.samples.len()));
+                self.of_peer = answers.max_by_key(|answer| {
+                    answer.sampled.as_ref().map(|sampled| sampled.samples.len())
+                });
             } else if !self.of_peer.insert(answer).profile.is_assumed {
                 return;
             }
@@ -137,9 +138,12 @@ impl<'a> History<'a> {
 
     /// The real samples that this node and its peer have.
     pub(crate) fn samples(&self) -> RealSamples {
-        let of_peer = self.of_peer.as_ref().and_then(|it| it.sampled.as_ref());
+        let of_peer = self
+            .of_peer
+            .as_ref()
+            .and_then(|answer| answer.sampled.as_ref());
         let both = of_peer.into_iter().chain(&self.sampled);
-        both.flat_map(|it| it.samples.clone()).collect()
+        both.flat_map(|sampled| sampled.samples.clone()).collect()
     }
 
     /// Fails if a program of this shape would misread the data.
@@ -165,15 +169,15 @@ impl<'a> History<'a> {
         let mut record = match self.stored.clone() {
             Some(stored) => stored
                 .replace(opened, accepted)
-                .map_err(|it| self.rejection(None, &it.mismatch, &it))?,
+                .map_err(|conflict| self.rejection(None, &conflict.mismatch, &conflict))?,
             None => Record::assume(opened),
         };
         record.open(&self.samples());
 
         if let Some(peer) = self.of_peer.as_ref().filter(|_| !self.has_compared()) {
-            record
-                .merge(&peer.profile, accepted)
-                .map_err(|it| self.rejection(Some(peer.node), &it.mismatch, &it))?;
+            record.merge(&peer.profile, accepted).map_err(|conflict| {
+                self.rejection(Some(peer.node), &conflict.mismatch, &conflict)
+            })?;
         }
 
         self.check_sampled(&program.shape)?;
@@ -231,7 +235,9 @@ impl<'a> History<'a> {
     }
 
     fn has_compared(&self) -> bool {
-        self.stored.as_ref().is_some_and(|it| !it.own.is_assumed)
+        self.stored
+            .as_ref()
+            .is_some_and(|record| !record.own.is_assumed)
     }
 
     /// A host has applied only the commands of its own groups, and a node that was down has missed some.
@@ -273,7 +279,7 @@ pub(super) fn routes(config: &ServiceConfig, profile: watch::Receiver<Profile>) 
                 cluster,
                 node,
                 profile,
-                sampled: sampled.filter(|it| to_json(it).len() <= SAMPLED_BYTES_MAX),
+                sampled: sampled.filter(|sampled| to_json(sampled).len() <= SAMPLED_BYTES_MAX),
             })
         }
     };

@@ -135,7 +135,7 @@ pub(super) struct Types {
     response: TypeShape,
     /// Only the running program has it.
     #[serde(skip)]
-    pub(super) code: Option<Code>,
+    pub(super) code: Option<TypeReaders>,
     /// `None` if the program was not tried.
     #[serde(skip)]
     pub(super) shifted: Option<Shifted>,
@@ -150,7 +150,7 @@ pub(super) struct Shifted {
 
 /// The parts of a program from which its shape is read.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Code {
+pub(super) struct TypeReaders {
     command: TypeReader,
     response: TypeReader,
     pub(super) retired_fields: &'static [&'static str],
@@ -196,7 +196,7 @@ impl Shape {
         [command, response]: [TypeReader; 2],
         retired_fields: &'static [&'static str],
     ) -> Self {
-        let code = Code {
+        let code = TypeReaders {
             command,
             response,
             retired_fields,
@@ -305,7 +305,7 @@ impl Shape {
         // An unknown response fails one request and stops no replica, so it must not prevent a rollback.
         responses
             .mismatches
-            .retain(|it| !it.is_missing_variant() && !it.is_required_field());
+            .retain(|mismatch| !mismatch.is_missing_variant() && !mismatch.is_required_field());
         commands.mismatches.append(&mut responses.mismatches);
         commands.doubtful.append(&mut responses.doubtful);
         commands
@@ -321,7 +321,7 @@ impl Shape {
     }
 }
 
-impl Code {
+impl TypeReaders {
     fn read(self, samples: &RealSamples) -> Shape {
         let made_up = RealSamples::new();
         let command = self.command.shape(samples);

@@ -13,7 +13,7 @@ use raft_core::{Committed, Membership, SnapshotView, StateMachine, StateMachineE
 use super::sampler::Sampler;
 use crate::edits::by_name::LostFields;
 
-struct Watched {
+struct WatchedMachine {
     machine: Box<dyn StateMachine>,
     sampler: Arc<Sampler>,
     lost_fields: LostFields,
@@ -30,14 +30,14 @@ pub(crate) fn watch(
         return machine;
     }
 
-    Box::new(Watched {
+    Box::new(WatchedMachine {
         machine,
         sampler: Arc::clone(sampler),
         lost_fields: lost_fields.clone(),
     })
 }
 
-impl StateMachine for Watched {
+impl StateMachine for WatchedMachine {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
         self.sampler.observe_batch(batch);
         self.lost_fields.dropped_in(|| self.machine.apply(batch))

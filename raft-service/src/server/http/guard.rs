@@ -28,7 +28,7 @@ use crate::call::replicas::{IS_WRITE, Replicas};
 use crate::call::request::{RequestRecord, name_in_address, note_failure};
 use crate::server::tuning::Tuning;
 use crate::service::routing::Routing;
-use crate::service::{Parts, Permission, permission_by_method};
+use crate::service::{Permission, ServiceParts, permission_by_method};
 
 impl Replica {
     /// Adds the checks that a [`Service`](crate::Service) puts around its routes, for an HTTP server of your own. They
@@ -49,7 +49,7 @@ impl Replica {
         permission: Permission,
         hashing: Hashing,
     ) -> Router {
-        let lone = Arc::new(Lone {
+        let lone = Arc::new(NodeGuard {
             guard: Guard {
                 access,
                 permission,
@@ -57,7 +57,7 @@ impl Replica {
             },
             node: self.node().clone(),
             fence: self.fence(),
-            state: NodeState::of(self.node()),
+            state: RoleHeaders::of(self.node()),
         });
 
         // Not `from_fn`, whose `Next` costs four more allocations for each request.
@@ -73,10 +73,10 @@ pub(super) fn guard_host(
     routes: Router,
     (replicas, tuning): (&Replicas, Arc<Tuning>),
     access: Option<Access>,
-    parts: &Parts,
+    parts: &ServiceParts,
     hashing: Hashing,
 ) -> Router {
-    let host = Arc::new(Hosted {
+    let host = Arc::new(HostGuard {
         guard: Guard {
             access,
             permission: Arc::clone(&parts.permission),
@@ -105,20 +105,20 @@ pub(super) enum Hashing {
 }
 
 /// The node or host on which a request works, and the route that has its handler.
-enum Target<'a> {
-    Lone(&'a Lone, &'a Route),
-    Host(&'a Hosted, Next),
+enum Destination<'a> {
+    Lone(&'a NodeGuard, &'a Route),
+    Host(&'a HostGuard, Next),
 }
 
-struct Lone {
+struct NodeGuard {
     guard: Guard,
     node: Node,
     fence: Fence,
-    state: NodeState,
+    state: RoleHeaders,
 }
 
 /// A host deletes a removed replica, so no step has to reject the requests to one.
-struct Hosted {
+struct HostGuard {
     guard: Guard,
     replicas: Replicas,
     tuning: Arc<Tuning>,
@@ -126,23 +126,32 @@ struct Hosted {
 }
 
 /// The source of the headers `raft-epoch` and `raft-role`.
-struct NodeState {
+struct RoleHeaders {
     epoch: HeaderValue,
     leadership: watch::Receiver<Leadership>,
 }
 
 async fn answer_at_node(
-    guarded: Arc<(Arc<Lone>, Route)>,
+    guarded: Arc<(Arc<NodeGuard>, Route)>,
     request: Request,
 ) -> Result<Response, Infallible> {
     let (lone, route) = &*guarded;
-    let mut answer = lone.guard.answer(Target::Lone(lone, route), request).await;
+    let mut answer = lone
+        .guard
+        .answer(Destination::Lone(lone, route), request)
+        .await;
     lone.state.add_to(&mut answer);
     Ok(answer)
 }
 
-async fn answer_at_host(State(host): State<Arc<Hosted>>, request: Request, next: Next) -> Response {
-    host.guard.answer(Target::Host(&host, next), request).await
+async fn answer_at_host(
+    State(host): State<Arc<HostGuard>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    host.guard
+        .answer(Destination::Host(&host, next), request)
+        .await
 }
 
 /// tonic's handlers read the client's address from a type of their own. That of a forwarded call is known only once it is received.
@@ -162,9 +171,9 @@ fn copy_address_for_tonic(request: &mut Request) {
 }
 
 impl Guard {
-    async fn answer(&self, target: Target<'_>, mut request: Request) -> Response {
+    async fn answer(&self, target: Destination<'_>, mut request: Request) -> Response {
         let mut forwarded_within = None;
-        if let Target::Host(host, _) = target {
+        if let Destination::Host(host, _) = target {
             forwarded_within = request.headers().contains_key(HOPS).then_some(host);
             host.replicas.admin().receive(&mut request);
         }
@@ -192,7 +201,11 @@ impl Guard {
     }
 
     /// Checks the permission first, so that a client without it learns nothing from the other checks.
-    async fn run(&self, target: Target<'_>, mut request: Request) -> Result<Response, Problem> {
+    async fn run(
+        &self,
+        target: Destination<'_>,
+        mut request: Request,
+    ) -> Result<Response, Problem> {
         let right = (self.permission)(&request);
         let admission = match self.access.as_ref().zip(right) {
             Some((access, right)) => Some(access.admission(right, &mut request)?),
@@ -203,13 +216,13 @@ impl Guard {
         let is_write = right.or_else(|| permission_by_method(&request)) > Some(Right::Read);
         let preferred = Retry::preferred_by(request.headers());
         let answer = match target {
-            Target::Lone(lone, route) => {
+            Destination::Lone(lone, route) => {
                 lone.check(is_write).await?;
                 let called = route.clone().call(request);
                 let Ok(answer) = Retry::scope(preferred, called).await;
                 answer
             }
-            Target::Host(host, next) => {
+            Destination::Host(host, next) => {
                 // Keeps forwarding from repeating a `GET` that writes.
                 if is_write && request.method().is_safe() {
                     request.extensions_mut().insert(Right::Write);
@@ -233,7 +246,7 @@ impl Guard {
     }
 }
 
-impl Target<'_> {
+impl Destination<'_> {
     /// The current size of the largest command, in bytes.
     fn entry_bytes_max(&self) -> usize {
         match self {
@@ -243,7 +256,7 @@ impl Target<'_> {
     }
 }
 
-impl Lone {
+impl NodeGuard {
     async fn check(&self, is_write: bool) -> Result<(), Problem> {
         // A removed node soon hears no leader. As long as it does, it can answer.
         if self.state.leadership.borrow().leader.is_none() {
@@ -270,7 +283,7 @@ impl Lone {
     }
 }
 
-impl Hosted {
+impl HostGuard {
     /// A client may have asked a host that has joined later, and that this host's configuration therefore lacks.
     fn has_peer_named(&self, name: &str) -> bool {
         let hosts = self.replicas.directory().hosts();
@@ -294,13 +307,13 @@ impl Hosted {
         if !answer.headers().contains_key(ROLE)
             && let Some(node) = self.replicas.host().node(group)
         {
-            NodeState::of(&node).add_to(&mut answer);
+            RoleHeaders::of(&node).add_to(&mut answer);
         }
         answer
     }
 }
 
-impl NodeState {
+impl RoleHeaders {
     fn of(node: &Node) -> Self {
         Self {
             epoch: node.identity().epoch.get().into(),

@@ -26,7 +26,7 @@ use crate::call::replicas::Replicas;
 use crate::call::request::name_in_address;
 use crate::config::ServiceConfig;
 use crate::group::Engine;
-use crate::service::Parts;
+use crate::service::ServiceParts;
 use crate::state::machines::state_bytes;
 
 /// The settings of the API. Clones share those that a reload changes.
@@ -47,7 +47,7 @@ pub(super) struct Api {
 impl Api {
     /// `limits` and `peers` are given, because the HTTP server of an application outlasts a restart of its node.
     pub(super) fn new(
-        parts: &Parts,
+        parts: &ServiceParts,
         config: &ServiceConfig,
         credentials: Option<Arc<Credentials>>,
         limits: watch::Sender<HttpLimits>,
@@ -79,7 +79,7 @@ impl Api {
     }
 
     /// Takes the settings that may change while the API is served.
-    pub(super) fn reload(&self, parts: &Parts, config: &ServiceConfig) {
+    pub(super) fn reload(&self, parts: &ServiceParts, config: &ServiceConfig) {
         self.access.set(access_of(parts, config));
         self.limits
             .send_replace(limits_of(config, self.engine.get(), self.files_per_client));
@@ -99,7 +99,7 @@ impl Api {
     /// Starts the admin API of a node, and adds it to the guarded `routes` of its application.
     pub(super) fn of_node(
         &self,
-        parts: &Parts,
+        parts: &ServiceParts,
         config: &ServiceConfig,
         replica: &Replica,
         transport: Option<&Arc<dyn Transport>>,
@@ -123,7 +123,7 @@ impl Api {
     /// Starts the admin API of a host.
     pub(super) fn replicas(
         &self,
-        parts: &Parts,
+        parts: &ServiceParts,
         config: &ServiceConfig,
         host: Host,
         directory: DirectoryOptions,
@@ -142,7 +142,7 @@ impl Api {
     /// Adds the admin API of a host to the guarded `routes` of its application.
     pub(super) fn of_host(
         &self,
-        parts: &Parts,
+        parts: &ServiceParts,
         config: &ServiceConfig,
         replicas: &Replicas,
         tuning: &Arc<Tuning>,
@@ -185,7 +185,7 @@ impl Api {
         }
     }
 
-    fn admin_options(&self, parts: &Parts, config: &ServiceConfig) -> AdminOptions {
+    fn admin_options(&self, parts: &ServiceParts, config: &ServiceConfig) -> AdminOptions {
         let admin = |url: String| format!("{url}/raft");
         let mut options = AdminOptions::new(Access::Current(self.access.clone()));
         if let Some(engine) = self.engine.get() {
@@ -205,13 +205,13 @@ impl Api {
     }
 
     /// `None` if anybody may use them.
-    fn access_to_routes(&self, parts: &Parts, config: &ServiceConfig) -> Option<Access> {
+    fn access_to_routes(&self, parts: &ServiceParts, config: &ServiceConfig) -> Option<Access> {
         let is_guarded = !config.open || parts.access.is_some();
         is_guarded.then(|| Access::Current(self.access.clone()))
     }
 }
 
-fn access_of(parts: &Parts, config: &ServiceConfig) -> Access {
+fn access_of(parts: &ServiceParts, config: &ServiceConfig) -> Access {
     match &parts.access {
         Some(rule) => rule(config),
         None => config.client_access(),
@@ -239,7 +239,7 @@ fn listed(config: &ServiceConfig) -> Result<Membership, String> {
     Membership::of_voters(all).map_err(|error| error.to_string())
 }
 
-fn hashing(parts: &Parts, config: &ServiceConfig) -> Hashing {
+fn hashing(parts: &ServiceParts, config: &ServiceConfig) -> Hashing {
     if !parts.hashes_requests {
         return Hashing::Off;
     }

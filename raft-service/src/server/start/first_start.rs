@@ -30,7 +30,7 @@ impl UnusedDirectory {
 
         let missing = path
             .ancestors()
-            .take_while(|it| it.symlink_metadata().is_err());
+            .take_while(|ancestor| ancestor.symlink_metadata().is_err());
         is_unused.then(|| Self {
             path: path.to_owned(),
             prepared,

@@ -20,16 +20,16 @@ use self::known_addresses::difference;
 use super::build_file::{BuildFile, identify};
 use super::http::Api;
 use super::instance::Instance;
-use super::repair::{End, corrupt_state_or, corrupt_stores_or, repairs_itself};
+use super::repair::{NodeExit, corrupt_state_or, corrupt_stores_or, repairs_itself};
 use super::stored_states;
-use super::transport::{Opened, SharedPort};
+use super::transport::{OpenedTransport, SharedPort};
 use super::tuning::Tuning;
-use crate::call::Local;
+use crate::call::LocalReplica;
 use crate::call::replica::Replica;
 use crate::config::{ServiceConfig, Source};
-use crate::edits::shape::{Exchange, History, Program};
-use crate::group::{Attachment, Link};
-use crate::service::Parts;
+use crate::edits::shape::{Program, ProgramExchange, StoredShapes};
+use crate::group::{Attachment, ServiceLink};
+use crate::service::ServiceParts;
 use crate::service::app::App;
 use crate::service::host_app::HostApp;
 use crate::service::untyped::Open;
@@ -37,11 +37,11 @@ use crate::state::machines::set_aside_outlived;
 
 /// The things that one start needs.
 pub(super) struct Start<'a> {
-    pub(super) parts: &'a Parts,
+    pub(super) parts: &'a ServiceParts,
     pub(super) config: &'a ServiceConfig,
     pub(super) api: &'a Api,
     pub(super) port: &'a mut SharedPort,
-    pub(super) history: History<'a>,
+    pub(super) history: StoredShapes<'a>,
     /// Set if the node is to run without its application, until it has a replacement for this state.
     pub(super) bad_state: Option<BadState>,
     pub(super) handles: &'a mut Option<Attachment>,
@@ -52,7 +52,7 @@ pub(super) struct Started {
     /// The routes of the application and of the admin API.
     pub(super) routes: Router,
     /// `None` if nothing is known about the commands.
-    pub(super) exchange: Option<Exchange>,
+    pub(super) exchange: Option<ProgramExchange>,
     pub(super) builds: Arc<BuildFile>,
 }
 
@@ -62,7 +62,7 @@ impl Start<'_> {
         mut self,
         open: &Open<'_, Source>,
         source: &Source,
-    ) -> Result<Started, End> {
+    ) -> Result<Started, NodeExit> {
         let config = self.config;
         config.backup.check().map_err(|error| Failure::of(&error))?;
         let opened = self.port.open_transport(self.parts, config)?;
@@ -87,7 +87,7 @@ impl Start<'_> {
             }
         };
 
-        if let Err(End::Failed(_)) = started
+        if let Err(NodeExit::Failed(_)) = started
             && let Some(unused) = unused
         {
             unused.restore();
@@ -103,7 +103,7 @@ impl Start<'_> {
     }
 
     /// Takes the application's handles, if it has any.
-    fn attach(&mut self, link: Option<Arc<Link>>) -> Result<(), Failure> {
+    fn attach(&mut self, link: Option<Arc<ServiceLink>>) -> Result<(), Failure> {
         if let Some(engine) = link.as_ref().and_then(|link| link.engine.get()) {
             self.api.set_engine(engine, self.config);
         }
@@ -134,7 +134,7 @@ impl Start<'_> {
         Ok(())
     }
 
-    fn open_stores(&self) -> Result<Stores, End> {
+    fn open_stores(&self) -> Result<Stores, NodeExit> {
         let config = self.config;
         config.raft.open_stores().map_err(|error| {
             let named = Failure::new(format!("node {}: {}", config.id, Failure::of(&error)));
@@ -142,7 +142,7 @@ impl Start<'_> {
         })
     }
 
-    fn open_host_store(&self) -> Result<Box<dyn HostStore>, End> {
+    fn open_host_store(&self) -> Result<Box<dyn HostStore>, NodeExit> {
         let config = self.config;
         let store = config.raft.store_config();
         let opened = if repairs_itself(config) {
@@ -156,20 +156,20 @@ impl Start<'_> {
     async fn node(
         &mut self,
         stores: Stores,
-        Opened {
+        OpenedTransport {
             transport,
             built_in,
-        }: Opened,
+        }: OpenedTransport,
         app: Result<App, Failure>,
         is_new: bool,
-    ) -> Result<Started, End> {
+    ) -> Result<Started, NodeExit> {
         let config = self.config;
         let not_opened = |failure: Failure| match failure.corrupt_paths() {
             Some(paths) => {
                 let repair = StateRepair::of_files(&failure.to_string(), paths);
                 corrupt_state_or(config, repair, failure)
             }
-            None => End::Failed(failure),
+            None => NodeExit::Failed(failure),
         };
         let app = app.map_err(not_opened)?;
         let machine = app.machine.await.map_err(not_opened)?;
@@ -224,7 +224,12 @@ impl Start<'_> {
         }
 
         let runtime = Some(tokio::runtime::Handle::current());
-        let replica = Replica::of(Local::new(node.clone(), self.parts.sessions, None, runtime));
+        let replica = Replica::of(LocalReplica::new(
+            node.clone(),
+            self.parts.sessions,
+            None,
+            runtime,
+        ));
         let routes = (app.routes)(replica.clone());
         let routes = self
             .api
@@ -238,7 +243,7 @@ impl Start<'_> {
         transport: Box<dyn Transport>,
         app: Result<HostApp, Failure>,
         is_new: bool,
-    ) -> Result<Started, End> {
+    ) -> Result<Started, NodeExit> {
         let config = self.config;
         let app = app?;
         self.attach(app.link)?;
@@ -277,12 +282,12 @@ impl Start<'_> {
         &self,
         program: Option<Program>,
         is_host: bool,
-    ) -> Result<Option<Exchange>, Failure> {
+    ) -> Result<Option<ProgramExchange>, Failure> {
         let Some(program) = program else {
             return Ok(None);
         };
 
-        let mut exchange = Exchange::new(&self.history, &program, is_host)?;
+        let mut exchange = ProgramExchange::new(&self.history, &program, is_host)?;
         if let Some(handles) = self.handles.as_ref() {
             handles.link().connect(&mut exchange);
         }
@@ -293,7 +298,7 @@ impl Start<'_> {
         &self,
         instance: Instance,
         routes: Router,
-        exchange: Option<Exchange>,
+        exchange: Option<ProgramExchange>,
         builds: Arc<BuildFile>,
     ) -> Started {
         let link = self.handles.as_ref().map(Attachment::link);
@@ -319,7 +324,7 @@ impl Start<'_> {
 }
 
 /// Called before the application can propose, and after the start, so that a program that fails to start is not recorded.
-async fn install(exchange: Option<&mut Exchange>, hooks: &HookSlot) {
+async fn install(exchange: Option<&mut ProgramExchange>, hooks: &HookSlot) {
     if let Some(exchange) = exchange {
         hooks.set(exchange.hooks());
         exchange.save().await;

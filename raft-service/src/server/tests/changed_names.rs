@@ -121,7 +121,7 @@ async fn a_retired_field_is_dropped_from_the_commands_that_a_member_has_missed()
         old[1].execute(Job { urgent: true }.into()).await.unwrap();
 
         let new = fleet.start::<Queue<Plain, true>>(1).await.group().await;
-        assert_eq!(new.read(|it| it.0.len()).await, Ok(1));
+        assert_eq!(new.read(|state| state.0.len()).await, Ok(1));
 
         let mut commands = new.subscribe(LogIndex::new(1), 1 << 20).await.unwrap();
         commands.next().await.unwrap();
@@ -155,7 +155,7 @@ async fn an_idle_group_stores_that_it_has_dropped_a_field() {
 
         // Node 1 does so when it stops, and node 2 while it runs.
         let forgetful = fleet.start::<Queue<Plain>>(1).await.group().await;
-        assert_eq!(forgetful.read(|it| it.0.len()).await, Ok(1));
+        assert_eq!(forgetful.read(|state| state.0.len()).await, Ok(1));
 
         let node = new[1].node().await.unwrap();
         until(async || node.status().await.unwrap().raft.snapshot > before).await;
@@ -196,12 +196,12 @@ async fn the_former_program_loads_every_group_after_a_host_has_rejected_one() {
         .await;
     let young = renamed.groups().get_or_create("young").await.unwrap();
     young.execute(()).await.unwrap();
-    until(async || young.read(|it| it.total).await == Ok(1)).await;
+    until(async || young.read(|state| state.total).await == Ok(1)).await;
 
     let former = fleet.start::<Former>(1).await;
     for name in ["acme", "young"] {
         let group = former.groups().get(name).await.unwrap();
-        until(async || group.read(|it| it.count).await == Ok(1)).await;
+        until(async || group.read(|state| state.count).await == Ok(1)).await;
     }
 }
 

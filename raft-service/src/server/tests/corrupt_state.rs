@@ -84,7 +84,7 @@ impl Purged {
             let group = this.handle(member);
             group.read(|_| ()).await.unwrap();
             let node = group.node().await.unwrap();
-            node.wait_for(|it| it.raft.purged == it.raft.last.index)
+            node.wait_for(|status| status.raft.purged == status.raft.last.index)
                 .await
                 .unwrap();
             this.identities.push(node.identity());

@@ -119,7 +119,7 @@ impl Member {
 
     async fn reads(&self, count: u64) {
         let counter = self.counter().await;
-        until(async || counter.read(|it| it.0).await == Ok(count)).await;
+        until(async || counter.read(|state| state.0).await == Ok(count)).await;
     }
 
     async fn stop(self) {
@@ -131,7 +131,10 @@ impl Member {
 fn corrupt_log(directory: &Path) {
     for entry in fs::read_dir(directory.join("raft.wal")).unwrap() {
         let path = entry.unwrap().path();
-        if path.extension().is_some_and(|it| it == "segment") {
+        if path
+            .extension()
+            .is_some_and(|extension| extension == "segment")
+        {
             let mut bytes = fs::read(&path).unwrap();
             bytes[8..512].fill(0x55);
             fs::write(path, bytes).unwrap();
@@ -200,7 +203,7 @@ async fn the_first_node_repairs_a_corrupt_state_and_a_corrupt_shape() {
 #[tokio::test]
 async fn a_node_that_has_joined_keeps_a_corrupt_log_if_the_others_are_not_a_quorum() {
     let (grown, [first, second, third]) = Grown::new(false).await;
-    let nodes = [&first, &second, &third].map(|it| it.group.clone().unwrap());
+    let nodes = [&first, &second, &third].map(|node| node.group.clone().unwrap());
     until(async || {
         for group in &nodes {
             let node = group.node().await.unwrap();

@@ -356,7 +356,7 @@ async fn the_routes_of_the_guide_reject_unknown_paths_and_leave_the_health_check
         let mut client = client(&cluster, 1).await;
         let response =
             client.unary::<_, String, _>(request, path.parse().unwrap(), ProstCodec::default());
-        assert_eq!(response.await.err().map(|it| it.code()), error);
+        assert_eq!(response.await.err().map(|status| status.code()), error);
     }
 }
 

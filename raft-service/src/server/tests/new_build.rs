@@ -149,5 +149,8 @@ async fn a_stop_takes_no_snapshot_of_a_state_on_disk() {
     let node = groups[0].node().await.unwrap();
     // The group has taken one at its start, before the command.
     let snapshot = node.status().await.unwrap().raft.snapshot;
-    assert!(snapshot.is_none_or(|it| it.index < applied), "{snapshot:?}");
+    assert!(
+        snapshot.is_none_or(|snapshot| snapshot.index < applied),
+        "{snapshot:?}"
+    );
 }

@@ -292,7 +292,7 @@ async fn an_old_majority_waits_at_a_relaxed_validation_and_may_be_upgraded() {
         }
 
         for upgraded in fleet.start_all::<Tally<Code<8>>>([2, 3]).await {
-            assert_eq!(upgraded.group().await.read(|it| it.0).await, Ok(2));
+            assert_eq!(upgraded.group().await.read(|state| state.0).await, Ok(2));
         }
         fleet.verdict_says(&["healthy"]).await;
     }
@@ -365,7 +365,7 @@ async fn an_old_member_waits_with_a_snapshot_that_it_cannot_decode_also_after_a_
         }
 
         let upgraded = fleet.start::<Codes<8>>(3).await.group().await;
-        assert_eq!(upgraded.read(|it| it.0.len()).await, Ok(1));
+        assert_eq!(upgraded.read(|state| state.0.len()).await, Ok(1));
     }
 }
 

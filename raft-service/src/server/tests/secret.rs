@@ -196,7 +196,7 @@ async fn hosts_join_with_the_secret_and_forward_a_request_with_only_its_own_proo
     let mut applications = Vec::new();
     for (id, groups) in (1..).zip(&hosts) {
         let proof = async move |_: Path<String>, shown: Option<Extension<ClientCertificate>>| {
-            format!("host {id}: {:?}", shown.map(|it| it.holds_secret))
+            format!("host {id}: {:?}", shown.map(|report| report.holds_secret))
         };
         let routes = Router::new().route("/queues/{name}", get(proof));
         let service = Service::many_groups("test-secret", groups.clone(), routes);

@@ -8,7 +8,7 @@ use raft_core::id::GroupId;
 use raft_core::internal::stores::{private_directory, remove_folder};
 use raft_core::store::{file_bytes, sync_directory};
 
-use super::new_database::NewMark;
+use super::new_database::NewDatabaseMarker;
 
 /// The folder in the data directory that has a folder for each group.
 pub(crate) const STATES: &str = "states";
@@ -43,7 +43,7 @@ pub(super) fn remove_directory(
     group: GroupId,
 ) -> Result<(), StateMachineError> {
     let directory = directory_of(data_directory, group);
-    NewMark::of(&directory).remove()?;
+    NewDatabaseMarker::of(&directory).remove()?;
     remove_folder(&directory).map_err(StateMachineError::new)?;
     fsync_states(data_directory)
 }

@@ -13,7 +13,7 @@ use raft_core::store::sync_directory;
 use super::directory::STATES;
 
 /// A file among the states, which says that their log is in memory. It is locked while their node runs.
-pub(crate) struct Marker(File);
+pub(crate) struct MemoryLogMarker(File);
 
 const MARKER: &str = "log-is-in-memory";
 /// The states of the last run with a log in memory.
@@ -35,7 +35,7 @@ pub(crate) fn set_aside_outlived(data_directory: &Path, is_durable: bool) -> Res
 
     if !was_durable {
         // Fails if their node still runs.
-        drop(Marker::create(data_directory)?);
+        drop(MemoryLogMarker::create(data_directory)?);
     } else if data_directory.join(STORE_LOCK).exists() {
         return Err(Failure::new(format!(
             "{} has the states of a durable store, which a log in memory cannot continue: set `store` back, or choose a different data directory",
@@ -58,7 +58,7 @@ pub(crate) fn set_aside_outlived(data_directory: &Path, is_durable: bool) -> Res
     Ok(())
 }
 
-impl Marker {
+impl MemoryLogMarker {
     pub(crate) fn create(data_directory: &Path) -> Result<Self, Failure> {
         let states = data_directory.join(STATES);
         let path = states.join(MARKER);
@@ -82,7 +82,7 @@ impl Marker {
     }
 }
 
-impl Drop for Marker {
+impl Drop for MemoryLogMarker {
     fn drop(&mut self) {
         // Closing is not enough while a child process that is starting has the descriptor.
         let _ = self.0.unlock();
@@ -103,7 +103,7 @@ mod tests {
             fs::create_dir_all(data.join("states/7")).unwrap();
             fs::create_dir_all(data.join("states.previous/6")).unwrap();
             if !was_durable {
-                let _running = Marker::create(data).unwrap();
+                let _running = MemoryLogMarker::create(data).unwrap();
                 let failure = set_aside_outlived(data, is_durable).unwrap_err();
                 assert!(failure.to_string().contains("in use"), "{failure}");
             }

@@ -7,7 +7,7 @@ mod opener;
 mod opening;
 
 pub(crate) use directory::{STATES, state_bytes};
-pub(crate) use memory_log::{Marker, set_aside_outlived};
+pub(crate) use memory_log::{MemoryLogMarker, set_aside_outlived};
 pub(crate) use opener::Opener;
 pub use opening::Opening;
 pub(crate) use opening::View;
@@ -30,9 +30,9 @@ use crate::edits::shape::watch;
 
 /// The machines of one start of a node or host. Clones share the views.
 #[derive(Clone)]
-pub(crate) struct Machines(Arc<Shared>);
+pub(crate) struct Machines(Arc<OpenMachines>);
 
-struct Shared {
+struct OpenMachines {
     opener: Opener,
     data_directory: PathBuf,
     has_fsynced: AtomicBool,
@@ -49,7 +49,7 @@ enum KeptView {
 
 impl Machines {
     pub(crate) fn new(opener: &Opener, data_directory: &Path) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(OpenMachines {
             opener: opener.clone(),
             data_directory: data_directory.to_owned(),
             has_fsynced: AtomicBool::new(false),

@@ -13,19 +13,19 @@ use raft_core::snapshot::ContentDigest;
 use raft_core::{StateMachine, StateMachineError};
 
 /// The file beside a replica's directory.
-pub(super) struct NewMark<'a> {
+pub(super) struct NewDatabaseMarker<'a> {
     directory: &'a Path,
     path: PathBuf,
 }
 
 /// Measures the bytes that are written to it.
 #[derive(Default)]
-struct Measuring(ContentDigest);
+struct Checksummer(ContentDigest);
 
 /// Begins the file, and names its format.
 const HEADER: &str = "raft-new-database 1";
 
-impl<'a> NewMark<'a> {
+impl<'a> NewDatabaseMarker<'a> {
     pub(super) fn of(directory: &'a Path) -> Self {
         let path = directory.with_extension("new");
         Self { directory, path }
@@ -86,12 +86,12 @@ impl<'a> NewMark<'a> {
             return Ok(format!("digest {sum:032x}"));
         }
 
-        let mut snapshot = Measuring::default();
+        let mut snapshot = Checksummer::default();
         if machine.snapshot()?.write(&mut snapshot).is_ok() {
             return Ok(snapshot.describe("snapshot"));
         }
 
-        let mut files = Measuring::default();
+        let mut files = Checksummer::default();
         write_files(self.directory, &mut files).map_err(|error| {
             let directory = self.directory.display();
             StateMachineError::new(format!("cannot read the files in {directory}: {error}"))
@@ -104,13 +104,13 @@ impl<'a> NewMark<'a> {
     }
 }
 
-impl Measuring {
+impl Checksummer {
     fn describe(&self, source: &str) -> String {
         format!("{source} {} {:08x}", self.0.size, self.0.checksum)
     }
 }
 
-impl Write for Measuring {
+impl Write for Checksummer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.add(bytes);
         Ok(bytes.len())
@@ -122,7 +122,7 @@ impl Write for Measuring {
 }
 
 /// Opens no file, because closing it would release the locks that the database has on it.
-fn write_files(directory: &Path, out: &mut Measuring) -> io::Result<()> {
+fn write_files(directory: &Path, out: &mut Checksummer) -> io::Result<()> {
     let paths = fs::read_dir(directory)?.map(|item| Ok(item?.path()));
     let mut paths = paths.collect::<io::Result<Vec<_>>>()?;
     paths.sort_unstable();
@@ -198,7 +198,7 @@ mod tests {
         for shows in [Shows::Digest, Shows::Snapshot, Shows::Nothing] {
             let place = tempfile::tempdir().unwrap();
             let directory = place.path().join("7");
-            let mark = NewMark::of(&directory);
+            let mark = NewDatabaseMarker::of(&directory);
             let mut machine = Rows(directory.join("rows"), shows);
             let mut is_new = || mark.is_new(&mut machine, true).unwrap();
 
@@ -215,7 +215,7 @@ mod tests {
     fn a_database_that_is_found_beside_no_mark_or_an_empty_one_is_not_new() {
         let place = tempfile::tempdir().unwrap();
         let directory = place.path().join("7");
-        let mark = NewMark::of(&directory);
+        let mark = NewDatabaseMarker::of(&directory);
         let mut machine = Rows(directory.join("rows"), Shows::Snapshot);
         put_rows(&directory, "", 1);
         assert!(!mark.is_new(&mut machine, true).unwrap());

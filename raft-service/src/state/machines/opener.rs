@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 use super::opening::{Opened, Opening};
 use crate::edits::by_name::LostFields;
 use crate::edits::shape::{Program, Sampler, Shape};
-use crate::state::{InMemory, Loading, Replicated, StateCodec, StateType, state_type_of};
+use crate::state::{InMemory, LoadContext, Replicated, StateCodec, StateType, state_type_of};
 
 /// Makes the machine of a replica, at each of its starts.
 #[derive(Clone)]
@@ -30,7 +30,7 @@ pub(crate) struct Opener {
     pub(crate) sampler: Arc<Sampler>,
     pub(crate) lost_fields: LostFields,
     /// Set if the state is `Replicated`, or has a `StateCodec`.
-    pub(crate) replicated: Option<(StateType, Arc<Loading>)>,
+    pub(crate) replicated: Option<(StateType, Arc<LoadContext>)>,
 }
 
 pub(super) type Open = dyn Fn(Opening<'_>) -> Result<Opened, StateMachineError> + Send + Sync;
@@ -44,7 +44,7 @@ impl Opener {
         initial: impl Fn(&GroupInfo) -> S + Send + Sync + 'static,
     ) -> Self {
         let state_type = state_type_of::<S>();
-        let loading = Arc::new(Loading::new(state_type.name));
+        let loading = Arc::new(LoadContext::new(state_type.name));
         let replicated = Some((state_type, Arc::clone(&loading)));
 
         let open: Arc<Open> = Arc::new(move |opening| {

@@ -14,7 +14,7 @@ use raft_core::{StateMachine, StateMachineError};
 use tokio::runtime::Handle;
 
 use super::directory::{STATES, bytes_within, create_directory, directory_of, fsync_states};
-use super::new_database::NewMark;
+use super::new_database::NewDatabaseMarker;
 
 /// The replica whose machine is being opened. See [`Group::on_disk`](crate::Group::on_disk) and
 /// [`Group::of_machine`](crate::Group::of_machine).
@@ -56,7 +56,7 @@ impl Opening<'_> {
             self.has_created.store(true, Ordering::Relaxed);
             if self.is_on_disk {
                 create_directory(&self.states_directory())?;
-                NewMark::of(&directory).create()?;
+                NewDatabaseMarker::of(&directory).create()?;
             }
         } else if self.has_fsynced.load(Ordering::Relaxed) {
             return Ok(directory);
@@ -90,7 +90,7 @@ impl Opening<'_> {
         had_data: bool,
     ) -> Result<(), StateMachineError> {
         let directory = directory_of(self.data_directory, self.group.id);
-        let mark = NewMark::of(&directory);
+        let mark = NewDatabaseMarker::of(&directory);
 
         let is_new = if !lacks_records(machine) {
             mark.remove()?;

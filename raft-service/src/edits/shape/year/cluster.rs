@@ -18,7 +18,7 @@ use crate::edits::shape::gate::Gate;
 use crate::edits::shape::program::Program;
 use crate::edits::shape::record::Record;
 use crate::edits::shape::types::Shape;
-use crate::state::{Loading, StateType, encoded_view, state_type_of};
+use crate::state::{LoadContext, StateType, encoded_view, state_type_of};
 
 pub(super) struct Cluster {
     pub(super) nodes: Vec<Node>,
@@ -45,7 +45,7 @@ pub(super) struct Executable {
 }
 
 struct Process {
-    loading: Arc<Loading>,
+    loading: Arc<LoadContext>,
     lost_fields: LostFields,
 }
 
@@ -129,10 +129,11 @@ impl Cluster {
     /// Whether each node has a snapshot with each field that the `next` release hides.
     pub(super) fn has_stored_hidden_fields(&self, next: &Release) -> bool {
         TABLES.iter().zip(&next.stored).all(|(table, fields)| {
-            fields
-                .iter()
-                .filter(|field| field.is_hidden)
-                .all(|field| self.nodes.iter().all(|it| it.has_stored(table, field.name)))
+            fields.iter().filter(|field| field.is_hidden).all(|field| {
+                self.nodes
+                    .iter()
+                    .all(|node| node.has_stored(table, field.name))
+            })
         })
     }
 
@@ -143,7 +144,7 @@ impl Cluster {
 
         let node = &mut self.nodes[id];
         let process = Process {
-            loading: Arc::new(Loading::new("State")),
+            loading: Arc::new(LoadContext::new("State")),
             lost_fields: LostFields::default(),
         };
         let build = BuildId::of(&executable.release.build.to_le_bytes());
@@ -171,8 +172,13 @@ impl Cluster {
     }
 
     pub(super) fn stop(&mut self, id: usize) {
-        self.nodes[id]
-            .take_due_snapshots(|it| it.applied > it.snapshot.as_ref().map_or(0, |it| it.applied));
+        self.nodes[id].take_due_snapshots(|replica| {
+            replica.applied
+                > replica
+                    .snapshot
+                    .as_ref()
+                    .map_or(0, |snapshot| snapshot.applied)
+        });
         self.kill(id);
     }
 
@@ -272,15 +278,15 @@ impl Cluster {
         if let Some(stored) = node.record.clone() {
             return stored
                 .replace(program, accepted)
-                .map_err(|it| it.to_string());
+                .map_err(|error| error.to_string());
         }
 
         let mut record = Record::assume(program);
-        if let Some(peer) = self.nodes.iter().find(|it| it.process.is_some()) {
+        if let Some(peer) = self.nodes.iter().find(|node| node.process.is_some()) {
             let profile = &peer.record.as_ref().unwrap().own;
             record
                 .merge(profile, accepted)
-                .map_err(|it| it.to_string())?;
+                .map_err(|error| error.to_string())?;
         }
         Ok(record)
     }
@@ -347,7 +353,7 @@ impl Node {
         let Some(process) = self
             .process
             .as_ref()
-            .filter(|it| !it.loading.has_rejected())
+            .filter(|process| !process.loading.has_rejected())
         else {
             return;
         };
@@ -382,7 +388,7 @@ impl Node {
                     Some(GroupId::new(group as u64)),
                     &mut bytes.as_slice(),
                 );
-                (loaded.map_err(|it| it.to_string())?, *applied)
+                (loaded.map_err(|error| error.to_string())?, *applied)
             }
             None => (Box::new(State::default()), 0),
         };
@@ -404,7 +410,7 @@ impl Node {
             let decoded = process
                 .lost_fields
                 .dropped_in(|| codec::decode_large("command", entry));
-            state.execute(decoded.map_err(|it| it.to_string())?);
+            state.execute(decoded.map_err(|error| error.to_string())?);
         }
 
         replica.applied = log.len();

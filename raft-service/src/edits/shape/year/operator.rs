@@ -203,14 +203,14 @@ impl Year {
 
         for release in &self.built {
             for (table, path) in ["Book", "guests[]"].into_iter().enumerate() {
-                let stored = release.stored[table]
-                    .iter()
-                    .filter(|it| rejection.contains(&format!("{}.*.{}@", TABLES[table], it.name)));
+                let stored = release.stored[table].iter().filter(|item| {
+                    rejection.contains(&format!("{}.*.{}@", TABLES[table], item.name))
+                });
                 let sent = release.sent[table]
                     .iter()
-                    .filter(|it| rejection.contains(&format!("{path}.{} ", it.name)));
+                    .filter(|item| rejection.contains(&format!("{path}.{} ", item.name)));
                 self.forfeited
-                    .extend(stored.chain(sent).map(|it| it.meaning));
+                    .extend(stored.chain(sent).map(|item| item.meaning));
             }
         }
 
@@ -285,7 +285,7 @@ impl Year {
             .iter()
             .flatten()
             .filter(|field| listed.iter().any(|name| name == field.name));
-        self.forfeited.extend(dropped.map(|it| it.meaning));
+        self.forfeited.extend(dropped.map(|item| item.meaning));
         self.acknowledged[backup.group] = backup.acknowledged;
 
         self.events.push((
@@ -335,7 +335,7 @@ impl Year {
     fn make_write(&mut self, release: &Release, is_plain: bool) -> Write {
         let table = self.dice.below(2);
         let [verb, kind] = [&release.verbs, &release.kinds].map(|variants| {
-            let oldest = variants.iter().map(|it| it.meaning).min();
+            let oldest = variants.iter().map(|item| item.meaning).min();
             oldest
                 .filter(|_| is_plain)
                 .unwrap_or_else(|| self.dice.pick(variants).meaning)
@@ -389,14 +389,14 @@ impl Year {
                     );
 
                     let row = state.row(write);
-                    write
-                        .values
-                        .retain(|it, _| row.contains_key(it) || !write.defaults.contains(it));
+                    write.values.retain(|meaning, _| {
+                        row.contains_key(meaning) || !write.defaults.contains(meaning)
+                    });
 
                     for (meaning, value) in write
                         .values
                         .iter()
-                        .filter(|(it, _)| !self.forfeited.contains(it))
+                        .filter(|(meaning, _)| !self.forfeited.contains(meaning))
                     {
                         assert_eq!(
                             row.get(meaning).unwrap_or(&0),
@@ -430,6 +430,6 @@ impl Year {
         self.cluster
             .nodes
             .iter()
-            .all(|it| it.executable.release.build == build)
+            .all(|node| node.executable.release.build == build)
     }
 }

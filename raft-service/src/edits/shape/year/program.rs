@@ -90,7 +90,7 @@ fn running() -> &'static Release {
 
 /// Serde needs static lists, so each different one is leaked once.
 fn names(items: &[Item]) -> &'static [&'static str] {
-    let names = Vec::from_iter(items.iter().map(|it| it.name));
+    let names = Vec::from_iter(items.iter().map(|item| item.name));
 
     NAMES.with_borrow_mut(|known| {
         let list = known
@@ -157,8 +157,8 @@ impl Write {
 impl Identifier {
     fn position_in<E: de::Error>(&self, items: &[Item]) -> Result<usize, E> {
         let position = match self {
-            Self::Index(index) => Some(*index).filter(|it| *it < items.len()),
-            Self::Name(name) => items.iter().position(|it| it.name == name),
+            Self::Index(index) => Some(*index).filter(|index| *index < items.len()),
+            Self::Name(name) => items.iter().position(|item| item.name == name),
         };
         position.ok_or_else(|| E::custom("unknown variant"))
     }
@@ -178,8 +178,13 @@ impl<const TABLE: usize, const IS_SENT: bool> Serialize for Row<TABLE, IS_SENT> 
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let entries: Vec<_> = Self::fields()
             .iter()
-            .filter(|it| !it.is_hidden)
-            .map(|it| (it.name, Some(self.0[&it.meaning]).filter(|it| *it != NULL)))
+            .filter(|field| !field.is_hidden)
+            .map(|field| {
+                (
+                    field.name,
+                    Some(self.0[&field.meaning]).filter(|value| *value != NULL),
+                )
+            })
             .collect();
         to.collect_map(entries)
     }
@@ -207,7 +212,7 @@ impl<'de, const TABLE: usize, const IS_SENT: bool> Visitor<'de> for Row<TABLE, I
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut from: A) -> Result<Self, A::Error> {
         while let Some(name) = from.next_key::<String>()? {
-            let Some(field) = Self::fields().iter().find(|it| it.name == name) else {
+            let Some(field) = Self::fields().iter().find(|field| field.name == name) else {
                 from.next_value::<IgnoredAny>()?;
                 continue;
             };
@@ -233,7 +238,7 @@ impl<'de, const TABLE: usize, const IS_SENT: bool> Visitor<'de> for Row<TABLE, I
 
 impl Serialize for Kind {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let kind = running().kinds.iter().find(|it| it.meaning == self.0);
+        let kind = running().kinds.iter().find(|kind| kind.meaning == self.0);
         to.serialize_unit_variant("Kind", 0, kind.unwrap().name)
     }
 }
@@ -270,9 +275,12 @@ impl<'de> Deserialize<'de> for Verb {
 impl Serialize for Command {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let Release { verbs, skipped, .. } = running();
-        let position = verbs.iter().position(|it| it.meaning == self.verb).unwrap();
+        let position = verbs
+            .iter()
+            .position(|verb| verb.meaning == self.verb)
+            .unwrap();
 
-        let follows_skipped = skipped.is_some_and(|it| it <= position);
+        let follows_skipped = skipped.is_some_and(|skipped| skipped <= position);
         let index = u32::try_from(position).unwrap() + u32::from(follows_skipped);
         to.serialize_newtype_variant("Command", index, verbs[position].name, &self.request)
     }

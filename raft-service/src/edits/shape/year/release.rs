@@ -177,7 +177,7 @@ impl Release {
             Edit::RenameSent => sent.name = name,
             Edit::HideStored if stored.default.is_some() => stored.is_hidden = true,
             Edit::ChangeDefault if !sent.is_option() => {
-                sent.default = sent.default.map(|it| 1 - it);
+                sent.default = sent.default.map(|default| 1 - default);
             }
             Edit::Retire { is_bare } => {
                 let entry = if is_bare && !self.retired.contains(&stored.name) {
