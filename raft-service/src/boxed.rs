@@ -1,4 +1,7 @@
-//! The future that a plain function returns, so that the program's crate does not compile it.
+//! Keeps this crate's async code out of the application's build.
+//!
+//! An `async fn` is compiled in each crate that awaits it. A plain function that returns a boxed future is compiled
+//! once, here.
 
 use std::pin::Pin;
 

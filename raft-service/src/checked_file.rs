@@ -1,4 +1,4 @@
-//! The frame of a service's files in a data directory.
+//! The format of the small files that a service keeps in its data directory, with a checksum to detect corruption.
 //!
 //! The first line is the kind of file, the format version, and the XXH3 of the version and the rest. The rest is JSON.
 

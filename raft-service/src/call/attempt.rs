@@ -1,4 +1,10 @@
-//! One attempt of a lane: finds the replica, encodes the first calls, proposes them together, and reads the results.
+//! One attempt to get the first calls of a [lane](super::lane) into the log.
+//!
+//! The attempt finds a replica, wraps each command so that the group can recognise a retry of it, proposes the commands
+//! together, and records each result in its call. It never retries: the [queue](super::queue) does that.
+//!
+//! A call's *exchange* is the client side of the session protocol. It makes the payload for the log, and interprets the
+//! reply.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -24,7 +30,7 @@ use super::session::{OpeningDuty, SessionWait, SharedSession};
 pub(super) trait QueueAccess: Send + Sync + 'static {
     fn session(&self) -> &SharedSession;
     fn outbox(&self) -> &Arc<Outbox>;
-    /// Opens the session in a task of its own, so that no caller takes the opening with it when it gives up.
+    /// Opens the session in a separate task, so that the opening continues if the caller that started it gives up.
     fn open_session(
         self: &Arc<Self>,
         opener: OpeningDuty,
@@ -34,22 +40,23 @@ pub(super) trait QueueAccess: Send + Sync + 'static {
     );
 }
 
-/// The first calls of a lane, with the time of their attempt.
+/// The calls that are proposed together, with the attempt's start time and deadline.
 pub(super) struct Attempt<'a, Q> {
     pub(super) queue: &'a Arc<Q>,
     pub(super) calls: &'a mut [PendingCall],
     pub(super) now: Instant,
     pub(super) deadline: Instant,
-    /// The sum of the [`IdKind`]s whose last command in this lane was applied at once.
+    /// A bit set of the [`IdKind`]s whose last command in this lane was applied at its first try. Commands of different
+    /// kinds share an attempt only behind such a proven kind.
     pub(super) proven: &'a mut u8,
 }
 
-/// The effect of an attempt on its lane.
+/// What a lane needs to know about an attempt to pace the next one.
 #[derive(Default)]
 pub(super) struct AttemptSummary {
-    /// Whether the next attempt needs no pause.
+    /// Whether the attempt made progress, so that the next one needs no backoff.
     pub(super) has_advanced: bool,
-    /// The number of calls before the first one for which the node had no room, if there was such a one.
+    /// If the node was overloaded, the number of calls that it accepted before it rejected one.
     pub(super) room: Option<usize>,
 }
 
@@ -90,9 +97,10 @@ impl<Q: QueueAccess> Attempt<'_, Q> {
         }
     }
 
-    /// Returns the results of the first calls.
+    /// Proposes the longest prefix of the calls that is ready, and returns the results of that prefix.
     async fn propose(&mut self, route: &Route) -> Result<Results, NotProposed> {
-        // A deadline that this host chooses for its name might outlast the one that the group remembers.
+        // A host of 0.1.8 may have applied this command, under a name whose expiry it chose. An expiry chosen here
+        // could be later, and the group might then apply the command twice. So keep to the old protocol.
         if self
             .calls
             .first()
@@ -129,7 +137,7 @@ impl<Q: QueueAccess> Attempt<'_, Q> {
         let within = self.deadline.saturating_duration_since(self.now);
         match route {
             Route::Local(local) => while_wanted(self.calls, local.propose(payloads, within)).await,
-            // The other host cannot be stopped, so the next attempt must wait for it.
+            // A request to a different host cannot be cancelled, so wait for it even if all callers have left.
             Route::Remote(remote) => {
                 let outbox = self.queue.outbox();
                 Ok(
@@ -155,7 +163,8 @@ impl<Q: QueueAccess> Attempt<'_, Q> {
         Ok(facts)
     }
 
-    /// The payloads of the calls before the first one that has to wait or has ended. Fails if the very first one has to wait.
+    /// Encodes the calls in order, up to the first one that has to wait or has ended. Fails if the very first call has
+    /// to wait.
     fn encode(&mut self, route: &Route, facts: &Facts) -> Result<Payloads, SessionWait> {
         let mut payloads = Payloads::with_capacity(self.calls.len());
         let (mut is_asking_for_room, mut unproven) = (false, None);
@@ -190,7 +199,8 @@ impl<Q: QueueAccess> Attempt<'_, Q> {
                 }
             }
 
-            // A command must not overtake an earlier one that only asks for room, or whose kind of ID the group may reject.
+            // A command must not overtake an earlier one. That could happen behind a payload that only asks the session
+            // table for room, or behind one whose kind of ID the group may reject.
             let kind = pending.id_kind();
             let may_follow = |exchange: &&Exchange| {
                 (exchange.is_asking_for_room() || !is_asking_for_room)
@@ -206,7 +216,7 @@ impl<Q: QueueAccess> Attempt<'_, Q> {
         Ok(payloads)
     }
 
-    /// Waits until the first call can get its exchange.
+    /// Waits until the session is open, or until its window has room for the first call.
     async fn wait(&mut self, wait: SessionWait, facts: &Facts) -> Result<(), NotProposed> {
         let has_failed_name = self
             .calls
@@ -236,7 +246,8 @@ impl<Q: QueueAccess> Attempt<'_, Q> {
         Ok(())
     }
 
-    /// Goes from the last call to the first, because a call may be sent again only if no later one has overtaken it.
+    /// Records each result in its call. Goes from the last call to the first, because a call may be sent again only if
+    /// no later one has overtaken it.
     fn read(&mut self, results: Results, is_remote: bool) -> AttemptSummary {
         let mut effect = AttemptSummary {
             has_advanced: results.is_empty(),
@@ -294,7 +305,8 @@ impl From<CallError> for NotProposed {
     }
 }
 
-/// The error of a command whose preparation has failed, whatever has become of that.
+/// Converts the error of a preparatory step, such as opening the session. Even if that step's outcome is unknown, the
+/// command itself was not sent.
 fn unsent(error: CallError) -> CallError {
     match error.kind {
         Kind::Appended | Kind::Lost => error.with_kind(Kind::Passing),
@@ -302,7 +314,7 @@ fn unsent(error: CallError) -> CallError {
     }
 }
 
-/// Drops `work` when the callers of all `calls` have left.
+/// Runs `work`, and cancels it when the callers of all `calls` have left.
 async fn while_wanted<T>(
     calls: &mut [PendingCall],
     work: impl Future<Output = T>,

@@ -1,4 +1,7 @@
-//! The route by which the other hosts reach this host's replicas with their commands.
+//! The route `POST /raft/commands`, at which hosts without a replica submit their commands to this host's.
+//!
+//! It checks that the local replica can serve, and then passes the request to `remote`, or to `previous_release` if a
+//! host of 0.1.8 has sent it.
 
 use axum::Router;
 use axum::body::to_bytes;
@@ -15,7 +18,7 @@ use super::remote::wire::{ADDRESS, Address, PATH, Rejection};
 use super::remote::{SHARED_BYTES_MAX, serve};
 use super::replicas::Replicas;
 
-/// Does not check the permission.
+/// The route, without a check of the permission. The caller adds that.
 pub(crate) fn routes(replicas: Replicas) -> Router {
     let answer = async |State(replicas): State<Replicas>, request: Request| {
         let preferred = Retry::preferred_by(request.headers());

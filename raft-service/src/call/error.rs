@@ -1,4 +1,7 @@
-//! The reason why a call has no response, and what follows from it for the next attempt.
+//! The error of a write.
+//!
+//! After a failed attempt, a lane must decide whether to retry, and whether the command may already be in the log. So
+//! each error has a [`Kind`] for those decisions, beside the cause that the caller gets.
 
 use axum::http::StatusCode;
 use raft_admin::server::Problem;
@@ -13,17 +16,17 @@ pub(crate) struct CallError {
     cause: Box<Cause>,
 }
 
-/// The facts by which a lane decides. Hosts send these names to each other.
+/// The class of an error, which decides what a lane does next. The names of the variants are sent between hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Kind {
     /// The node has no room for the command, or has rejected an earlier one of the attempt.
     Busy,
-    /// The attempt had no effect, and a later one may succeed.
+    /// A transient failure: the attempt had no effect, and a later one may succeed.
     Passing,
-    /// The deadline has passed before the command was appended.
+    /// The deadline passed before the command was appended.
     Late,
-    /// The command waits for the upgrade of a member.
+    /// A member's program does not know the command, so the command waits for that member's upgrade.
     HeldBack,
     /// The command was appended, and may be committed.
     Appended,
@@ -36,7 +39,7 @@ pub(crate) enum Kind {
     NameReused,
     /// The other host runs 0.1.8, and so takes only single commands.
     PreviousRelease,
-    /// No further attempt can succeed.
+    /// A permanent failure: no further attempt can succeed.
     Lasting,
 }
 
@@ -82,7 +85,8 @@ impl CallError {
         matches!(*self.cause, Cause::Session(SessionError::Expired { .. }))
     }
 
-    /// The same error for a command with this outcome, which its earlier attempts decide too.
+    /// The same error with the outcome of the whole call. That can differ from this attempt's, because an earlier
+    /// attempt may have been applied.
     pub(super) fn with_outcome(mut self, outcome: Outcome) -> Self {
         if self.outcome() == outcome {
             return self;
@@ -176,7 +180,7 @@ impl From<CallError> for SessionError {
     fn from(error: CallError) -> Self {
         match *error.cause {
             Cause::Session(error) => error,
-            // A local replica gives none of these, unless the runtime of the call has ended.
+            // With a local replica, this happens only if the call's runtime has shut down.
             Cause::Other(problem) => Self::Unanswered {
                 outcome: problem.outcome(),
                 cause: ProposeError::TimedOut { appended: None },

@@ -1,4 +1,11 @@
-//! The calls of one task, and which of them the next attempt takes.
+//! A lane is the FIFO queue of one task's calls.
+//!
+//! The commands of a task must be applied in the order in which they began, even across retries. So a lane has one
+//! attempt in flight at a time, and each attempt takes a batch from its head. This module chooses that batch, and the
+//! backoff after a failure.
+//!
+//! A command is *lost* if it was sent without a reply, and so may still reach the log. The lane keeps it even after its
+//! caller has left, and sends it again before the task's next command.
 
 use std::collections::VecDeque;
 use std::task::Waker;
@@ -13,11 +20,12 @@ use super::pending::PendingCall;
 
 /// The largest number of commands in one attempt, which is that of one message to the leader.
 const COMMANDS_MAX: usize = 1_024;
-/// An attempt offers this many commands, however few the node has taken of the last one.
+/// The smallest batch limit, however few commands the node accepted in the last attempt.
 const COMMANDS_MIN: usize = 16;
 /// The largest size of the commands of one attempt, unless there is only one.
 pub(super) const BYTES_MAX: usize = 4 << 20;
-/// An attempt ends at the earliest deadline of its calls. If that is sooner than this, the others must be about as soon.
+/// An attempt ends at the earliest deadline of its calls. So a call with less time left than this shares an attempt
+/// only with calls that have at most twice as much.
 const DEADLINE_SOON: Duration = Duration::from_secs(1);
 
 /// The calls of one task that are not in an attempt, in their order.
@@ -25,27 +33,27 @@ const DEADLINE_SOON: Duration = Duration::from_secs(1);
 pub(super) struct Lane {
     waiting: VecDeque<PendingCall>,
     last_serial: u64,
-    /// Set while the lane has only lost commands without callers.
+    /// Wakes the lane's loop. Set while the lane is *parked*: it holds only lost commands whose callers have left.
     pub(super) parked: Option<Waker>,
 }
 
 /// The next step of a lane.
 pub(super) enum NextStep {
-    /// An attempt with this deadline.
+    /// Make an attempt with this deadline.
     Attempt(Instant),
     /// Keep the lane until this time, or until a call joins.
     Park(Instant),
     End,
 }
 
-/// The size of a lane's attempts, and the pauses between them.
+/// The batch size of a lane's attempts, and the backoff between them.
 pub(super) struct Pace {
     pub(super) commands_max: usize,
     pause: Duration,
 }
 
 impl Lane {
-    /// Returns the serial number of the call.
+    /// Appends a call, and returns its serial number.
     pub(super) fn join(&mut self, mut pending: PendingCall) -> u64 {
         self.last_serial += 1;
         pending.serial = self.last_serial;
@@ -61,14 +69,15 @@ impl Lane {
         self.waiting.is_empty()
     }
 
-    /// Whether the next attempt repeats one that has failed, and is not the first one of a further call.
+    /// Whether the next attempt is a retry. Only a retry waits for the backoff; a new call does not.
     pub(super) fn begins_with_failure(&self) -> bool {
         let wanted = self.waiting.iter().find(|call| call.has_caller());
         let begins_with_lost = self.waiting.front().is_some_and(PendingCall::is_lost);
         begins_with_lost || wanted.is_some_and(|call| call.error.is_some())
     }
 
-    /// Answers a caller whose deadline has passed, unless its call is in an attempt, which ends by itself.
+    /// Fails the call `serial`, whose deadline has passed. Does nothing if it is in an attempt, which has its own
+    /// deadline.
     pub(super) fn expire(&mut self, serial: u64) {
         let found = self
             .waiting
@@ -81,7 +90,7 @@ impl Lane {
         }
     }
 
-    /// Puts the calls that go on back at the head of the lane, and leaves the others in `calls`.
+    /// Puts the unfinished calls back at the head of the lane, and leaves the finished ones in `calls`.
     pub(super) fn put_back(&mut self, calls: &mut Vec<PendingCall>) {
         let kept = Vec::from_iter(calls.extract_if(.., |call| !call.has_ended()));
         for pending in kept.into_iter().rev() {
@@ -98,7 +107,7 @@ impl Lane {
     ) -> NextStep {
         self.end_wait_for_upgrade(now);
 
-        // A lost command without a caller is sent again only before one that is wanted.
+        // A lost command without a caller is sent again only if a later call still has one.
         let Some(last) = self.waiting.iter().rfind(|call| call.is_wanted(now)) else {
             let mut latest = None;
             self.waiting.retain_mut(|pending| {
@@ -136,7 +145,8 @@ impl Lane {
         NextStep::Attempt(deadline.unwrap_or(last_deadline))
     }
 
-    /// A command that waits for an upgrade would use up the time of the later ones. So it fails when they have used half of that.
+    /// Fails the first call if it waits for a member's upgrade, and the call behind it has used half of its timeout.
+    /// Otherwise it would use up the time of all later calls.
     fn end_wait_for_upgrade(&mut self, now: Instant) {
         let mut wanted = self.waiting.iter_mut().filter(|call| call.is_wanted(now));
         if let Some(first) = wanted.next().filter(|call| call.has_error(Kind::HeldBack))
@@ -155,7 +165,8 @@ impl Pace {
         pause: PAUSE_MIN,
     };
 
-    /// Returns the pause after an attempt, if it needs one. Ends the waits of the callers who have no time for it.
+    /// Adapts the batch size after an attempt, and returns the backoff if one is needed. Fails the calls that have no
+    /// time left for it.
     pub(super) fn after(
         &mut self,
         effect: &AttemptSummary,
@@ -187,7 +198,7 @@ impl Pace {
     }
 }
 
-/// Answers the calls that have ended, and puts their fallbacks into their places.
+/// Answers the finished calls. If a caller then submits a fallback, that takes the position of its call.
 pub(super) async fn replace_by_fallbacks(calls: &mut Vec<PendingCall>) {
     let places = Vec::from_iter(calls.drain(..).map(|mut pending| {
         let has_ended = pending.has_ended();
@@ -208,6 +219,7 @@ pub(super) async fn replace_by_fallbacks(calls: &mut Vec<PendingCall>) {
     }
 }
 
+/// Whether calls with these deadlines may be in one attempt. See [`DEADLINE_SOON`].
 fn may_share_attempt(deadline: Instant, other: Instant, now: Instant) -> bool {
     let (earlier, later) = (deadline.min(other) - now, deadline.max(other) - now);
     earlier >= DEADLINE_SOON.min(later / 2)

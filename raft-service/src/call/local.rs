@@ -1,4 +1,6 @@
-//! Makes one attempt at a replica of this process.
+//! Proposes commands at a replica in this process, once and without retries.
+//!
+//! It also reads the [`Facts`] about the group that are needed to encode a command.
 
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
@@ -21,14 +23,14 @@ use tokio::time::{Instant, timeout};
 
 use super::error::{CallError, Kind};
 
-/// One start of a replica.
+/// A running replica in this process. A replica that restarts gets a new value.
 #[derive(Debug)]
 pub(crate) struct LocalReplica {
     pub(crate) node: Node,
     /// The term of a leader task. Without one, a follower forwards the commands.
     pub(crate) term: Option<Term>,
     pub(super) sessions: SessionLimits,
-    /// That of the service. `None` for a node that no service runs.
+    /// The service's runtime. `None` for a node that no service runs.
     pub(super) runtime: Option<Handle>,
     /// `None` on a lone node.
     directory: Option<Directory>,
@@ -40,23 +42,26 @@ pub(crate) struct LocalReplica {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Facts {
     pub(super) lineage: Lineage,
-    /// A time that the group's has not passed.
+    /// An upper bound of the group's current time, from which the expiry of a command's name is computed. `None` if it
+    /// is unknown.
     pub(super) time: Option<ClusterTime>,
-    /// The log has had a command of this version, so every member knows the version, and none may go back.
+    /// The log has had a command of this version, so every member knows the version, and none can be rolled back to an
+    /// earlier one.
     pub(super) log_version: u16,
 }
 
-/// The [`Facts`] that are worth a wait.
+/// The [`Facts`] that an attempt must wait for, if they are not known yet.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Needs {
     pub(super) log_version: u16,
-    /// The time is needed, and may be this far ahead.
+    /// Set if the time is needed: how far it may be ahead of the group's.
     pub(super) time_within: Option<Duration>,
     /// Whether an estimate of the time has turned out too early, as after a restore.
     pub(super) distrusts_estimate: bool,
 }
 
-/// Names a log. A session is named by an index, which may name a different session in a different log.
+/// Identifies a log, across recoveries and new bootstraps. A session's ID is a log index, so it is valid only in the
+/// log that opened the session.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Lineage {
     cluster: ClusterId,
@@ -119,7 +124,7 @@ impl LocalReplica {
         }
     }
 
-    /// The facts that take no wait.
+    /// The facts that are known without asking the node or the leader.
     pub(super) fn known_facts(&self) -> Facts {
         Facts {
             lineage: self.lineage(),
@@ -173,8 +178,8 @@ impl LocalReplica {
         Results::from_iter(results.into_iter().map(|result| Ok(result?)))
     }
 
-    /// Names the cause, such as a full disk, if the machine cannot prepare commands. Its node answers as if it knew no leader, so that
-    /// the caller tries again.
+    /// Replaces a vague error by its cause, such as a full disk, if the state machine cannot prepare commands. The node
+    /// itself reports that as a missing leader, so that the caller retries.
     pub(crate) async fn explain(&self, error: CallError) -> CallError {
         /// The caller's timeout may have passed already.
         const WITHIN: Duration = Duration::from_millis(250);
@@ -213,7 +218,7 @@ impl Facts {
 }
 
 impl Lineage {
-    /// A new replica does not know the bootstrap id yet.
+    /// Whether both are the same log. A new replica does not know the bootstrap ID yet, and then matches any.
     pub(super) fn matches(&self, other: &Self) -> bool {
         let foundings = self.founding.zip(other.founding);
         (self.cluster, self.epoch) == (other.cluster, other.epoch)

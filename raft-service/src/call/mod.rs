@@ -1,7 +1,8 @@
-//! The path of every write: gets the commands of each task applied exactly once, and in their order.
+//! The write path: applies the commands of each task exactly once and in order, through elections, restarts and
+//! overload.
 //!
-//! The group recognises a repeated command, but applies commands in the order of its log. So a command must never enter the log before
-//! an earlier one of its task that may still be sent again. Two rules ensure that:
+//! The group recognises a retried command, but applies commands in log order. So a command must never enter the log
+//! before an earlier one of its task that may still be sent again. Two rules ensure that:
 //!
 //! - A task's calls wait in one [lane], which has one attempt under way at a time.
 //! - An attempt proposes the lane's first calls together, and the log takes a prefix of them. The others stay at the head of the lane.
@@ -12,7 +13,18 @@
 //!              '--- the group's session -------'
 //! ```
 //!
-//! Different tasks share only the session, so the node decides between them in an overload.
+//! Different tasks share only the session, so in an overload the node decides whose commands it accepts.
+//!
+//! | module | job |
+//! |---|---|
+//! | `replica`, `replicas` | the public handles for commands as bytes, on which `Group` and `Groups` are built |
+//! | `route`, `response`, `error` | a call, its future, and its error |
+//! | `queue`, `lane`, `pending` | the retry loop, the calls of one task, and the retry state of one call |
+//! | `attempt`, `session` | one attempt, and the ID by which the group recognises a retry |
+//! | `local`, `remote` | propose in this process, or at a different host |
+//! | `endpoint` | the HTTP route that serves `remote` |
+//! | `previous_release` | the same exchange with a host of 0.1.8 |
+//! | `request` | the HTTP request on whose behalf a call is made |
 
 mod attempt;
 pub(crate) mod endpoint;

@@ -1,4 +1,10 @@
-//! A call in its lane: what its attempts have shown, and when it is over.
+//! The retry state of one call, from its submission to its answer.
+//!
+//! After each attempt, this decides whether the call has ended or is sent again. Two things must hold: a command is
+//! never applied twice, and once any attempt may have been applied, the caller is never told that none was.
+//!
+//! The call's *exchange* is the client side of the session protocol, and holds the ID by which the group recognises a
+//! retry.
 
 use std::task::Context;
 use std::time::Duration;
@@ -13,43 +19,49 @@ use super::error::{CallError, Kind};
 use super::local::{Lineage, Needs};
 use super::route::Call;
 
-/// The time by which a random name outlasts the deadline of its call.
+/// The group remembers a command's random name for this long after the call's deadline.
 pub(super) const NAME_MARGIN: Duration = Duration::from_secs(5);
 /// The longest time for which a lane keeps a lost command without a caller. TCP gives up earlier, and a session expires then.
 const KEPT_MAX: Duration = Duration::from_secs(600);
 
+/// A call that has entered a lane.
 pub(super) struct PendingCall {
     pub(super) call: Call,
     /// Its position in the lane.
     pub(super) serial: u64,
     /// `None` when the caller has its answer.
     caller: Option<oneshot::Sender<Answer>>,
-    /// `None` until the first attempt, and whenever the next one may choose anew.
+    /// `None` until the first attempt, and whenever the next attempt may give the command a new ID.
     pub(super) exchange: Option<Exchange>,
-    /// The log of the exchange's session.
+    /// The log in which the exchange's session was opened.
     pub(super) lineage: Option<Lineage>,
     /// Whether the call only opens a session.
     pub(super) is_opening: bool,
-    /// Whether a name with the estimated time has failed, so that the command needs a session or the real time.
+    /// Whether the group has rejected a name for this command, as for an expiry from the estimated time. The command
+    /// then needs a session, or the exact time.
     pub(super) has_failed_name: bool,
-    /// Whether a host has got it in the form of 0.1.8, and so has chosen the deadline of its name.
+    /// Whether it was sent to a host of 0.1.8, which then chose the expiry of its name.
     pub(super) was_sent_to_older_host: bool,
+    /// Whether any attempt so far may have been applied.
     pub(super) outcome: Outcome,
     /// Set if an attempt may still be on its way to the log: the time until which the lane keeps the command without a caller.
     lost_until: Option<Instant>,
-    /// The latest error of a call that goes on.
+    /// The latest error of a call that will be retried.
     pub(super) error: Option<CallError>,
     /// Set when the call is over.
     result: Option<Result<Applied, CallError>>,
 }
 
+/// What the lane sends to the caller.
 pub(super) enum Answer {
     Ended(Result<Applied, CallError>),
-    /// An older command may succeed, and is safe to submit. The lane waits for it.
+    /// The command was not accepted, but an older form of it may be, and is safe to submit. The lane waits for it on
+    /// this channel.
     NeedsFallback(CallError, oneshot::Sender<Box<PendingCall>>),
 }
 
-/// The means by which the group recognises a command. Each can fail for its own reason: a full table, or an expiry.
+/// The kind of ID by which the group recognises a retried command. Each can be rejected for its own reason: a full
+/// table, or an expiry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum IdKind {
     Key = 1,
@@ -57,7 +69,7 @@ pub(super) enum IdKind {
     Sequence = 4,
 }
 
-/// What the later calls of an attempt have done.
+/// The results of the calls behind this one in the same attempt.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Successors {
     pub(super) are_applied: bool,
@@ -98,8 +110,8 @@ impl PendingCall {
 
     /// Ends the wait of the caller. Returns the time until which the lane must keep the command, if it must.
     ///
-    /// A copy that is on its way could be applied after the task's next command. So it is sent again before that one, and then the
-    /// group recognises the copy.
+    /// A lost copy of the command could still be applied after the task's next command. So the command is sent again
+    /// before that one, and the group then ignores the lost copy as a duplicate.
     pub(super) fn give_up(&mut self, now: Instant) -> Option<Instant> {
         if let Some(caller) = self.caller.take() {
             let error = self.error.take().unwrap_or_else(CallError::late);
@@ -116,9 +128,9 @@ impl PendingCall {
         self.lost_until.is_some()
     }
 
-    /// Records that its latest attempt may still be on its way.
+    /// Records that the latest attempt got no reply, and may still reach the log.
     pub(super) fn note_loss(&mut self, is_remote: bool) {
-        // Nothing recognises the copy of a plain command, and a further session does no harm.
+        // The group cannot recognise a duplicate of a command without an ID, and a duplicate session does no harm.
         if self.is_opening || self.exchange.as_ref().is_none_or(Exchange::is_plain) {
             return;
         }
@@ -132,7 +144,7 @@ impl PendingCall {
         self.lost_until = self.lost_until.max(Some(self.call.began + kept));
     }
 
-    /// `None` if nothing in the log can reject the command.
+    /// The kind of the command's ID. `None` if it has no ID, so that the session table cannot reject it.
     pub(super) fn id_kind(&mut self) -> Option<IdKind> {
         let exchange = self
             .exchange
@@ -170,12 +182,12 @@ impl PendingCall {
         self.exchange.as_mut()?.ticket()
     }
 
-    /// Reads the reply to its payload. Returns whether the next attempt needs no pause.
+    /// Handles the group's reply to this call's payload. Returns whether the next attempt needs no backoff.
     pub(super) fn note_reply(&mut self, applied: Applied, successors: Successors) -> bool {
         let Some(exchange) = &mut self.exchange else {
             return false;
         };
-        // Every other copy is now a repetition, or is rejected like this one.
+        // Any lost copy is now a duplicate, or will be rejected like this one.
         self.lost_until.take_if(|_| !exchange.is_asking_for_room());
 
         let (error, is_due) = match exchange.read(applied) {
@@ -195,7 +207,8 @@ impl PendingCall {
             Progress::Done(Err(error)) => return self.end(Err(error.into())),
         };
 
-        // The command is in the log without an effect, so it has not stopped the later ones.
+        // The command is in the log without an effect, and later ones may have been applied. A retry would break the
+        // order.
         if successors.are_applied || successors.are_in_doubt {
             return self.fail(error);
         }
@@ -203,7 +216,8 @@ impl PendingCall {
         is_due
     }
 
-    /// A new session or deadline is safe only if no attempt can have been applied, because the group has forgotten those.
+    /// Whether the command may get a new ID after its old one has expired. That is safe only if no attempt can have
+    /// been applied, because the group has forgotten the old ID.
     fn may_start_over(&self, error: &SessionError) -> bool {
         let has_read_time = self.call.name.is_some() && self.has_failed_name;
         matches!(error, SessionError::Expired { .. })
@@ -211,7 +225,7 @@ impl PendingCall {
             && !has_read_time
     }
 
-    /// Records an attempt without a reply. Returns whether the next one needs no pause.
+    /// Handles a failed attempt. Returns whether the next one needs no backoff.
     pub(super) fn note_failure(&mut self, error: CallError, successors: Successors) -> bool {
         let is_in_doubt = error.outcome() == Outcome::Unknown;
         if is_in_doubt {
@@ -227,13 +241,14 @@ impl PendingCall {
             }
         }
 
-        // Only a repetition that the group recognises may follow a later command.
+        // A later command was applied. A retry keeps the order only if the group may recognise it as a duplicate.
         if successors.are_applied && (is_plain || !is_in_doubt) {
             return self.fail(error);
         }
 
         if self.outcome == Outcome::NeverApplied {
-            // Its sequence would hold the window up. But a new one must not wait for those of its successors.
+            // Release the sequence number, which would block the session's window. But keep it if later calls hold
+            // theirs, because a new number might have to wait for them.
             if self.ticket().is_some() && !successors.are_in_doubt {
                 self.exchange = None;
             }
@@ -269,7 +284,7 @@ impl PendingCall {
         self.error.as_ref().is_some_and(|error| error.kind == kind)
     }
 
-    /// Ends the call without a fallback. Returns true.
+    /// Ends the call with an error, and without a fallback. Returns true, like [`Self::end`].
     pub(super) fn fail(&mut self, error: CallError) -> bool {
         self.call.has_fallback = false;
         self.end(Err(error.with_outcome(self.outcome)))
@@ -302,7 +317,8 @@ impl PendingCall {
         self.exchange.is_none() && error.is_some_and(CallError::is_expired)
     }
 
-    /// After `NameReused`, this may be the retry of a request that was applied in its earlier form.
+    /// Whether the call has failed in a way that an older form of its command may avoid. `NameReused` counts, because
+    /// this may be the retry of a request that was applied in its older form.
     pub(super) fn needs_fallback(&self) -> bool {
         let Some(Err(error)) = &self.result else {
             return false;

@@ -1,4 +1,7 @@
-//! Both ends of `POST /raft/commands` as a host of 0.1.8 knows it: one named command, which the member retries by itself.
+//! Sends commands to, and takes them from, a host that runs 0.1.8, as during a rolling upgrade.
+//!
+//! That release also uses `POST /raft/commands`, but with one named command in each request, and the receiving member
+//! does the retries.
 //!
 //! The body is the encoded command, and that of a successful answer the encoded response. The header [`ENVELOPE`] has the rest.
 
@@ -53,7 +56,8 @@ pub(super) async fn submit_singly(remote: &Remote, calls: &mut [PendingCall]) ->
 
 async fn submit(remote: &Remote, pending: &mut PendingCall) -> bool {
     let (now, call) = (Instant::now(), &pending.call);
-    // The member chooses a new deadline for the name, so that protects a repetition only while the group surely remembers it.
+    // The member gives the name a new expiry each time. So a retry is safe only while the group surely remembers the
+    // first attempt.
     let is_remembered = call.name.is_some() && now < call.began + call.limits.lifetime / 2;
     let is_safe =
         pending.outcome == Outcome::NeverApplied || call.sessions_since.is_none() || is_remembered;

@@ -1,4 +1,7 @@
-//! The queue of one group: a lane for each task that has calls under way, and the only loop that retries them.
+//! The write queue of one group, and the only loop that retries commands.
+//!
+//! Each task with calls in flight has a [lane](super::lane), which keeps them in order. The first call creates the lane
+//! and its loop. The loop makes [attempts](super::attempt) until the lane is empty, and then removes it.
 
 use std::collections::BTreeMap;
 use std::collections::hash_map::Entry;
@@ -28,9 +31,10 @@ use super::response::{CallFuture, Driver, Timer};
 use super::route::{Call, Route};
 use super::session::{OpeningDuty, SharedSession};
 
-/// The number of lanes that may be kept only for their lost commands.
+/// The largest number of lanes that are kept only because a command of theirs may still reach the log.
 const PARKED_MAX: usize = 4_096;
-/// The number of new lanes that let their task begin further calls first, after some task has had several.
+/// After a task has had several calls in flight, this many new lanes yield once before their first attempt, so that
+/// further calls can join the batch. Programs that make single calls do not pay for that.
 const GATHERINGS: u16 = 256;
 /// The time for which the queue of an idle group is kept. Its session is of no use afterwards.
 const IDLE_MAX: Duration = Duration::from_secs(300);
@@ -42,32 +46,34 @@ pub(crate) struct Queues(Mutex<RecentQueues>);
 #[derive(Default)]
 struct RecentQueues {
     by_group: BTreeMap<GroupId, (Arc<Queue>, Instant)>,
-    /// The idle ones are dropped when there are this many.
+    /// Idle queues are dropped when the map reaches this size.
     sweep_at: usize,
 }
 
+/// The lanes of one group, and what they share.
 #[derive(Default)]
 pub(crate) struct Queue {
     lanes: Mutex<Lanes>,
     session: SharedSession,
     outbox: OnceLock<Arc<Outbox>>,
-    /// Each parked lane has a clone.
+    /// Counts the parked lanes: each holds a clone.
     parked: OnceLock<Arc<()>>,
 }
 
 #[derive(Default)]
 struct Lanes {
-    /// Each with its loop, until that has a task that watches it.
+    /// The lane of each task. The driver is there until a second call joins and has it watched.
     #[expect(clippy::disallowed_types, reason = "it is never iterated")]
     by_task: std::collections::HashMap<Task, (Lane, Option<Arc<Driver>>)>,
     /// The number of new lanes since a task has had several calls.
     single_calls: u16,
 }
 
-/// A thread may block on several runtimes, of which only one runs.
+/// The key of a lane. It includes the runtime, because a thread may block on several runtimes, of which only one runs.
 type Task = (Origin, runtime::Id);
 
-/// The loop's hold on its lane. If the runtime ends first, dropping this answers the callers.
+/// The retry loop of one lane. If the runtime shuts down first, dropping this removes the lane, which answers its
+/// callers.
 struct LaneLoop {
     queue: Arc<Queue>,
     /// `None` for a caller without a runtime, whose lane no other call can join, and when the lane is removed.
@@ -93,7 +99,7 @@ impl Queues {
         queue.submit(call)
     }
 
-    /// The next service may have a different log.
+    /// Drops all queues, and with them their sessions, because the next service may have a different log.
     pub(crate) fn clear(&self) {
         let former = std::mem::take(&mut *self.0.lock());
         drop(former);
@@ -200,7 +206,8 @@ impl QueueAccess for Queue {
 }
 
 impl LaneLoop {
-    /// `calls` has the first call, and `first` its beginning and its deadline. If it `gathers`, the calls that its task begins in the same poll share its attempt.
+    /// Makes attempts until the lane is empty. `calls` has the first call, and `first` is its start time and deadline.
+    /// If the loop `gathers`, calls that the task begins in the same poll share the first attempt.
     async fn run(mut self, mut calls: Vec<PendingCall>, first: (Instant, Instant), gathers: bool) {
         let mut pace = Pace::FIRST;
         let (mut own, mut proven) = (Lane::default(), 0);
@@ -237,7 +244,7 @@ impl LaneLoop {
                 Box::pin(replace_by_fallbacks(&mut calls)).await;
             }
 
-            // The lane ends before the answers, so that the next calls of the task begin together again.
+            // Remove an empty lane before answering, so that the task's next calls form one batch again.
             let has_ended = self.end_unless(&mut own, |lane| {
                 lane.put_back(&mut calls);
                 !lane.is_empty()
@@ -290,7 +297,8 @@ impl LaneLoop {
         change(shared.map_or(own, |(lane, _)| lane))
     }
 
-    /// Removes the lane in the same step, so that no call joins it too late. Returns whether it did.
+    /// Removes the lane unless `goes_on` returns true, and returns whether it did. Both happen under one lock, so no
+    /// call can join a lane that is ending.
     fn end_unless(&mut self, own: &mut Lane, goes_on: impl FnOnce(&mut Lane) -> bool) -> bool {
         let mut lanes = self.queue.lanes.lock();
         let Some(Entry::Occupied(mut shared)) = self.task.map(|task| lanes.by_task.entry(task))

@@ -1,4 +1,6 @@
-//! Commands and reads that ride out an election.
+//! [`Replica`]: the handle to one node, whose commands and reads are retried through elections.
+//!
+//! It takes commands as bytes. The typed `Group` is built on it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +25,8 @@ use super::response::CallFuture;
 use super::route::Call;
 use crate::session::LIMITS;
 
-/// The local node, with commands as bytes. [`Group`](crate::Group) is the typed handle. A clone is a handle to the same node
-/// and session.
+/// A handle to the local node, for state machines that take their commands as bytes. Most programs use the typed
+/// [`Group`](crate::Group) instead. A clone is a handle to the same node and session.
 ///
 /// Every call works on any member, and is retried through elections until the [timeout](Replica::timeout). Every error
 /// converts into a [`Problem`], so a handler can return it with `?`. In a handler behind the [guard](Replica::guard), a
@@ -38,7 +40,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// A handle to a node that you have started yourself. Its machine must be in
+    /// A handle to a node that you have started yourself. Its state machine must be wrapped in
     /// [`Sessions`](raft_core::sessions::Sessions) on every member.
     pub fn new(node: Node) -> Self {
         Self::with_limits(node, SESSION_LIMITS)
@@ -79,8 +81,8 @@ impl Replica {
         &self.local.node
     }
 
-    /// The fence that the [guard](Replica::guard) checks. In an HTTP server of your own, pass it to
-    /// [`AdminOptions::fence`](raft_admin::server::AdminOptions::fence).
+    /// The fence by which the [guard](Replica::guard) rejects writes once a recovery has left this node behind. In an
+    /// HTTP server of your own, pass it to [`AdminOptions::fence`](raft_admin::server::AdminOptions::fence).
     pub fn fence(&self) -> Fence {
         self.fence.clone()
     }
@@ -105,8 +107,8 @@ impl Replica {
 
     /// Applies a command exactly once, and returns the machine's response. The command is then durable on a quorum.
     ///
-    /// The calls of one task keep their order, as those of [`Group::execute`](crate::Group::execute) do. If a client repeats its
-    /// request, that is a new command: see [`Replica::named_requests`].
+    /// The calls of one task keep their order, as those of [`Group::execute`](crate::Group::execute) do. If a client
+    /// repeats its request, that is a new command: see [`Group::execute_keyed`](crate::Group::execute_keyed).
     ///
     /// # Errors
     /// [`SessionError`]. Its [outcome](SessionError::outcome) says whether the command may have been applied.
@@ -119,7 +121,8 @@ impl Replica {
         Arc::clone(&self.queue).submit(call)
     }
 
-    /// As [`Replica::execute`], if the node's machine is an `M`.
+    /// As [`Replica::execute`], but encodes the command and decodes the response. The node's state machine must be an
+    /// `M`.
     ///
     /// # Errors
     /// A [`Problem`] with the code `unknown` if the command may have been applied. With any other code it was not.

@@ -1,4 +1,7 @@
-//! Finds and creates the replicas of a host for its routes.
+//! [`Replicas`]: finds and creates the replicas of a host, for the handlers of its routes.
+//!
+//! A host's replicas start, stop and move at any time, so a handler looks its replica up for each request. The handles
+//! are cached, because each keeps a session.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -101,8 +104,9 @@ impl Replicas {
         Some(id)
     }
 
-    /// Fails if the current request has got a former group for a name that exists, or that it was to create. Its 404 would deny
-    /// that name.
+    /// Checks a 404 response against the current directory. This host's copy may lag, so the request may have used a
+    /// destroyed group for a name that has a new group, or that it was meant to create. Fails with a retryable error in
+    /// that case.
     pub(crate) async fn check_lookups(&self) -> Result<(), Problem> {
         for (name, lookup) in take_lookups() {
             let used = lookup.group;
@@ -175,9 +179,12 @@ impl Replicas {
         })
     }
 
-    /// Creates a group whose voters are all hosts in the `[peers]` tables, and returns its replica when it has a leader. Call
-    /// it once for a new id, on one host; all of them must run. See [`Host::create`]. If one of them was removed from the
-    /// cluster, the active hosts of the directory are the voters. The cluster does not move such a group by itself.
+    /// Creates a group whose voters are all hosts in the `[peers]` tables, and returns its local replica once it has a
+    /// leader.
+    ///
+    /// Call it once for a new ID, on one host, while all of those hosts run. See [`Host::create`]. If one of them was
+    /// removed from the cluster, the directory's active hosts are the voters instead. The cluster never moves such a
+    /// group by itself.
     ///
     /// # Errors
     /// A [`Problem`] for each [`GroupError`].

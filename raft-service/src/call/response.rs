@@ -1,7 +1,8 @@
 //! The future of a call.
 //!
-//! The first caller of a lane runs the lane's loop within this future, so a single call needs no task and no timer. A future may be
-//! left unpolled, so the loop moves to a task if further calls depend on it, or if that caller leaves.
+//! Spawning a task for every write would be slow. So the first caller of a lane polls the lane's retry loop inside its
+//! own future, and a single call needs no task and no timer. But that future may be left unpolled, so the loop moves to
+//! a task if further calls depend on it, or if the first caller leaves.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -33,32 +34,33 @@ pub(crate) struct CallFuture {
     timer: Option<Timer>,
 }
 
-/// Ends the wait of a call behind others.
+/// Enforces the deadline of a call that waits behind others in its lane.
 pub(super) struct Timer {
     pub(super) deadline: Pin<Box<Sleep>>,
     pub(super) expire: Box<dyn FnOnce() + Send + Sync>,
 }
 
-/// The reason why a call has no response.
+/// The error of a call.
 pub(crate) struct CallFailure {
     pub(crate) error: CallError,
     /// Set if an older command may succeed, and is safe to submit.
     pub(crate) place: Option<FallbackSlot>,
 }
 
-/// The position of a call in its lane, for the fallback of its command.
+/// Holds a failed call's position in its lane, so that the command's fallback keeps the order.
 pub(crate) struct FallbackSlot(oneshot::Sender<Box<PendingCall>>, CallError);
 
-/// The loop of a lane while its first caller runs it, and the waker of that caller.
+/// Holds a lane's retry loop while the first caller polls it, with that caller's waker.
 pub(super) struct Driver {
     work: Mutex<Option<(Boxed<'static, ()>, Waker)>>,
     runtime: Option<Handle>,
-    /// Whether the caller's own runtime may fall idle while the loop goes on.
+    /// Whether the caller's own runtime may stop being driven while the loop has work left.
     may_fall_idle: bool,
 }
 
 impl Driver {
-    /// A runtime of one thread runs only while its thread blocks on it, so a caller there relies on that of its handle.
+    /// A current-thread runtime runs only while its thread blocks on it. So for a caller on such a runtime, the loop
+    /// uses the service's runtime.
     pub(super) fn new(call: &Call, own: Option<Handle>, origin: Origin) -> Self {
         let keeps_running = |own: &Handle| own.runtime_flavor() != RuntimeFlavor::CurrentThread;
         let keeps_running = own.as_ref().is_some_and(keeps_running);
@@ -102,7 +104,7 @@ impl Driver {
         sleep(HANDED_OVER_AFTER).await;
         let taken = self.work.lock().take();
         if let Some((work, caller)) = taken {
-            // It must now wait for its answer like the others.
+            // The first caller no longer polls the loop, so it must register for its answer like the others.
             caller.wake();
             work.await;
         }
@@ -168,7 +170,8 @@ impl Drop for CallFuture {
         let Some(driver) = &self.driver else { return };
         self.answer.close();
 
-        // A task might never run, and the command's sequence would hold the session up.
+        // Poll once more, because a spawned task might never run, and the command's sequence number would block the
+        // session.
         if driver.may_fall_idle && Handle::try_current().is_ok() && !std::thread::panicking() {
             driver.poll(&mut Context::from_waker(Waker::noop()));
         }
@@ -181,10 +184,10 @@ impl Drop for CallFuture {
 }
 
 impl FallbackSlot {
-    /// Puts the fallback into the place of its command.
+    /// Submits the fallback at the position of the command that it replaces.
     ///
     /// # Errors
-    /// That of the command, if the lane has gone on without it.
+    /// The error of the replaced command, if the lane has stopped waiting for the fallback.
     pub(crate) fn submit(self, call: Call) -> Result<CallFuture, CallFailure> {
         let Self(lane, error) = self;
         let (mut pending, answer) = PendingCall::new(call);

@@ -1,4 +1,6 @@
-//! A call's wishes, and the two ways on which its command reaches a replica.
+//! A [`Call`], which is one write with its options, and the [`Route`] by which it reaches a replica.
+//!
+//! A replica may restart or move between two attempts, so a call holds a [`Finder`] that chooses the route each time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +18,7 @@ use super::local::LocalReplica;
 use super::remote::Remote;
 use super::request::CommandName;
 
-/// An encoded command, and everything that its caller wishes.
+/// An encoded command, with the caller's options for it.
 pub(crate) struct Call {
     pub(crate) command: Bytes,
     pub(crate) name: Option<CommandName>,
@@ -46,6 +48,7 @@ pub(crate) trait Finder: Send + Sync {
     fn term(&self) -> Option<Term>;
 }
 
+/// The replica at which an attempt proposes: one in this process, or those on other hosts.
 pub(crate) enum Route {
     Local(Arc<LocalReplica>),
     Remote(Box<Remote>),
@@ -78,7 +81,7 @@ impl Call {
     }
 }
 
-/// A handle that keeps to one start of a replica.
+/// The finder of a handle that uses one fixed replica.
 impl Finder for LocalReplica {
     fn find(self: Arc<Self>) -> Result<Route, CallError> {
         Ok(Route::Local(self))

@@ -1,7 +1,9 @@
-//! Gives each command the means by which the group recognises its repetitions: its key, a random name, or a number in a session.
+//! Gives each command the ID by which the group recognises a retry: its idempotency key, a random name, or a sequence
+//! number in a session.
 //!
-//! A name takes one entry and no preparation, but stays in the group's table for a while. So an occasional command gets a name, and a
-//! stream of commands opens a session.
+//! A random name needs no preparation, but stays in the group's table until it expires. A session costs one log entry
+//! to open, and then keeps the table small. So an occasional command gets a name, and a stream of commands opens a
+//! session.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +31,7 @@ pub(super) struct SharedSession(Mutex<SessionSlot>);
 #[derive(Default)]
 struct SessionSlot {
     open: Option<OpenSession>,
-    /// An opening is under way while its sender exists.
+    /// The latest attempt to open a session. It is in progress while its sender exists.
     opening: Option<OpeningResult>,
     /// The number of commands that have found no session, and the time of the first.
     counted: Option<(u32, Instant)>,
@@ -41,19 +43,21 @@ struct OpenSession {
     used_at: Instant,
 }
 
-/// Closes when an opening has ended. It then has the error, if there is one.
+/// Closes when the attempt to open a session has ended. It then holds the error, if there was one.
 pub(super) type OpeningResult = watch::Receiver<Option<CallError>>;
-/// The duty to open the session.
+/// Whoever gets this must open the session, and report the error through it.
 pub(super) type OpeningDuty = watch::Sender<Option<CallError>>;
 
-/// The reason why a command has no exchange yet.
+/// What a command must wait for before it gets an ID: the opening of the session, or room in its window of concurrent
+/// commands.
 pub(super) enum SessionWait {
     Opening(OpeningResult),
     Window(Arc<Window>),
 }
 
 impl SharedSession {
-    /// Gives a call its exchange, unless it has to wait. Also returns the duty to open the session, if this call has got it.
+    /// Gives a call its ID, or returns what it has to wait for. Also returns the duty to open the session, if that
+    /// falls to this call.
     pub(super) fn protect(
         &self,
         pending: &mut PendingCall,
@@ -69,7 +73,8 @@ impl SharedSession {
         }
 
         if let Some(name) = call.name {
-            // The attempt has read the time. Without it the request would expire, and so read it again.
+            // The attempt has read the time. If it were missing, the name would be rejected as expired, and the retry
+            // would read it.
             let time = facts.time.unwrap_or(ClusterTime::ZERO);
             // The lifetime counts from the entry, which the leader may append at any time until the caller gives up.
             let latest = time.plus(call.timeout.min(call.limits.lifetime));
@@ -78,7 +83,7 @@ impl SharedSession {
         }
 
         let mut slot = self.0.lock();
-        // It would take an entry to find out that the session has expired.
+        // Drop a session that may have expired, because finding that out would cost a log entry.
         let is_stale = |open: &mut OpenSession| {
             now > open.used_at + limits.lifetime / 2 || !open.lineage.matches(&facts.lineage)
         };
@@ -94,7 +99,8 @@ impl SharedSession {
             return (None, None);
         }
 
-        // Further names would go before the opening in an overload, and fill the table.
+        // While a session is being opened, wait for it. In an overload, named commands would overtake the opening and
+        // fill the table.
         let may_take_name = !pending.has_failed_name && slot.opening_under_way().is_none();
         let Some(time) = facts.time.filter(|_| may_take_name) else {
             let (opening, opener) = slot.begin_opening();
@@ -106,7 +112,8 @@ impl SharedSession {
         let mut named = NamedLimits::default();
         named.lifetime = limits.lifetime.min(call.timeout + NAME_MARGIN);
         named.response_bytes_max = limits.response_bytes_max;
-        // A table full of idempotency keys must not stop other commands. The session of a stream bounds these names.
+        // A table full of idempotency keys must not stop other commands. Random names stay few, because a stream opens
+        // a session.
         named.table_bytes_max = u64::MAX;
         give_name(pending, CommandName::random(), named, time);
         (None, opener)
@@ -127,7 +134,7 @@ impl SharedSession {
 }
 
 impl SessionSlot {
-    /// Counts a command without a session. Returns whether it makes a stream.
+    /// Counts a command without a session. Returns whether there are now enough to open one.
     fn count(&mut self, now: Instant) -> bool {
         let recent = self
             .counted
@@ -153,7 +160,7 @@ impl SessionSlot {
 }
 
 fn give_name(pending: &mut PendingCall, name: CommandName, limits: NamedLimits, now: ClusterTime) {
-    // A node that was asked at its own address has stored the anonymous hash.
+    // The first attempt may have gone to a node's own address, and so have stored the hash without a site.
     let hashes = [name.request_hash, name.anonymous_hash];
     match Exchange::named(name.key, hashes, limits, now) {
         Ok(mut exchange) => {

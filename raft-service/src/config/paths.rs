@@ -1,4 +1,4 @@
-//! The paths in a configuration file.
+//! Resolves the relative paths in a configuration file against the file's directory.
 
 use std::path::{Path, PathBuf};
 
@@ -36,8 +36,8 @@ fn resolve_one(path: &mut PathBuf, base: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Keeps the paths that lead to existing data or certificates from the working directory. Files with `founders` or
-/// `others` were once read in that way, and a node that missed its data would start a new cluster.
+/// Keeps a relative path pointing into the working directory if data or a certificate exists there. Deployments with
+/// `founders` or `others` may rely on that, and a node that missed its data would bootstrap a new cluster.
 pub(super) fn keep_in_working_directory(raft: &mut BackendConfig, base: &Path) {
     for path in all(raft) {
         let is_there = path.is_file() || StoreConfig::detect(&*path).is_some();

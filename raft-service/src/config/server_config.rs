@@ -1,4 +1,5 @@
-//! The keys of the configuration file, and their checks.
+//! [`ServerConfig`]: the keys of the configuration file that describe a node and its cluster, and the values derived
+//! from them.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -27,17 +28,18 @@ pub struct ServerConfig {
     pub id: u64,
     /// The address of the HTTP API for clients, with the admin API below `/raft`.
     pub http: Address,
-    /// Whether clients are served by HTTPS, with the certificate of `[raft.tls]`. The same on every node.
+    /// Whether clients are served by HTTPS, with the certificate of `[raft.tls]`. It must be the same on every node.
     #[serde(default, skip_serializing_if = "is_no")]
     pub https: bool,
-    /// Whether anybody who reaches the address may read and change all data. Otherwise the address must be one
-    /// that only this machine can reach, or clients must authenticate: by `https`, the secret or tokens.
+    /// Whether anybody who reaches the address may read and change all data. Without it, `http` must be a loopback
+    /// address, or clients must authenticate: by `https`, the secret or tokens.
     #[serde(default, skip_serializing_if = "is_no")]
     pub open: bool,
     /// The permissions of the clients. They need `https`, a secret, or a transport in plain text. The nodes have every permission.
     #[serde(default, skip_serializing_if = "is_default")]
     pub access: AccessConfig,
-    /// Replaces or removes nodes that are dead for long, if its mode is `on`. By default it only advises.
+    /// The autopilot, which replaces or removes nodes that have been down for long if its mode is `on`. By default it
+    /// only advises.
     #[serde(default, skip_serializing_if = "is_default")]
     pub autopilot: Autopilot,
     /// The recovery epoch of the cluster that a new node joins; zero if it was never recovered. It is used
@@ -53,16 +55,17 @@ pub struct ServerConfig {
     /// The limits for the connections of clients.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits: HttpLimits,
-    /// For a node that joins a running cluster: the addresses of any members for clients. A node without data asks
-    /// them to add it. One host name may stand for all members, as a headless service of Kubernetes does.
+    /// For a node that joins a running cluster: the HTTP addresses of any members. A node without data asks them to add
+    /// it. One host name may stand for all members, as a headless service of Kubernetes does.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub join: Vec<Address>,
     /// The store, the transport and their settings.
     pub raft: BackendConfig,
-    /// The initial members, which bootstrap the cluster, by ID and including this node. The files of all must list
-    /// the same ones, which prevents split brain. Later the cluster itself knows its members and their
-    /// addresses. Then this node's own table tells the cluster the node's address, and the others are tried if the
-    /// addresses that the cluster knows fail.
+    /// The initial members, which bootstrap the cluster, by ID and including this node. Every node's file must list the
+    /// same ones, which prevents split brain.
+    ///
+    /// After the bootstrap, the cluster stores its members and their addresses. This node's own table then updates its
+    /// stored address, and the other tables are fallbacks for when a stored address fails.
     ///
     /// A node that joins a running cluster needs no table, or only its own. Without one, the node is reached where it
     /// listens.
@@ -81,7 +84,7 @@ pub struct PeerConfig {
     pub http: Address,
 }
 
-/// A node's ID as the name of a table.
+/// A node's ID, as the key of a `[peers.N]` table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NodeName(pub u64);
 
@@ -150,7 +153,7 @@ impl ServerConfig {
         self.self_repair && (self.peers.len() > 2 || !self.join.is_empty())
     }
 
-    /// The URL of a node for clients. `None` if the node is not listed.
+    /// The URL at which clients reach the node `id`. `None` if the node is not listed.
     pub fn url(&self, id: u64) -> Option<String> {
         let peer = self.peers.get(&NodeName(id));
         peer.map(|peer| self.url_at(&peer.http))
@@ -161,7 +164,7 @@ impl ServerConfig {
         self.url_at(&self.own().http)
     }
 
-    /// The URL of each other listed node for clients. One may stand for several nodes.
+    /// The client URLs of the other nodes in `[peers]` and `join`. One URL may stand for several nodes.
     pub fn other_urls(&self) -> impl Iterator<Item = String> + '_ {
         let peers = self.peers.iter().filter(|(name, _)| name.0 != self.id);
         let peers = peers.map(|(_, peer)| &peer.http);
@@ -196,9 +199,9 @@ impl ServerConfig {
         self.https || self.has_secret() || !is_default(&self.access)
     }
 
-    /// The clients that may use the API.
+    /// The authentication and the permissions that `[access]`, `https` and the secret select.
     pub fn client_access(&self) -> Access {
-        // The file was refused if it has no rule.
+        // A file without a valid rule was rejected when it was read.
         self.access_rule().unwrap_or(Access::Loopback)
     }
 
@@ -264,7 +267,7 @@ impl ServerConfig {
         }
     }
 
-    /// The URL of each listed node for clients, that of this node first.
+    /// The client URLs of all listed nodes, this node's first.
     pub fn urls(&self) -> impl Iterator<Item = String> + '_ {
         [self.own_url()].into_iter().chain(self.other_urls())
     }

@@ -47,7 +47,7 @@ pub struct ServiceConfig {
     has_host_section: HasSection,
 }
 
-/// Whether a section is written, even if it has only default values. This makes no difference between configurations.
+/// Whether the file has a section, even one with only default values. It is ignored when configurations are compared.
 #[derive(Clone, Copy)]
 struct HasSection(bool);
 
@@ -167,7 +167,7 @@ impl ServiceConfig {
         self.server.check_host()
     }
 
-    /// Checks the keys that a lone node cannot use. The library reads them, because tools read any node's file.
+    /// Rejects the keys that a lone node cannot use. Parsing accepts them, because tools read the files of hosts too.
     pub(crate) fn check_lone(&self) -> Result<(), Failure> {
         self.check_first_addresses().map_err(Failure::new)?;
         if self.placement != PlacementConfig::default() {

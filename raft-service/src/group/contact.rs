@@ -1,4 +1,7 @@
-//! Notices that a replica gets no commands, because it is removed, cut off or outdated (rule 401).
+//! Tells a subscriber that its replica has stopped receiving commands.
+//!
+//! A replica that is removed, partitioned or waiting for an upgrade looks like one in an idle group, so its subscriber
+//! would wait forever. This module checks each second whether the replica still hears a leader.
 //!
 //! It only looks at the heartbeats that arrive anyway, so an idle subscriber costs no message and wakes no idle group.
 
@@ -18,7 +21,8 @@ pub(super) struct LeaderContact {
     runtime: Option<Handle>,
     /// Ends when the next check is due.
     timer: Option<JoinHandle<()>>,
-    /// Grows only with each check, so the time in which nobody has waited does not count.
+    /// The time without contact. It grows only with each check, so it does not count while the subscriber is not
+    /// waiting.
     missing_for: Duration,
     timeout: Duration,
 }
@@ -41,7 +45,7 @@ impl LeaderContact {
         }
     }
 
-    /// Returns when the contact has been missing for too long. If the future is dropped, the next call goes on.
+    /// Returns when the contact has been missing for too long. Cancel safe: the next call continues the count.
     pub(super) async fn lost(&mut self) {
         while self.missing_for < self.timeout {
             self.check_is_due().await;

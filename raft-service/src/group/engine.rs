@@ -1,4 +1,7 @@
-//! The facts that `raft-sqlite` tells a service about its databases.
+//! What `raft-sqlite` tells a service about its databases.
+//!
+//! That crate depends on this one, so it attaches an [`Engine`] to its handles. The service reserves file descriptors
+//! for the databases, and shows failed migrations in its status.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,10 +15,11 @@ use raft_core::id::GroupId;
 pub struct Engine {
     /// See [`AdminOptions::engine`](crate::AdminOptions::engine).
     pub(crate) name: String,
-    /// The file descriptors that clients must leave for it. That may depend on the limit, which a start raises.
+    /// The number of file descriptors to reserve for the databases. It is a function, because it may depend on the
+    /// process's limit, which the service raises when it starts.
     pub(crate) open_files: Arc<dyn Fn() -> usize + Send + Sync>,
     pub(crate) migration_failures: MigrationFailures,
-    /// The command `check` logs them.
+    /// Warnings that the command `check` logs.
     pub(crate) warnings: Vec<String>,
 }
 

@@ -1,4 +1,7 @@
-//! Chooses the replica for each attempt of a handle's commands, through restarts and moves.
+//! Chooses the replica for each attempt of a handle's commands.
+//!
+//! The replica may have restarted or moved since the last attempt, so the choice follows the service's current
+//! [`Stage`]. A host without a usable replica sends the commands to the other hosts.
 
 use std::sync::Arc;
 
@@ -10,11 +13,11 @@ use tokio::runtime::Handle;
 use super::link::{ServiceLink, Stage};
 use crate::call::{CallError, Finder, LocalReplica, Route};
 
-/// The replicas of one group in a service.
+/// The [`Finder`] for one group of a service.
 pub(super) struct GroupFinder {
     pub(super) link: Arc<ServiceLink>,
     pub(super) group: GroupId,
-    /// The only replica that a leader task uses.
+    /// Set for the handle of a leader task, which uses only the replica that leads.
     pub(super) pinned: Option<Arc<LocalReplica>>,
 }
 
@@ -23,7 +26,7 @@ impl GroupFinder {
         let local = match (&self.pinned, stage) {
             (Some(pinned), _) => Arc::clone(pinned),
             (None, Stage::Lone(lone)) if !lone.replica.node().is_gone() => {
-                // Its response would be wrong or late.
+                // Such a replica's response would be wrong or late.
                 if !lone.replica.node().is_fit_to_serve() {
                     return Err(Problem::unavailable(
                         &"this node waits for an upgrade, or its state has diverged or is being repaired: ask a different node",
@@ -50,7 +53,8 @@ impl GroupFinder {
         Ok(Route::Local(local))
     }
 
-    /// Not every command comes from a request, so the check of the routes does not suffice.
+    /// Fails if the replica is fenced against writes. The HTTP middleware checks that too, but not every command comes
+    /// from a request.
     fn check_fence(&self, stage: &Stage) -> Result<(), Problem> {
         match stage {
             Stage::Lone(local) => local.replica.fence().check(),

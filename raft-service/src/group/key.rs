@@ -1,4 +1,4 @@
-//! The key by which a client marks the repetitions of a request.
+//! [`IdempotencyKey`]: lets a client retry a request without having it applied twice.
 
 use std::convert::Infallible;
 
@@ -11,23 +11,29 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::call::request::{self, CommandName, IDEMPOTENCY_KEY};
 
-/// The key of a request that a client may repeat, for [`Group::execute_keyed`](crate::Group::execute_keyed). The default is
-/// no key.
+/// The idempotency key of a request, which lets a client retry it safely at any node. Pass it to
+/// [`Group::execute_keyed`](crate::Group::execute_keyed). The default is no key.
 ///
 /// As an argument of a handler, it is the header `Idempotency-Key`, or no key if the request lacks that. All clients and
 /// routes of a group share the keys, so use random ones.
 ///
-/// A call with a known key is a retry if it has the same command, or if it handles the same HTTP request: the same site, client
-/// certificate, method, path, query, body and headers, apart from those of connections, proxies and traces. So a handler may put
-/// a `HashMap`, the time or a random ID into its command. If customers share a group, put the customer into the command too.
+/// A call with a known key counts as a retry, and gets the first response, in two cases:
+///
+/// - It has the same command.
+/// - It handles the same HTTP request: the same site, client certificate, method, path, query, body and headers.
+///   Headers of connections, proxies and traces are ignored.
+///
+/// So a handler may put a `HashMap`, the time or a random ID into its command. Any other call with a known key fails
+/// with the status 422. If customers share a group, put the customer into the command too.
 ///
 /// The site is the name in `X-Forwarded-Host`, `Forwarded` or `Host`. An IP address, `localhost` and the name of a node in the
 /// configuration are not sites, so a client may retry at a different node's own address. Requests are compared by a short hash, so
 /// about one in a million different requests with a reused key gets the first response instead of the status 422.
 ///
-/// A command takes one log entry, with a key or without. A retry with a different command takes two or more. A replica that has seen
-/// no write or election since its start or its last installed snapshot does not know the cluster time, so its first command takes two.
-/// After an election or a restart in an idle group, a key may be remembered for longer than its lifetime.
+/// A command takes one log entry, with a key or without. A retry with a different command takes two or more. A key's
+/// expiry needs the cluster time, so a replica's first keyed command takes two entries if it has seen no write or
+/// election since it started or installed a snapshot. After an election or a restart in an idle group, a key may be
+/// remembered for longer than its lifetime.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IdempotencyKey(Key);
 

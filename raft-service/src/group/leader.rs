@@ -1,4 +1,7 @@
-//! Runs a task for each group that this process leads.
+//! Implements `while_leader`: runs the application's task for each group that this process leads.
+//!
+//! The task starts with each leadership and is dropped at its end. To know the leaders, this follows the service
+//! through its restarts, and on a host the events of all replicas.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -17,11 +20,12 @@ use crate::boxed::Boxed;
 
 pub(super) type Work = Boxed<'static, ()>;
 
+/// One call of `while_leader`.
 #[derive(Clone)]
 pub(super) struct LeaderTask {
-    /// The handle from which those of the task are derived.
+    /// The handle on which `while_leader` was called. The tasks' handles inherit its settings.
     pub(super) origin: UntypedGroup,
-    /// `None` stands for all groups.
+    /// The only group for which to run the task. `None` stands for all groups.
     pub(super) only: Option<GroupId>,
     pub(super) start: Arc<dyn Fn(UntypedGroup) -> Work + Send + Sync>,
 }

@@ -1,6 +1,7 @@
-//! Connects handles with the node or host that their service runs at the moment.
+//! Connects the application's handles with the node or host that their service currently runs.
 //!
-//! A handle exists before its service starts, and outlasts the restarts by which a node repairs itself.
+//! A handle exists before its service starts, and outlasts the restarts by which a node repairs itself. So it holds no
+//! node, only a [`ServiceLink`], in which the service publishes its current [`Stage`].
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -39,6 +40,7 @@ pub(crate) struct ServiceLink {
     runtime: Mutex<Option<Handle>>,
 }
 
+/// What the service behind a link is running.
 #[derive(Clone)]
 pub(super) enum Stage {
     /// No service has taken the handles yet.
@@ -50,20 +52,21 @@ pub(super) enum Stage {
     Ended,
 }
 
-/// One start of a replica in this process, with its own state.
+/// A running replica in this process, with the view through which reads reach its state.
 #[derive(Clone)]
 pub(super) struct ReplicaWithView {
     pub(super) replica: Replica,
     pub(super) view: View,
 }
 
+/// The replicas of a running host, and their state machines.
 #[derive(Clone)]
 pub(super) struct RunningHost {
     pub(super) replicas: Replicas,
     machines: Machines,
 }
 
-/// The use of a [`ServiceLink`] by a service. Its end tells the handles that the service has stopped.
+/// A service's exclusive claim on a [`ServiceLink`]. Dropping it tells the handles that the service has stopped.
 pub(crate) struct Attachment {
     link: Arc<ServiceLink>,
     /// Set while the log is in memory, and the states are on disk.
@@ -100,8 +103,8 @@ impl ServiceLink {
         Some(*state_type)
     }
 
-    /// Tells the machines of a start what they need before they load or apply anything. `directory` is `None` if the node stores
-    /// nothing. Writes nothing, and blocks.
+    /// Gives the state machines what they need before they load or apply anything. `directory` is `None` if the node
+    /// stores nothing. Writes nothing, and blocks.
     pub(crate) fn begin(
         &self,
         build: BuildId,
@@ -115,7 +118,7 @@ impl ServiceLink {
         }
     }
 
-    /// Records in that directory that this program has started. Blocks.
+    /// Stores the samples of commands in the data directory, with the shape that this program gives them. Blocks.
     pub(crate) fn record_start(&self) {
         self.opener.sampler.save();
     }
@@ -128,7 +131,7 @@ impl ServiceLink {
         self.opener.lost_fields.clone()
     }
 
-    /// As [`ServiceLink::state_type`].
+    /// `None` in the same cases as [`ServiceLink::state_type`].
     pub(crate) fn loading(&self) -> Option<Arc<LoadContext>> {
         let (_, loading) = self.opener.replicated.as_ref()?;
         Some(Arc::clone(loading))
@@ -179,7 +182,7 @@ impl ServiceLink {
     pub(super) async fn replicas(&self, retry: Retry) -> Result<Replicas, Problem> {
         let mut stages = self.stages();
         let started = stages.wait_for(|stage| !matches!(stage, Stage::Unused | Stage::Starting));
-        // The stage tells of a timeout too.
+        // After a timeout, the stage below gives the error.
         drop(timeout(retry.left(), started).await);
         match self.stage() {
             Stage::Host(hosted) => Ok(hosted.replicas),
@@ -208,8 +211,8 @@ impl Stage {
 }
 
 impl RunningHost {
-    /// The view is looked up after the replica. In the other order, a replica that has just restarted could confirm a read
-    /// of its predecessor's state.
+    /// The group's running replica with its view. The view is looked up second: in the other order, a replica that has
+    /// just restarted could confirm a read of its predecessor's state.
     pub(super) fn local(&self, group: GroupId) -> Option<ReplicaWithView> {
         let replica = self.replicas.running(group)?;
         let view = self.machines.view(group)?;

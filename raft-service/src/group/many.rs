@@ -1,4 +1,4 @@
-//! The handle of all groups of a cluster of hosts.
+//! [`Groups`]: the handle through which a program finds, creates and destroys the groups of a cluster of hosts.
 
 use std::any::type_name;
 use std::fmt;
@@ -120,7 +120,7 @@ impl<S: TypedState> Groups<S> {
 }
 
 impl<S> Groups<S> {
-    /// The group with this name. One that this host has heard of is found without a message.
+    /// The group with this name. If this host's copy of the directory has it, no message is sent.
     ///
     /// # Errors
     /// A [`Problem`] with the status 404 if there is no such group, and 503 if the directory cannot tell.
@@ -148,8 +148,8 @@ impl<S> Groups<S> {
     /// **Deletes a group with all its data, on every host, permanently.** The name can then be used for a new group, which
     /// the handles of the former one do not reach.
     ///
-    /// If the hosts have a backup schedule, one of them first backs the group up, or else keeps its state on its own disk. The
-    /// handle's time limit applies to the steps before and after that.
+    /// If the hosts have a backup schedule, one of them first backs the group up, or else keeps its state on its own
+    /// disk. The handle's timeout does not apply to that step, only to those before and after it.
     ///
     /// # Errors
     /// As [`Groups::get`], and the status 409 if no host could save the state; the log then has the reason. After the status 503 the

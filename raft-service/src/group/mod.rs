@@ -1,7 +1,18 @@
-//! The typed handle of a group, and that of all groups of a cluster.
+//! The handles through which an application uses its data: [`Group`] and [`Groups`].
 //!
-//! Only `one`, `many`, `state` and `subscription` know the types of the application. The rest works on bytes, so that it is
-//! compiled once.
+//! A handle is made before its service starts, and must keep working while replicas restart and move. So it looks its
+//! replica up for each call. Only `one`, `many` and `subscription` know the application's types. The rest works on
+//! bytes, so that it is compiled once.
+//!
+//! | module | job |
+//! |---|---|
+//! | `one`, `target` | `Group`, and its untyped part |
+//! | `many`, `names` | `Groups`, and its untyped part |
+//! | `link`, `finder` | what the service currently runs, and the replica for a write |
+//! | `key` | idempotency keys |
+//! | `leader` | tasks that run only on the leader |
+//! | `subscription`, `contact` | the stream of applied commands, and its check that a leader is heard |
+//! | `engine` | what `raft-sqlite` attaches to a handle |
 
 mod contact;
 mod engine;

@@ -1,4 +1,4 @@
-//! Finds, creates and destroys groups by their names.
+//! The untyped part of `Groups`: finds, creates and destroys groups by name, through the cluster directory.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,7 +88,8 @@ impl UntypedGroups {
     }
 }
 
-/// The reason for a rejected destruction may have the servers' paths, and a handler passes the error on.
+/// Logs why a group was not destroyed, and returns an error without that reason. It may have the servers' paths, and a
+/// handler passes the error on to its client.
 fn for_clients(name: &str, problem: Problem) -> Problem {
     if problem.status() != StatusCode::CONFLICT {
         return problem;

@@ -1,4 +1,4 @@
-//! The typed handle of one group.
+//! [`Group`]: the typed handle of one group, through which a program writes and reads.
 
 use std::any::type_name;
 use std::fmt;
@@ -59,16 +59,18 @@ pub struct Group<S> {
 impl<S: Replicated> Group<S> {
     /// A group whose state is in memory. `initial` makes the state before the first command.
     ///
-    /// Every node calls `initial` at each start, but the group begins with the result of its first leader, and stores that in its log.
-    /// So the state may have a random key, and a later change of `initial` affects only new groups. A state whose snapshot
-    /// [does not load](Replicated#a-snapshot-that-does-not-load) cannot be stored, and must be the same on every node.
+    /// Every node calls `initial` at each start, but the group begins with the state that its first leader made, and
+    /// stores that in its log. So the state may contain a random key, and a later change of `initial` affects only new
+    /// groups. A state whose snapshot [does not load](Replicated#a-snapshot-that-does-not-load) cannot be stored, and
+    /// must then be the same on every node.
     pub fn in_memory(initial: impl Fn() -> S + Send + Sync + 'static) -> Self {
         Self::opened_by(Opener::in_memory(move |_| initial()))
     }
 
-    /// The group of a node that you have started yourself, without a service, as in a test. Its machine must be
-    /// `Sessions::new(TypedAdapter(state.share()))`: reads of any other `state` would see no command.
-    /// Such a node has no admin API, scheduled backups or self-repair.
+    /// A handle to a node that you have started yourself, without a service, as in a test.
+    ///
+    /// The node's state machine must be `Sessions::new(TypedAdapter(state.share()))`. With a different `state`, reads
+    /// would never see a command. Such a node has no admin API, scheduled backups or self-repair.
     pub fn of_node(node: Node, state: &InMemory<S>) -> Self {
         Self::of_replica(Replica::new(node), state)
     }
@@ -222,12 +224,13 @@ impl<S: TypedState> Group<S> {
     /// task may keep many dependent commands in flight, as with `join_all` or `buffered`. A call that fails or is dropped leaves a
     /// gap, and the later ones go on. "Order" in the manual's guarantees has the details.
     ///
-    /// "Once" covers the retries of this call. If a client repeats its request, that is a new command: see
-    /// [`Group::execute_keyed`]. [Idempotent](Replicated::IDEMPOTENT) commands are applied at least once, as are all while
-    /// [a member may lack sessions](Replicated::SESSIONS_SINCE).
+    /// "Exactly once" covers the retries of this call. If a client repeats its request, that is a new command: see
+    /// [`Group::execute_keyed`]. [Idempotent](Replicated::IDEMPOTENT) commands are applied at least once instead. So
+    /// are all commands while [a member may lack sessions](Replicated::SESSIONS_SINCE).
     ///
-    /// The group answers a repeated command from a replicated table. It recognises an occasional command by a random name. From 16
-    /// commands within 10 seconds on, the node opens a [session](raft_core::sessions), and numbers its commands within that.
+    /// The group answers a retried command from a replicated table of responses. An occasional command is recognised
+    /// there by a random ID. After 16 commands within 10 seconds, the node opens a [session](raft_core::sessions), and
+    /// numbers its commands instead.
     ///
     /// # Errors
     /// A [`Problem`], whose [outcome](Problem::outcome) says whether the command may have been applied.
@@ -235,8 +238,9 @@ impl<S: TypedState> Group<S> {
         self.execute_keyed(IdempotencyKey::default(), command).await
     }
 
-    /// As [`Group::execute`], for a request that a client may repeat at any node. A [retry](IdempotencyKey) gets the
-    /// response to the first one. The key has no effect on a command that is applied at least once.
+    /// As [`Group::execute`], for a request that a client may repeat at any node. A [retry](IdempotencyKey) is not
+    /// applied again, and gets the response of the first request. The key has no effect on commands that are applied at
+    /// least once.
     ///
     /// By default a key is remembered for 10 minutes, with a response of up to 1 KiB: see [`Group::with_named_limits`]. After
     /// that time a retry may count as a new command.
@@ -255,7 +259,7 @@ impl<S: TypedState> Group<S> {
             .inspect_err(note_failure)
     }
 
-    /// Tries the command and then its fallbacks, in the `place` of an earlier form if there was one.
+    /// Tries the command and then its fallbacks. `place` is set if the command itself replaces one that has failed.
     async fn execute_named(
         &self,
         name: Option<CommandName>,
@@ -284,11 +288,12 @@ impl<S: TypedState> Group<S> {
         }
     }
 
-    /// As [`Group::execute_keyed`], for a command with a new variant or of a new [version](DurableStateMachine::version_of).
+    /// As [`Group::execute_keyed`], with a fallback for a rolling upgrade. Use it for a command with a new variant or
+    /// of a new [version](DurableStateMachine::version_of).
     ///
-    /// `fallback` returns the command that the earlier program makes of the same request, if there is one. That is used while
-    /// a member may not know the new command, and for a retry of a request that was applied in the earlier form. A state in
-    /// memory can define [`Replicated::fallback`] instead.
+    /// `fallback` returns the command that the previous program would make of the same request, if there is one. That
+    /// is executed instead while a member may not know the new command, and for the retry of a request that was applied
+    /// in the older form. A state in memory can define [`Replicated::fallback`] instead.
     ///
     /// # Errors
     /// As [`Group::execute_keyed`].
@@ -372,9 +377,10 @@ impl<S: TypedState> Group<S> {
     /// }
     /// ```
     ///
-    /// A subscription never skips a command. It ends with a [`SubscriptionError`](raft_core::node::SubscriptionError), which says how to
-    /// continue. A node that is removed or cut off [reports that](Subscription::next) too. A subscriber that is away can
-    /// continue only within the trailing entries, so keep messages that must be delivered in the state, and send them in a [leader task](Group::while_leader).
+    /// A subscription never skips a command. It ends with a [`SubscriptionError`](raft_core::node::SubscriptionError),
+    /// which says how to continue. A node that is removed or cut off [reports that](Subscription::next) too. A
+    /// subscriber can resume only from an entry that the log still has after its compaction. So keep messages that must
+    /// be delivered in the state, and send them in a [leader task](Group::while_leader).
     ///
     /// # Errors
     /// As [`Group::node`].

@@ -1,4 +1,4 @@
-//! The applied commands of a group, in their own type.
+//! [`Subscription`]: decodes the stream of a group's applied commands.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use super::contact::LeaderContact;
 use crate::edits::by_name::LostFields;
 
-/// The commands that a group has applied, in log order and without retries. See
+/// The commands that a group has applied, in log order and without duplicates. See
 /// [`Group::subscribe`](crate::Group::subscribe).
 pub struct Subscription<C> {
     encoded: node::Subscription,

@@ -1,4 +1,7 @@
-//! Finds the replica for each call of a handle, and follows it through restarts and moves.
+//! The untyped part of a `Group`: finds the replica for each read, and submits each write to the group's queue.
+//!
+//! A read needs a local replica, which may be starting or being repaired. So it waits and retries until the handle's
+//! timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +22,7 @@ use crate::boxed::Boxed;
 use crate::call::replicas::Replicas;
 use crate::call::{Call, CallError, CallFuture, Finder, Route};
 
-/// A handle without its types.
+/// A [`Group`](super::Group) without its types.
 #[derive(Clone)]
 pub(super) struct UntypedGroup {
     pub(super) group: GroupId,

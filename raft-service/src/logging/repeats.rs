@@ -1,4 +1,4 @@
-//! Limits the rate of warnings that repeat.
+//! Limits the rate of repeated warnings, so that a failing peer or client cannot flood the log.
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};

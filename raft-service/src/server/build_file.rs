@@ -1,4 +1,8 @@
-//! Identifies the build of this program, and keeps its ledger in the data directory.
+//! Identifies the build of this program, and stores the build ledger in the file `build`.
+//!
+//! A new build may apply old commands differently, and its replica would then diverge when it replays the log. The
+//! ledger records for each group whether a different build has applied its stored commands, so that the states are
+//! compared after an upgrade.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -14,8 +18,8 @@ use raft_core::store::publish;
 
 use crate::service::ServiceParts;
 
-/// A ledger with its file. No failure of the file stops a node: without it, all stored commands count as those of a
-/// different build.
+/// The ledger and its file. A failure of the file never stops a node: without it, all stored commands count as those of
+/// a different build.
 pub(super) struct BuildFile {
     pub(super) ledger: Arc<BuildLedger>,
     directory: PathBuf,
@@ -29,8 +33,8 @@ const NAME: &str = "build";
 const ASIDE: &str = "build.new";
 /// The changes within this time share one write.
 const SAVE_PAUSE: Duration = Duration::from_secs(1);
-/// Each write has the records of all groups. So a larger file gets one such pause for each of these, and the rate of writing
-/// does not grow with the groups.
+/// Each write has the records of all groups. So the pause grows by [`SAVE_PAUSE`] for each this many bytes, which keeps
+/// the write rate independent of the number of groups.
 const BYTES_PER_PAUSE: usize = 256 << 10;
 
 impl BuildFile {

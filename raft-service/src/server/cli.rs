@@ -122,7 +122,7 @@ fn parse(parts: &mut ServiceParts, arguments: &[OsString]) -> Command {
         command = None;
     }
     if !matches!(command, Some(Command::Serve { .. })) {
-        // Files for `NAME FILE` have never had to name other nodes, and `check` accepts whatever runs.
+        // Only `serve --config` requires the file to name the members. `check` must accept every file that can run.
         parts.members = Members::Optional;
     }
 

@@ -94,7 +94,7 @@ fn config_text(
     directory: &Path,
     is_host: bool,
 ) -> Result<String, Failure> {
-    // The stores reject a different cluster's data, so a mistaken `--data` cannot take over that of a real node.
+    // The stores reject a different cluster's data, so a mistaken `--data` cannot take over a real node's directory.
     let cluster = toml::Value::from(format!("{name}-dev"));
     let directory = toml::Value::try_from(directory)
         .or_fail(|| format!("cannot use {} as the data directory", directory.display()))?;

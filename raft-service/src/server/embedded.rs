@@ -1,4 +1,7 @@
-//! A service within an application that has its own `main`, HTTP server and signals.
+//! [`Embedded`]: runs a service inside an application that has its own `main`, HTTP server and signal handling.
+//!
+//! The server's loop runs in a background task, and publishes the routes of each start. The router that the application
+//! mounts passes each request to the current ones.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -164,9 +167,11 @@ impl Embedded {
         })
     }
 
-    /// The routes of the service with their permissions and forwarding, and the admin API below `/raft`. Merge them into your
-    /// own router, at its root; they are its fallback. They respond with 503 while the node restarts, and after its stop.
-    /// Your other routes get no permission checks and no forwarding. Put a fallback of your own into the routes of the service.
+    /// The service's routes, with their permission checks and forwarding, and the admin API below `/raft`.
+    ///
+    /// Merge them into the root of your own router. They become its fallback, so put any fallback of your own into the
+    /// service's routes. They respond with 503 while the node restarts, and after it has stopped. Your other routes get
+    /// no permission checks and no forwarding.
     ///
     /// The permissions need the address or the certificate of each client. [`Embedded::http_server`] gives both.
     /// `axum::serve` gives the address with `into_make_service_with_connect_info::<SocketAddr>()`. With the feature `grpc`, so does tonic's
@@ -185,7 +190,8 @@ impl Embedded {
             .with_state((self.serving.clone(), self.api.peers.clone()))
     }
 
-    /// An HTTP server with `https`, the secret and `[limits]` of the file. With a different server, those are your task.
+    /// An HTTP server that follows the configuration's `https`, secret and `[limits]`. With a different server, you
+    /// must provide those yourself.
     ///
     /// If the transport `grpc` shares the port, the server's stop begins with a transfer of the leaderships. The connections of the other
     /// nodes then stay open until the service stops.
@@ -215,7 +221,7 @@ impl Embedded {
     /// Waits until the service has stopped permanently. Watch it, and end your application after an error.
     ///
     /// # Errors
-    /// [`Failure`] if the node has stopped because going on was not safe, and cannot repair itself.
+    /// [`Failure`] if the node has stopped because it could not continue safely, and cannot repair itself.
     pub async fn stopped(&self) -> Result<(), Failure> {
         result_of(self.ended.clone()).await
     }
@@ -260,7 +266,8 @@ async fn respond(
     #[cfg(feature = "grpc")]
     let request = with_address_from_tonic(request);
 
-    // Only a server of a different kind passes these calls on.
+    // Raft's own calls on a shared port. The built-in server handles them earlier, so only an application's own server
+    // gets here.
     if let Some(answer) = peers.at(request.uri().path()) {
         return answer(request, PeerProof::default());
     }

@@ -1,7 +1,7 @@
-//! Starts a lone node again whose state machine has failed on a full disk.
+//! Restarts a lone node whose state machine has failed because the disk is full.
 //!
-//! A supervisor gives up after a few quick exits, and an embedded service has none. The node does not wait for room, because
-//! it may be able to purge its own log.
+//! The process does not exit, because a supervisor gives up after a few quick exits, and an embedded service has none.
+//! The node restarts with a backoff and does not wait for free space, because it may be able to purge its own log.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! One start of the node or the host that a service runs.
+//! Gives the server one interface to a running node or host: its background work, its reload and its shutdown.
 
 use std::sync::Arc;
 
@@ -15,13 +15,14 @@ use crate::call::replicas::Replicas;
 use crate::config::ServiceConfig;
 use crate::edits::shape::{ClusterGroup, ProgramExchange};
 
+/// The lone node or the host of one start.
 #[derive(Clone)]
 pub(super) enum Instance {
     Node(Node),
     Host(Replicas, Arc<Tuning>),
 }
 
-/// The reason why an instance is served no longer.
+/// The reason why the server stops serving an instance.
 pub(super) enum StopCause {
     /// The service was told to stop, or its host has stopped.
     Stop,
@@ -84,7 +85,7 @@ impl Instance {
         };
 
         if node.transfer_leadership(TransferTarget::Best).await.is_ok() {
-            // The stop goes on in either case.
+            // The shutdown continues even if this fails.
             let _ = node.read_barrier(ReadMode::Linearizable).await;
         }
     }

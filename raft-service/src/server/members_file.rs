@@ -1,7 +1,8 @@
 //! The file `raft-members` in a data directory: the cluster's members and their admin URLs, as this node has last seen them.
 //!
-//! The log has the membership too, but no URLs, and it cannot be read when it is corrupt. No failure of this file stops a node: without
-//! it, the configuration counts.
+//! A node needs them to reach its peers' admin APIs, and to decide whether it may discard corrupt data. The log has the
+//! membership too, but no URLs, and cannot be read when it is corrupt. A failure of this file never stops a node: it
+//! then uses the configuration.
 //!
 //! Its first line is `raft-members`, the format version, and the XXH3 of the version and the rest. The rest is JSON.
 
@@ -21,7 +22,7 @@ use tokio::time::sleep;
 
 use crate::checked_file::{self, LoadError};
 
-/// Keeps the file as current as the admin API's knowledge.
+/// Writes the members that the admin API knows to the file.
 pub(super) struct MembersFile {
     pub(super) known: KnownMembers,
     /// `None` if the node stores nothing.

@@ -1,4 +1,17 @@
-//! Runs one node of a service, and serves its clients.
+//! Runs a [`Service`](crate::Service) as a process: starts its node or host, serves its clients, and restarts it after
+//! a repair.
+//!
+//! Begin at `run`, which has the loop.
+//!
+//! | modules | job |
+//! |---|---|
+//! | `cli`, `dev`, `check`, `embedded` | the ways to run or check a service |
+//! | `preflight`, `start`, `transport`, `instance` | one start, and the node or host that it yields |
+//! | `http`, `port` | the routes, and the port that serves them |
+//! | `reload`, `tuning` | settings that change while the service runs |
+//! | `repair`, `full_disk`, `members_file` | the restart after a failure |
+//! | `build_file`, `upgrades`, `stored_states` | the safety of an upgrade to a new build |
+//! | `process` | systemd, SIGHUP and the limit of open files |
 
 mod build_file;
 mod check;

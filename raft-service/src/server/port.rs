@@ -16,16 +16,17 @@ use crate::service::untyped::Application;
 /// The owner of the HTTP port.
 pub(super) enum PortOwner {
     Service,
-    /// It gets the routes of each start.
+    /// An embedding application. It gets the routes of each start through this channel.
     Application(watch::Sender<Option<Serving>>),
 }
 
-/// The way by which clients reach one start.
+/// How clients reach the routes of one start.
 pub(super) enum Port<'a> {
     Bound(TcpListener),
     OfApplication(&'a watch::Sender<Option<Serving>>),
 }
 
+/// What one start offers to clients, and to an embedding application.
 #[derive(Clone)]
 pub(super) struct Serving {
     pub(super) config: Arc<ServiceConfig>,

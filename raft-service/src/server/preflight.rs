@@ -1,4 +1,7 @@
-//! The checks and the messages of a start.
+//! The checks before a start, which the command `check` shares: the certificate, the stored shapes, and warnings about
+//! risky settings.
+//!
+//! It also has the message that says that the server is up.
 
 use std::sync::Arc;
 
@@ -18,7 +21,8 @@ use crate::service::ServiceParts;
 pub(super) fn prepare(config: &ServiceConfig) -> Result<Option<Arc<Credentials>>, Failure> {
     // The state machines of a host open their files long before the first client connects.
     raise_limit();
-    // A first start records the cluster and the ID permanently. Later, the stores report a wrong one more exactly.
+    // Be strict at a first start, which records the cluster and the ID permanently. Later, the stores report a wrong
+    // one more exactly.
     let is_first = StoreConfig::detect(&config.raft.directory).is_none();
     credentials(config, is_first)
 }

@@ -1,4 +1,7 @@
-//! The server reads its configuration file again, and uses what may change while it runs.
+//! Reloads the configuration file at SIGHUP, or when an embedding application asks for it.
+//!
+//! The tuning, the access rules, the HTTP limits, the snapshot rate and the secret take effect at once. Any other
+//! change is reported as needing a restart.
 
 use std::collections::BTreeSet;
 

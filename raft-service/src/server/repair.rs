@@ -1,4 +1,8 @@
-//! The ends of a lone node after which it starts again. A host repairs its replicas while it runs.
+//! Decides whether a lone node that has failed can repair itself, and prepares its next start.
+//!
+//! Corrupt stores or a corrupt state are moved aside, and the restarted node gets its data from the others. Any other
+//! failure ends the service, unless `full_disk` retries it. A host repairs its replicas while it runs, and needs none
+//! of this.
 
 use std::time::Duration;
 
@@ -29,7 +33,7 @@ pub(super) enum NodeExit {
 /// The repairs of a node's state, across its starts.
 #[derive(Default)]
 pub(super) struct StateRepairs {
-    /// Set if the next start is to use a stand-in for this state.
+    /// Set if the next start must run without this state, and wait for a replacement from a peer.
     pub(super) awaited: Option<BadState>,
     replaced: usize,
 }
@@ -88,8 +92,8 @@ impl From<OpenError> for NodeExit {
     }
 }
 
-/// Whether the node gives up corrupt data, which it does only if the other voters form a quorum. The configuration counts until the
-/// node has stored its members. Blocks.
+/// Whether the node may discard corrupt data, which it does only if the other voters form a quorum. The configuration
+/// decides until the node has stored its members. Blocks.
 pub(super) fn repairs_itself(config: &ServiceConfig) -> bool {
     let Some(members) = stored_members(&config.raft.directory) else {
         return config.repairs_itself();
@@ -121,7 +125,7 @@ pub(super) fn corrupt_stores_or(
     }
 }
 
-/// As [`corrupt_stores_or`], for the state. Its repair costs no vote, so two nodes are enough.
+/// As [`corrupt_stores_or`], for a corrupt state. That repair keeps the node's log and vote, so one peer is enough.
 pub(super) fn corrupt_state_or(
     config: &ServiceConfig,
     repair: StateRepair,
@@ -151,7 +155,7 @@ pub(super) async fn await_closed(config: &ServiceConfig) {
     drop(when_closed(|| config.raft.open_stores()).await);
 }
 
-/// Repeats `open` while the stopped node still has its directory.
+/// Retries `open` while the stopped node still holds the lock of its directory.
 async fn when_closed<T>(open: impl Fn() -> Result<T, OpenError>) -> Result<T, OpenError> {
     let deadline = Instant::now() + CLOSED_WITHIN;
     loop {

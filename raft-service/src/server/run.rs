@@ -29,7 +29,7 @@ use crate::group::Attachment;
 use crate::service::untyped::Application;
 use crate::service::{Service, ServiceParts};
 
-/// A [`Service`] without the type of its settings.
+/// A [`Service`] that is ready to run, without the type of its `[app]` settings.
 pub(crate) struct Runtime<'a> {
     pub(crate) parts: &'a ServiceParts,
     pub(crate) application: Application<'a>,
@@ -58,7 +58,7 @@ impl<A: DeserializeOwned> Service<A> {
     /// [log](crate::logging::Log).
     ///
     /// # Errors
-    /// [`Failure`] if the node cannot start, or stopped because going on was not safe.
+    /// [`Failure`] if the node cannot start, or has stopped because it could not continue safely.
     pub async fn serve(&self, path: &Path, stop: impl Future<Output = ()>) -> Result<(), Failure> {
         // `stop` may be bound to its thread, so it stays outside the boxed future.
         let (tell, told) = oneshot::channel::<()>();

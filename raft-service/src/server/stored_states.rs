@@ -1,4 +1,7 @@
-//! Tells beforehand whether this program loads a `Replicated` state: for `check`, and for the plan of a restore.
+//! Tells in advance whether this program can load a stored `Replicated` state without losing data.
+//!
+//! The command `check` loads the newest snapshot of each group, so that an operator finds out before an upgrade. The
+//! route `/dropped-fields` lists what a backup would lose, for the plan that `raftctl restore` prints.
 
 use std::fmt::Display;
 use std::fs;
@@ -151,7 +154,8 @@ fn newest_in(folder: &Path) -> OpenedSnapshot {
     newest.map(|id| snapshots.open(id)).transpose()
 }
 
-/// A body without a state is a question whether this route exists.
+/// Lists the fields that restoring this backup file would drop. A body without a state gets an empty list, and so
+/// probes for the route.
 async fn dropped_fields(state_type: StateType, body: Body) -> Result<Json<Value>, Problem> {
     let rejected = |reason: String| Problem::new(StatusCode::BAD_REQUEST, "refused", &reason);
     let file = to_bytes(body, BACKUP_BYTES_MAX)

@@ -1,4 +1,5 @@
-//! Whole servers in this process, with their files and their HTTP APIs.
+//! Tests that run whole servers in this process, with their files and their HTTP APIs, and the fixtures that the
+//! submodules share.
 
 mod any_host;
 mod application;

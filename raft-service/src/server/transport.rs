@@ -17,10 +17,12 @@ const HAND_OVER_TIMEOUTS: u32 = 3;
 
 pub(super) struct OpenedTransport {
     pub(super) transport: Box<dyn Transport>,
-    /// A second handle to a built-in transport. Others expect their fallback addresses only once.
+    /// A second handle, for the admin API. Only a built-in transport has one, because others expect to get their
+    /// fallback addresses only once.
     pub(super) built_in: Option<Arc<dyn Transport>>,
 }
 
+/// Lets the node own a transport that is shared with the admin API.
 struct BuiltIn {
     shared: Arc<dyn Transport>,
 }
@@ -70,8 +72,9 @@ impl SharedPort {
         })
     }
 
-    /// Transfers the leaderships before the server closes a shared port. A peer dials a lane only when it has something to send, so a
-    /// leader behind a closed port would miss forwarded commands, and could not follow its successor.
+    /// Transfers the leaderships before the server closes a shared port. A peer opens a connection only when it has
+    /// something to send, so a leader behind a closed port would miss forwarded commands, and could not follow its
+    /// successor.
     pub(super) fn hand_over_before_close(&self, instance: Instance, config: &ServiceConfig) {
         let within = HAND_OVER_TIMEOUTS * config.raft.tuning.election_timeout;
         self.route.before_close(Box::pin(async move {

@@ -1,4 +1,7 @@
-//! Gives the section `[raft.tuning]` to all replicas of a host after a reload.
+//! Applies a reloaded `[raft.tuning]` to all replicas of a host.
+//!
+//! A host starts each replica with the settings of its own start. So the new settings go to the running replicas at the
+//! reload, and to each later one when it starts.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -10,7 +13,7 @@ use raft_core::id::GroupId;
 use raft_core::node::SetConfigError;
 use tokio::sync::Mutex;
 
-/// The settings of a host's replicas. A replica starts with those of the host's start, and gets the current ones afterwards.
+/// The current settings of a host's replicas.
 pub(super) struct Tuning {
     host: Host,
     /// Locked while replicas are changed, so that none gets outdated settings last.

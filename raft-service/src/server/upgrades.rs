@@ -1,5 +1,9 @@
-//! Paces the work that keeps a new build from changing the results of old commands unnoticed. The replicas decide which
-//! groups need it: see `raft-core/src/node/builds/mod.rs`.
+//! The background work that makes an upgrade to a new build safe.
+//!
+//! A new build may apply old commands differently, or drop fields of old snapshots. So a node takes snapshots before it
+//! stops, which leaves the next build nothing to replay. It also has the replicas' states compared after the first use
+//! of a new command, and replaces snapshots that have dropped fields. The replicas decide which groups need this, and
+//! record it in the build ledger.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +21,7 @@ use super::build_file::BuildFile;
 use super::instance::Instance;
 use crate::state::LoadContext;
 
-/// The time in which a new command is applied after its first use was recorded, and further ones may join it.
+/// The wait after a new command's first use, in which the command is applied and further new ones may follow.
 const FIRST_USE_SETTLES: Duration = Duration::from_secs(5);
 /// The time for the snapshots at a stop. Docker kills a process 10 s after it has told it to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(5);
@@ -28,7 +32,7 @@ const CONCURRENT_SNAPSHOTS_MAX: usize = 16;
 const OUTDATED_PAUSE_MIN: Duration = Duration::from_secs(10);
 const OUTDATED_PAUSE_MAX: Duration = Duration::from_secs(3600);
 
-/// Saves the ledger, has new commands compared, and replaces outdated snapshots. Never ends.
+/// Saves the ledger, verifies the states after new commands, and replaces outdated snapshots. Never ends.
 pub(super) async fn watch_builds(
     instance: &Instance,
     file: &Arc<BuildFile>,
@@ -42,7 +46,8 @@ pub(super) async fn watch_builds(
     );
 }
 
-/// A new snapshot needs a new entry. An idle group gets one from a comparison, which the next attempt finds.
+/// Replaces the snapshots that have fields which this program drops. A new snapshot needs a new log entry, so an idle
+/// group is verified, which appends one for the next attempt.
 async fn replace_outdated(instance: &Instance, loading: Option<&LoadContext>) {
     let Some(loading) = loading else {
         return;
@@ -67,9 +72,11 @@ async fn replace_outdated(instance: &Instance, loading: Option<&LoadContext>) {
     }
 }
 
-/// A new command may first be used when the pauses of the schedule have grown long, so it restarts them.
+/// Has the replicas' states compared after the first use of a new command. That may come long after the upgrade, when
+/// scheduled comparisons have become rare.
 ///
-/// Hosts do without, because they record a first use for all groups together, and the comparison would open every database.
+/// Hosts skip this, because they record a first use for all groups together, and the comparison would open every
+/// database.
 async fn verify_new_commands(instance: &Instance, first_uses: Option<Arc<Notify>>) {
     let (Instance::Node(node), Some(first_uses)) = (instance, first_uses) else {
         return;

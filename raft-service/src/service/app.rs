@@ -1,4 +1,4 @@
-//! The part of a service that its author writes.
+//! [`App`]: the state machine and the routes of a service with one group, as opened for one start.
 
 use std::fmt;
 use std::future::ready;
@@ -77,7 +77,7 @@ impl App {
         }
     }
 
-    /// Takes the place of an application whose state is being repaired.
+    /// A placeholder for the application while its state is being repaired. It rejects every request.
     pub(crate) fn stand_in(fault: BadState) -> Self {
         let reject = async || Problem::from(ReadError::Repairing);
         Self {
@@ -100,7 +100,8 @@ fn open(machines: &Machines) -> Result<Box<dyn StateMachine>, Failure> {
         .or_fail(|| NOT_OPENED.into())
 }
 
-/// The service's task may have the only thread of the runtime that the machine awaits.
+/// Opens an async machine on a separate thread. Opening blocks on a future, and the service's task may hold the
+/// runtime's only thread.
 fn open_on_thread(machines: Machines) -> PendingMachine {
     Box::pin(async move {
         spawn_blocking(move || open(&machines))

@@ -1,4 +1,4 @@
-//! The part of a service with many groups that its author writes.
+//! [`HostApp`]: the state machines and the routes of a service with many groups, as opened for one start.
 
 use std::fmt;
 use std::sync::Arc;

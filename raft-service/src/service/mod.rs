@@ -1,4 +1,13 @@
-//! Describes a service: its application, and the parts of the runtime that it replaces.
+//! [`Service`]: the description of a service, which the `server` module runs.
+//!
+//! It consists of the application, which is opened anew at each start, and of the defaults that the program has
+//! replaced.
+//!
+//! | module | job |
+//! |---|---|
+//! | `app`, `host_app` | the state machines and routes of one start, for one group or many |
+//! | `routing` | finds the group that a request is for |
+//! | `untyped` | hides the application's types from the server |
 
 pub(crate) mod app;
 pub(crate) mod host_app;
@@ -31,9 +40,10 @@ use crate::state::StateType;
 /// A replicated service, ready to [run](Service::run) as the whole program, or to [start](Service::start) within yours. `A`
 /// is the type of the section `[app]` in its configuration.
 ///
-/// A node starts again within its process when it repairs itself or joins a recovered cluster. So a service takes
-/// functions, and calls them at each start. A [`Group`] follows the restart. A background task must drop any other handle
-/// when the node has [stopped](raft_core::Node::stopped), or it keeps the data directory in use.
+/// A node restarts within its process when it repairs itself or joins a recovered cluster. So a service takes
+/// functions, and calls them at each start. A [`Group`] keeps working across the restart. A background task that holds
+/// any other handle must drop it when the node has [stopped](raft_core::Node::stopped), or the data directory stays
+/// locked.
 ///
 /// # Errors of your handlers
 ///
@@ -53,7 +63,7 @@ type Make<T> = Box<dyn Fn(&ServiceConfig) -> T + Send + Sync>;
 pub(crate) type Permission = Arc<dyn Fn(&Request) -> Option<Right> + Send + Sync>;
 type ReadText = Box<dyn Fn(&Path) -> Result<String, Failure> + Send + Sync>;
 
-/// Everything but the application. `None` stands for the part that the configuration selects.
+/// The settings of a service, apart from its application. `None` leaves a part to the configuration file.
 pub(crate) struct ServiceParts {
     pub(crate) name: &'static str,
     pub(crate) version: Option<&'static str>,
@@ -218,8 +228,8 @@ impl<A> Service<A> {
         self
     }
 
-    /// Replaces the rule of `[access]` and `open`, for your routes and the admin API. `rule` is also called at each
-    /// reload. The nodes need [`Right::Operate`] with each other, which
+    /// Replaces the authentication that the configuration keys `[access]` and `open` select, for your routes and the
+    /// admin API. `rule` is called at each start and reload. The nodes need [`Right::Operate`] with each other, which
     /// [`client_access`](crate::config::ServerConfig::client_access) grants.
     pub fn access(
         mut self,
@@ -239,11 +249,12 @@ impl<A> Service<A> {
         self
     }
 
-    /// Names the parameter of the routes that has the name of a group: `"tenant"` for `/tenants/{tenant}/orders`. Clients of a
-    /// service with [many groups](Service::many_groups) may then ask any host. One
-    /// without a running replica checks the permission, and [forwards](raft_admin::server::HostAdmin::forward) the request.
-    /// The handler sees it as the client has sent it, with the client's address and certificate. Responses get the headers
-    /// `raft-epoch` and `raft-role` of the replica.
+    /// Lets clients of a service with [many groups](Service::many_groups) send any request to any host. `parameter` is
+    /// the part of the route that has the group's name: `"tenant"` for `/tenants/{tenant}/orders`.
+    ///
+    /// A host without a running replica checks the permission, and [forwards](raft_admin::server::HostAdmin::forward)
+    /// the request to one that has one. The handler sees the request as the client sent it, with the client's address
+    /// and certificate. Responses get the replica's headers `raft-epoch` and `raft-role`.
     ///
     /// A request is handled locally if its route has no such parameter, or if no group has the name.
     pub fn route_by_path(mut self, parameter: &'static str) -> Self {
@@ -290,9 +301,9 @@ impl<A> Service<A> {
     /// Names the build of this program, for example by its Git commit. By default the content of the executable identifies it,
     /// together with the type of the state in [`Service::one_group`] or [`Service::many_groups`].
     ///
-    /// Members whose states differ are healed only while all run the same build. So set this if
-    /// the nodes run different executables of the same code, as on two CPU architectures, or if `apply` depends on a setting or on
-    /// code outside the executable. `id` must change whenever `apply` or the type of the state does.
+    /// A replica whose state has diverged is healed only while all members run the same build. So set this if the nodes
+    /// run different executables of the same code, as on two CPU architectures, or if `apply` depends on a setting or
+    /// on code outside the executable. `id` must change whenever `apply` or the type of the state does.
     pub fn build_id(mut self, id: &str) -> Self {
         self.parts.build = Some(BuildId::of(id.as_bytes()));
         self
@@ -305,7 +316,7 @@ impl<A> Service<A> {
         self
     }
 
-    /// Saves the hash of each write, for routes that use no [`IdempotencyKey`](crate::IdempotencyKey).
+    /// Skips the hashing of each write request, for routes that use no [`IdempotencyKey`](crate::IdempotencyKey).
     #[doc(hidden)]
     pub fn without_request_hashes(mut self) -> Self {
         self.parts.hashes_requests = false;
@@ -338,7 +349,7 @@ impl ServiceParts {
         }
     }
 
-    /// Rejects the parts of the other kind of service.
+    /// Fails if a service with one group has a setting that is only for many.
     pub(crate) fn check(&self, members: Members) -> Result<(), Failure> {
         if members != Members::Hosts
             && let Some(routing) = &self.routing

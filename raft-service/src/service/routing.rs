@@ -1,4 +1,4 @@
-//! Tells which group a request to the routes of a host is for.
+//! Finds the group that an HTTP request is for, so that a host without a replica can forward the request.
 
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use crate::call::replicas::Replicas;
 
 type Rule<T> = Arc<dyn Fn(&Request) -> Option<T> + Send + Sync>;
 
+/// The application's rule for finding a request's group: by ID, by name, or by a path parameter.
 #[derive(Clone)]
 pub(crate) enum Routing {
     Id(Rule<GroupId>),

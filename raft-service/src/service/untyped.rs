@@ -1,4 +1,4 @@
-//! Hides the program's types from the runtime.
+//! Hides the application's types from the server, to keep the application's build fast.
 //!
 //! A generic function is compiled in the crate that uses it, and so is an `async` one, with all such functions that it calls.
 //! So the public methods only convert their arguments, and await a [`Boxed`](crate::boxed::Boxed) future that a plain function has made.

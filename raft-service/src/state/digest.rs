@@ -1,4 +1,7 @@
-//! The digest of a value, by way of its `Serialize`. Any change of the result needs a new [`digest_version`].
+//! Hashes a state through its `Serialize`, so that replicas can detect that they have diverged.
+//!
+//! Equal states must get the same digest on every platform and in every build, so hashing the snapshot's bytes would
+//! not do. Any change of the result needs a new [`digest_version`].
 //!
 //! | these have one digest | because |
 //! |---|---|
@@ -71,6 +74,7 @@ struct Context {
     lists: Lists,
 }
 
+/// The serializer that computes the digest of one value.
 struct Digester<'a> {
     value_type: ValueType,
     context: &'a Context,
@@ -103,7 +107,8 @@ fn name(name: &str) -> u128 {
     xxh3_128(name.as_bytes())
 }
 
-/// Each step after the first is reversible, and together they carry every bit to all others.
+/// Mixes a value with its key. Each step after the first is reversible, and together they carry every bit to all
+/// others.
 #[inline]
 fn pair(key: u128, value: u128) -> u128 {
     let [first, second] = FACTORS;

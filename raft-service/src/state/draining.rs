@@ -1,17 +1,19 @@
-//! Frees an encoded state while it is decoded, so that the two never need their full memory together.
+//! Buffers that free their memory as they are read.
+//!
+//! A large state would otherwise need the memory for its whole encoding and for the decoded value at the same time.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 
-/// Reads a buffer once.
+/// A reader that shrinks its buffer as it goes.
 ///
 /// The bytes are kept in reverse, because an allocation can shrink only at its end. Small pieces would not do: an allocator keeps
 /// those for the thread that made them, and a different thread decodes.
 #[derive(Default)]
 pub(super) struct Draining(Vec<u8>);
 
-/// Takes an encoding of unknown size, and is read once. One buffer would be copied each time that it doubles, and new memory costs
-/// more than the encoding.
+/// Collects an encoding of unknown size in large pieces, and frees them as it is read. A single buffer would be copied
+/// each time that it doubles, and new memory costs more than the encoding.
 #[derive(Default)]
 pub(super) struct Pieces {
     unread: VecDeque<Vec<u8>>,

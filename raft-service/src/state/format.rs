@@ -6,7 +6,8 @@
 //!
 //! The format is 2 if the MessagePack has a [mark](Marks), and otherwise 1.
 //!
-//! The bytes after the state do not affect its decoding, so a reader takes every revision. A state in JSON has none of the other parts.
+//! The trailer after the state says which program wrote it. It does not affect the decoding, so a reader accepts every
+//! revision. A state in JSON has neither header nor trailer.
 
 use std::io::{BufRead as _, Read as _, Write};
 
@@ -53,7 +54,7 @@ impl Writer {
         Self { revision, origin }
     }
 
-    /// Tells it from other programs, in the key `accept_loss`.
+    /// Identifies the program in the configuration key `accept_loss`.
     pub(super) fn id(&self) -> String {
         let build = self.origin.as_ref().map(|origin| encoded(origin.build));
         format!("{:08x}", crc32c::crc32c(&build.unwrap_or_default()))

@@ -1,4 +1,6 @@
-//! The state machine around a [`Replicated`] state.
+//! [`InMemory`]: turns a [`Replicated`] state into a state machine.
+//!
+//! The state is behind a lock that reads share, and a [`StateCodec`] makes its snapshots and digests.
 
 use std::any::{Any, type_name};
 use std::io::Read;

@@ -1,4 +1,7 @@
-//! Loads a state that a different build may have written.
+//! Loads a snapshot or a backup of a state, which a different build may have written.
+//!
+//! The other build may have had fields that this one lacks. So its state is [searched for dropped
+//! values](crate::edits::dropped), and rejected if it would lose data. This build's own snapshots skip the search.
 
 use std::cell::Cell;
 use std::io::{self, Read};
@@ -19,12 +22,13 @@ use crate::edits::dropped::{
 };
 use crate::edits::message_pack::{Marks, is_empty, take_value};
 
-/// A trial keeps the encoding of a state up to this size while it decodes it.
+/// A state that is only tested keeps its encoding while it is decoded, up to this size, so that an error can name its
+/// path.
 const REREAD_BYTES_MAX: usize = 8 << 20;
 
 impl StateType {
-    /// Fails if a stored value would be dropped without [permission](LossPolicy). A replica that has received such a
-    /// state, or one that it cannot decode, waits for an upgrade. `group` is `None` if the state is only tried.
+    /// Loads a state. Fails if it cannot be decoded, or would lose a value that the [`LossPolicy`] protects. A replica
+    /// that has received such a state waits for an upgrade. `group` is `None` if the state is only tested.
     pub(crate) fn load(
         self,
         loading: &LoadContext,
@@ -49,7 +53,8 @@ impl StateType {
             return Ok(state);
         }
 
-        // The path of an error takes a second reading. A build has loaded what it has written, so for that a large state is not kept.
+        // Finding the path of an error takes a second reading. A build has already loaded what it wrote, so a large
+        // encoding is not kept for that.
         let (state, _) = match group {
             None if stored.len() <= REREAD_BYTES_MAX => self.load_unchecked(&stored)?,
             None | Some(_) => self.read(ErrorPaths::Untracked, &mut Draining::new(stored))?,
@@ -57,7 +62,7 @@ impl StateType {
         Ok(state)
     }
 
-    /// Returns the state too, if the check still has it.
+    /// Fails if the state would lose data. Returns the decoded state, unless the search had to free it.
     fn check_losses(
         self,
         loading: &LoadContext,
@@ -87,7 +92,8 @@ impl StateType {
             return Err(not_understood(rejection));
         }
 
-        // The entry of a withdrawn release would keep a later one from retiring a field by the same entry.
+        // The snapshot lists a retired field that this program does not, as after a rollback. If it stayed, a later
+        // release could not retire that field.
         let has_withdrawn_entry = writer
             .retired_fields()
             .any(|entry| !self.retired_fields.contains(&entry));
@@ -101,7 +107,8 @@ impl StateType {
         Ok(state)
     }
 
-    /// Loads and drops a snapshot with its sessions. Passes over one that is not MessagePack, unless it `must_be_state`.
+    /// Tests that a snapshot, which begins with the session table, would load. Skips one that is not MessagePack,
+    /// unless it `must_be_state`.
     pub(crate) fn check_snapshot(
         self,
         loading: &LoadContext,
@@ -132,8 +139,8 @@ impl StateType {
         Ok(dropped.into_iter().map(|field| field.name).collect())
     }
 
-    /// The same backup without the fields that this program lacks: the operator has asked for it. `None` if it has no such field.
-    /// Also if it does not load, which the check of the restore then reports.
+    /// Rewrites a backup without the fields that this program lacks, which a restore may drop. `None` if it has no such
+    /// field. Also `None` if it does not load, which the restore's check then reports.
     pub(crate) fn convert_backup(self, loading: &LoadContext, backup: &[u8]) -> Option<Vec<u8>> {
         if is_written_by(backup, loading.build()) {
             return None;
@@ -245,7 +252,7 @@ fn split_sessions(backup: &[u8]) -> Result<(&[u8], &[u8]), StateMachineError> {
     Ok(backup.split_at(backup.len() - state_bytes))
 }
 
-/// The operator has asked for the restore, and its plan lists the fields, even those that are zero.
+/// A restore may drop any field, because the operator has asked for it. Its plan lists them, even those that are zero.
 fn loss_in_restore(field: &Occurrence<'_>) -> Loss {
     if field.is_blank && is_empty(field.value) {
         Loss::Harmless

@@ -1,4 +1,8 @@
-//! The facts about one start of a program that its states need when they are loaded and written.
+//! What the running program knows when it loads or writes a state, and what it has learnt from earlier snapshots.
+//!
+//! Loading needs the program's build and the losses that the operator has accepted. Writing needs the *spellings*: the
+//! places in the state where a plain MessagePack nil would be read back as a different value, such as `Some(None)` as
+//! `None`. They are learnt by a trial load, and cached here.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
@@ -11,7 +15,7 @@ use raft_core::internal::states::{Nil, Outline, Spellings};
 
 use super::state_type::ErrorPaths;
 
-/// All replicas of a host share it.
+/// The context of one state type. All replicas of a host share it.
 #[derive(Debug)]
 pub(crate) struct LoadContext {
     state_type: &'static str,
@@ -27,11 +31,11 @@ struct LoadFacts {
     has_rejected: bool,
     paths: ErrorPaths,
     spellings: Spellings,
-    /// The nils whose spellings are known.
+    /// The nils whose spellings are known from a trial load.
     tried: BTreeSet<Nil>,
 }
 
-/// A recursive type has no end of sites. Forgetting them costs only a further trial.
+/// The limit of `tried`, which a recursive type would grow without end. Forgetting them costs only a further trial.
 const TRIED_MAX: usize = 1 << 16;
 
 impl LoadContext {
@@ -67,7 +71,7 @@ impl LoadContext {
         self.known.lock().has_rejected = true;
     }
 
-    /// The checks of snapshots track paths once one of them has failed.
+    /// Whether the check of a snapshot tracks paths, which it does once one check has failed.
     pub(super) fn paths(&self) -> ErrorPaths {
         self.known.lock().paths
     }
@@ -99,7 +103,8 @@ impl LoadContext {
         known.spellings.clone()
     }
 
-    /// A state has not been loaded as it was saved, so its next snapshot begins with a trial.
+    /// Records that a state was loaded as a different one than was saved, so that the next snapshot learns its
+    /// spellings again.
     pub(super) fn note_misreading(&self) {
         self.known.lock().tried.clear();
     }

@@ -1,4 +1,6 @@
-//! Tells a list, whose order is part of the state, from a set. Serde serializes both as a sequence, so only the types can tell.
+//! Tells the digest whether a sequence is a list, whose order is part of the state, or a set.
+//!
+//! Serde serializes both in the same way, so this looks at the names of the types.
 //!
 //! A sequence counts as a set in case of doubt, because equal states must have one digest.
 
@@ -14,7 +16,7 @@ pub(super) struct ValueType {
     bytes: usize,
 }
 
-/// The types of sequences that were seen. To parse a name takes longer than to hash a short sequence.
+/// Caches which sequence types are lists. Parsing a type's name takes longer than hashing a short sequence.
 #[derive(Default)]
 pub(super) struct Lists(RefCell<Vec<Judged>>);
 

@@ -1,4 +1,4 @@
-//! The trait that most applications implement.
+//! [`Replicated`]: the trait for a state in memory, for which an application writes only `apply`.
 
 use std::any::type_name;
 
@@ -15,8 +15,10 @@ use serde::de::DeserializeOwned;
 /// Keep a large binary value in `bytes::Bytes`, in the state and in commands. Serde copies that whole, and handles each element of a `Vec<u8>`.
 ///
 /// Each snapshot is loaded once before it is stored, which needs the memory for a second state. If it does not load as
-/// the same state, the node keeps its log, and the health verdict names the field. Commands wait while a snapshot is encoded, and while the state is
-/// hashed for a [verification](raft_core::Node::verify), unless the state offers a [frozen copy](Replicated::frozen_copy).
+/// the same state, the node keeps its log, and the health verdict names the field.
+///
+/// Commands wait while a snapshot is encoded, and while the state is hashed for a
+/// [verification](raft_core::Node::verify), unless the state offers a [frozen copy](Replicated::frozen_copy).
 ///
 /// For a machine of your own with the same snapshots, use a [`StateCodec`](crate::StateCodec). To write them yourself, use
 /// [`Group::of_machine`](crate::Group::of_machine). For a state in a database, use [`Group::on_disk`](crate::Group::on_disk).
@@ -38,8 +40,8 @@ use serde::de::DeserializeOwned;
 /// | `None` in a flattened `Option` of a struct whose fields are all optional, which serde reads as `Some` | Remove the `Option` or the `flatten`. |
 /// | a flattened enum beside a flattened map, which gets its fields too | Remove one `flatten`. |
 ///
-/// The state is what its `Serialize` writes, so `untagged` variants that write the same are one value: the first of them. A type's own
-/// conversion of a text, of bytes or of a float is not compared.
+/// Only what the state's `Serialize` writes is compared. So `untagged` variants that write the same bytes count as one
+/// value, and are read as the first of them. A type's own conversion of a text, of bytes or of a float is not compared.
 pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The commands. Use an enum, even for one command. They are stored in the log: add variants at the end, and never change or remove one.
     /// [`ByName`](crate::ByName) allows the serde features that need names, and optional fields that you add later.
@@ -102,26 +104,31 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The first [command version](Replicated::COMMAND_VERSION) whose programs have
     /// [`Sessions`](raft_core::sessions::Sessions), for a rolling upgrade from a program without them.
     ///
-    /// A session would stop such a member. So a node treats commands as [idempotent](Replicated::IDEMPOTENT) until its log
-    /// has a command of this version, and applies later ones exactly once. With the default, it always uses a session.
+    /// A command that is sent in a session would stop a member without sessions. So a node treats commands as
+    /// [idempotent](Replicated::IDEMPOTENT) until its log has a command of this version, and applies later ones exactly
+    /// once. With the default of 0, they are always applied exactly once.
     const SESSIONS_SINCE: u16 = 0;
 
-    /// The stored names of the fields that you have removed from the state, and whose values may be dropped. A program that lacks
-    /// any other field with a value does not load the state. The same holds for a variant that `#[serde(other)]` would take.
+    /// The stored names of the fields that you have removed from the state, and whose values may be dropped.
     ///
-    /// An entry is the path that the rejection prints, such as `"orders.*.note"`, with `*` for any key. Its beginning may be left out, so
-    /// `"note"` stands for that field in every struct. An entry covers only the states of programs that did not have it, so it hides no
-    /// later edit. Keep it as long as a snapshot may have the field.
+    /// A program does not load a state that has a value in any other field that the program lacks. The same holds for a
+    /// variant that `#[serde(other)]` would swallow.
+    ///
+    /// An entry is the path that the error prints, such as `"orders.*.note"`, with `*` for any key. Its beginning may
+    /// be left out, so `"note"` stands for that field in every struct. An entry applies only to snapshots of programs
+    /// that did not have the entry yet, so it cannot hide a later edit. Keep it as long as a snapshot may have the
+    /// field.
     ///
     /// The release that adds an entry may also remove optional fields of that name from [`ByName`](crate::ByName) in its commands.
     /// Commands are then applied without them, so they must affect nothing but the retired field.
     ///
     /// # Dropped values
     ///
-    /// Serde skips a stored field that the program lacks. So a replica encodes each state that a different build has written again, and
-    /// compares. A field that the program reads and never writes, as with `#[serde(skip_serializing)]`, counts as one that it lacks, even
-    /// if its values are null. Order, aliases, wider numbers, added fields, and values that `from` or `try_from` converts make
-    /// no difference. The rule is the same in an upgrade and a rollback, and for a local snapshot and a received one:
+    /// Serde silently skips a stored field that the program lacks. So when a replica loads a state that a different
+    /// build has written, it encodes the state again, and compares the two. A field that the program reads and never
+    /// writes, as with `#[serde(skip_serializing)]`, counts as one that it lacks, even if its values are null. Order,
+    /// aliases, wider numbers, added fields, and values that `from` or `try_from` converts make no difference. The rule
+    /// is the same in an upgrade and a rollback, and for a local snapshot and a received one:
     ///
     /// | a stored field that the program lacks | result |
     /// |---|---|
@@ -138,10 +145,11 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     ///   that takes the value. Otherwise it is dropped like a plain zero.
     /// - A field that is in no snapshot yet may get `skip_serializing`, like `skip`. It is then not a part of the state.
     ///
-    /// The comparison needs the memory for up to three encoded states beside the loaded one, and 48 bytes for each record whose type has
-    /// changed. It loads the state again for each removed or renamed field or variant. It covers 64 such trials and 128 levels, and logs a warning beyond that. It
-    /// tries a name once for all structs that have the same set of fields. The build that wrote a snapshot skips it, and frees the
-    /// encoded state while it decodes it.
+    /// The comparison needs the memory for up to three encoded states beside the loaded one, and 48 bytes for each
+    /// record whose type has changed. It loads the state again for each removed or renamed field or variant, but only
+    /// once for all structs with the same set of fields. It covers 64 such loads and 128 levels of nesting, and logs a
+    /// warning beyond that. The build that wrote a snapshot skips the comparison, and frees the encoded state while it
+    /// decodes it.
     const RETIRED_FIELDS: &'static [&'static str] = &[];
 
     /// Whether snapshots are written as JSON, for a group with members that read nothing else. Both formats are always
@@ -150,16 +158,17 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// drops a removed or renamed field without an error.
     const JSON_SNAPSHOTS: bool = false;
 
-    /// The [version](raft_core::state_machine::DigestView::version) of the state's digest. Raise it if a new program serializes the same state
-    /// differently, and has no new command version. A new field of a struct that is zero, empty or `None` needs neither,
-    /// unless the struct uses `#[serde(flatten)]`.
+    /// The [version](raft_core::state_machine::DigestView::version) of the digest by which replicas compare their
+    /// states. Raise it if a new program serializes the same state differently, unless it also has a new command
+    /// version. A new struct field that is zero, empty or `None` needs neither, unless the struct uses
+    /// `#[serde(flatten)]`.
     const DIGEST_VERSION: u32 = 0;
 
     /// Whether the digest ignores the order in every `Vec`, `VecDeque` and slice, as it does in maps and sets. Set it if
     /// equal states can differ in that order, for instance because `#[serde(into)]` fills a `Vec` from a `HashMap`.
     ///
-    /// The state is hashed through its `Serialize`. Equal sets can differ in their order, so by default the order counts only in what
-    /// the library can tell from a set:
+    /// The state is hashed through its `Serialize`, in which lists and sets look alike. Equal sets can differ in their
+    /// order, so by default the order counts only in these types:
     ///
     /// - a `Vec`, `VecDeque`, `LinkedList`, slice, `SmallVec` or `ArrayVec`, or a list of the crates `im`, `imbl` and `rpds`;
     /// - any of these in a newtype, `Box`, `Arc`, `Cow`, `Mutex` or `RwLock`;
@@ -171,8 +180,8 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// clock, and do not iterate over a `HashMap`. If the command makes no sense, say so in the response.
     fn apply(&mut self, at: EntryMeta, command: Self::Command) -> Self::Response;
 
-    /// A copy that later commands do not change. Snapshots and digests are then made from it on a different thread, and
-    /// commands wait only for this call. By default there is none.
+    /// Returns a copy of the state that later commands do not change. Snapshots and digests are then made from it on a
+    /// different thread, and commands wait only for this call. The default returns `None`.
     ///
     /// Return `Some(self.clone())` if that is cheap, because the state consists of persistent collections or keeps its large
     /// values in an `Arc`. A deep copy can take longer than the encoding that it avoids.
@@ -227,8 +236,8 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// An older command that takes the place of `command` while a member does not know it, as in a rolling upgrade. By default
     /// there is none, and the command is retried until the timeout.
     ///
-    /// It works for a new variant, a new field in [`ByName`](crate::ByName) and a declared version. The fallback may have a fallback
-    /// too, up to 256 in a row. One of a later version is ignored.
+    /// This works for a new variant, a new field in [`ByName`](crate::ByName) and a declared version. The fallback may
+    /// have a fallback too, up to 256 in a row. A fallback with a later version than its command is ignored.
     fn fallback(command: Self::Command) -> Option<Self::Command> {
         let _ = command;
         None

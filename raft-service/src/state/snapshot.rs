@@ -1,10 +1,11 @@
-//! Writes a snapshot, and checks that it loads as the same state (rule 261).
+//! Writes a snapshot of a state, and checks that it loads as the same state.
 //!
 //! Serde does not promise that a type reads what it has written, and whether it does can depend on the values. So every
-//! snapshot is loaded once before it may replace the log, and the [outlines](Outline) of both states are compared. The node
-//! discards the written bytes if a view ends with an error.
+//! snapshot is loaded once before it may replace the log. The [outlines](Outline) of the saved and the loaded state,
+//! which summarise their values, must match. If the check fails, the node discards the written bytes.
 //!
-//! Only an error needs the path of a value. So the first check that fails is repeated with paths, and later ones track them at once.
+//! Tracking the path of each value is slow, and only an error message needs it. So the first check that fails is
+//! repeated with paths, and later ones track them at once.
 
 use std::io::{self, Read, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -28,12 +29,12 @@ pub(crate) struct Encoded {
 /// Encodes a state, as it is at the time of the call. `None` if that is not possible.
 pub(crate) type Encoder = Box<dyn FnOnce() -> Option<Encoded> + Send>;
 
-/// Loads the bytes of one state.
+/// Loads the bytes of one snapshot, and compares the result with the state that was saved.
 #[derive(Clone, Copy)]
 struct LoadCheck<'a> {
     state_type: StateType,
     loading: &'a LoadContext,
-    /// It is by site if the check tracks paths.
+    /// The outline of the saved state. It has the detail for naming a path only if the check tracks paths.
     saved: &'a Outline,
 }
 
@@ -50,8 +51,8 @@ impl StateType {
         Ok(Encoded { bytes, outline })
     }
 
-    /// The outline of a state, and the spellings that it needs. The first state with a doubtful nil at some site is loaded once
-    /// with plain nils, to learn them.
+    /// The outline of a state, and the [spellings](super::loading) that it needs. If the state has a nil in a new place
+    /// where it might be misread, the state is first loaded once with plain nils, to learn them.
     pub(super) fn prepare(
         self,
         state: &dyn AnyState,
@@ -88,8 +89,8 @@ impl StateType {
     }
 }
 
-/// The thread that writes the view loads the bytes, and frees them meanwhile. So it must encode the state again to find the
-/// path of an error.
+/// The snapshot of a state that is already encoded. The thread that writes it checks the bytes, and frees them
+/// meanwhile. So it needs `encode_again` to find the path of an error.
 pub(crate) fn encoded_view(
     encoded: Encoded,
     encode_again: Encoder,
@@ -115,7 +116,7 @@ pub(crate) fn encoded_view(
     })
 }
 
-/// Leaves all work to the thread that writes the view.
+/// The snapshot of a frozen copy. The thread that writes it also encodes and checks it.
 pub(super) fn streamed_view(
     frozen: Box<dyn AnyState>,
     state_type: StateType,
@@ -134,8 +135,8 @@ pub(super) fn streamed_view(
     })
 }
 
-/// A second thread loads the bytes as they pass, so they are in memory as a whole only if they need spellings. The inner result is
-/// that thread's.
+/// Encodes `state` to `out`, while a second thread loads the bytes as they pass. So they are in memory as a whole only
+/// if they need spellings. The inner result is that of the check.
 fn stream(
     state: &dyn AnyState,
     state_type: StateType,

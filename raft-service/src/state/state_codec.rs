@@ -1,4 +1,4 @@
-//! The checked snapshots and digests of a state in memory.
+//! [`StateCodec`]: the checked snapshots and the digest of a state in memory, for any state machine.
 
 use std::any::{Any, type_name};
 use std::fmt;
@@ -18,8 +18,10 @@ use super::loading::LoadContext;
 use super::snapshot::{Encoder, encoded_view, streamed_view};
 use super::state_type::{Decoded, Encoding, StateType};
 
-/// Gives a [`TypedStateMachine`](raft_core::TypedStateMachine) or an [`AsyncStateMachine`](raft_core::AsyncStateMachine) the
-/// snapshots and the digest of a [`Replicated`](crate::Replicated) state. `T` is the part of the machine that is stored.
+/// Gives a [`TypedStateMachine`](raft_core::TypedStateMachine) or an
+/// [`AsyncStateMachine`](raft_core::AsyncStateMachine) the checked snapshots and the digest of a
+/// [`Replicated`](crate::Replicated) state, so that you need not write them. `T` is the part of the machine that is
+/// stored.
 ///
 /// Everything that `Replicated` says about snapshots holds: each one is loaded once before it is stored, and a program that would
 /// [drop a stored value](crate::Replicated::RETIRED_FIELDS) is rejected at its start and by the command `check`.
@@ -86,7 +88,8 @@ use super::state_type::{Decoded, Encoding, StateType};
 /// });
 /// ```
 ///
-/// In a test or on a plain `Node`, give the machine a new codec directly. It then knows no `accept_loss`.
+/// In a test or on a plain `Node`, give the machine a new codec directly. The configuration key `accept_loss` then does
+/// not apply.
 pub struct StateCodec<T> {
     pub(crate) state_type: StateType,
     pub(crate) loading: Arc<LoadContext>,

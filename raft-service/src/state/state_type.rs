@@ -1,4 +1,6 @@
-//! Hides the type of a state. Only this file and the digest are compiled again for each of the user's states.
+//! Hides the type of a state behind [`StateType`] and [`AnyState`], to keep the application's build fast.
+//!
+//! Only this file and the digest are compiled again for each of the application's states.
 
 use std::any::{Any, type_name};
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -33,7 +35,7 @@ pub(super) enum ErrorPaths {
     Tracked,
 }
 
-/// The facts about a type of state.
+/// The name, the settings and the decoder of one type of state.
 #[derive(Clone, Copy)]
 pub(crate) struct StateType {
     pub(crate) name: &'static str,
@@ -49,10 +51,10 @@ pub(crate) struct StateType {
 
 /// A state of any type.
 pub(crate) trait AnyState: Any + Send {
-    /// Writes every nil plainly.
+    /// Writes the state without marks, so that `Some(None)` is a plain nil.
     fn encode(&self, encoding: Encoding, out: &mut Output<'_>) -> Result<(), StateMachineError>;
 
-    /// Appends it as MessagePack.
+    /// Appends the state as MessagePack, with marks where `spellings` require them.
     fn spell(&self, spellings: &Spellings, out: &mut Vec<u8>) -> Result<Marks, StateMachineError>;
 
     fn outline(&self, detail: Detail) -> Outline;

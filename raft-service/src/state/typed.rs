@@ -1,4 +1,4 @@
-//! The types that a handle takes from a state in memory or on disk.
+//! Lets one `Group<S>` serve every kind of state: [`TypedState`] gives the types of its commands, responses and reads.
 
 use std::any::Any;
 use std::fmt;
@@ -34,12 +34,13 @@ pub trait TypedState: sealed::Sealed + 'static {
     fn with_view<T>(shared: &dyn Any, read: impl FnOnce(&Self::View) -> T) -> T;
 }
 
-/// The state of a [`Group`](crate::Group) whose machine `M` is a [`TypedStateMachine`]. Reads get the `R` that was opened with
-/// the machine. See [`Group::of_machine`](crate::Group::of_machine).
+/// The type parameter of a [`Group`](crate::Group) whose state is in the [`TypedStateMachine`] `M`. Reads get the
+/// reader `R` that was opened with the machine. See [`Group::of_machine`](crate::Group::of_machine).
 pub struct Machine<M, R>(PhantomData<fn() -> (M, R)>);
 
-/// The state of a [`Group`](crate::Group) whose machine `M` keeps it in a database. Reads get the `R` that was opened with
-/// the machine, such as a pool of connections.
+/// The type parameter of a [`Group`](crate::Group) whose state machine `M` keeps the state in a database. Reads get the
+/// reader `R` that was opened with the machine, such as a connection pool. See
+/// [`Group::on_disk`](crate::Group::on_disk).
 pub struct OnDisk<M, R>(PhantomData<fn() -> (M, R)>);
 
 impl Shape {

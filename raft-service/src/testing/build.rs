@@ -1,4 +1,5 @@
-//! One version of the service under test.
+//! [`Build`]: one version of the service under test, so that a test can upgrade and roll back without a second
+//! executable.
 
 use std::fmt;
 use std::path::PathBuf;

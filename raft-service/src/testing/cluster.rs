@@ -1,4 +1,4 @@
-//! Starts, stops and disturbs the nodes of a test cluster.
+//! [`TestCluster`]: starts, stops, upgrades and isolates the nodes of a service inside a test.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

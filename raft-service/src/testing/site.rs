@@ -8,7 +8,7 @@ use raft_core::Network;
 use tempfile::{TempDir, tempdir};
 use tokio::net::TcpSocket;
 
-/// The place for nodes with IDs from 1.
+/// The temporary folder, the ports and the in-memory network for nodes with IDs from 1.
 pub(crate) struct Site {
     pub(crate) place: TempDir,
     pub(crate) network: Network,

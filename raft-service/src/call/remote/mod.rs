@@ -1,4 +1,7 @@
-//! Makes one attempt from a host without a replica, at a host that has one. Concurrent attempts share a request.
+//! Proposes commands from a host that has no replica of their group.
+//!
+//! The commands go over HTTP to a host that has one, where [`mod@serve`] proposes them once. The retries stay with the
+//! sender. To save requests, concurrent attempts wait in an [`Outbox`] and are sent together.
 
 mod serve;
 pub(crate) mod wire;
@@ -35,14 +38,14 @@ type Results = Vec<Result<Applied, CallError>>;
 
 /// The size up to which attempts share a request. A request may exceed the largest entry by twice as much.
 pub(crate) const SHARED_BYTES_MAX: usize = 4 << 20;
-/// More than a payload adds to a request beside its own bytes.
+/// An upper bound of the encoding overhead of one payload in a request.
 const OVERHEAD_BYTES: usize = 128;
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
-/// The time for the other host to report its own timeout, which tells the outcome more exactly.
+/// Extra time for the other host to report its own timeout, which tells the outcome more exactly.
 const GRACE: Duration = Duration::from_secs(1);
-/// The time for which the answer to a question for the facts is used.
+/// The time for which the group's [`Facts`] are cached.
 const FACTS_LAST: Duration = Duration::from_secs(60);
-/// The same if the member that has answered runs 0.1.8.
+/// The time for which it is cached that the answering member runs 0.1.8.
 const PREVIOUS_RELEASE_LASTS: Duration = Duration::from_secs(2);
 
 /// The members of a group on other hosts.
@@ -52,11 +55,11 @@ pub(crate) struct Remote {
     pub(crate) admin: HostAdmin,
     pub(crate) group: GroupId,
     pub(crate) sessions: SessionLimits,
-    /// That of the service, which outlasts those of the callers.
+    /// The service's runtime, which outlasts those of the callers.
     pub(crate) runtime: Handle,
 }
 
-/// The attempts that wait for the next request, and what the members have told.
+/// The attempts that wait for the next request, and the group's cached [`Facts`].
 #[derive(Default)]
 pub(super) struct Outbox(Mutex<OutboxContent>);
 
@@ -64,13 +67,15 @@ pub(super) struct Outbox(Mutex<OutboxContent>);
 struct OutboxContent {
     parcels: Vec<(Parcel, oneshot::Sender<Results>)>,
     bytes: usize,
-    /// The last answer to a question for the facts, and the time of the question.
+    /// The last answer to a request for the facts, and the time of that request.
     facts: Option<(Result<Facts, CallError>, Instant)>,
 }
 
 impl Outbox {
+    /// The cached facts, with the time advanced to `now`. `None` if there are none, or they are too old.
+    ///
     /// # Errors
-    /// [`Kind::PreviousRelease`].
+    /// [`Kind::PreviousRelease`] if a member has recently answered as a host of 0.1.8 does.
     pub(super) fn known_facts(&self, now: Instant) -> Result<Option<Facts>, CallError> {
         match self.0.lock().facts.clone() {
             Some((Ok(mut facts), asked)) if now < asked + FACTS_LAST => {
@@ -133,7 +138,7 @@ impl Remote {
                 outbox.0.lock().facts = Some((Err(error.clone()), Instant::now()));
                 return Err(error.clone());
             }
-            // Alone, the command goes from member to member.
+            // Sent alone, the command is offered to each member until one knows it.
             Some(Err(error)) if error.kind == Kind::UnknownCommand => {
                 parcel.payloads.truncate(1);
                 results = self.send(vec![parcel]).await.concat();
@@ -244,8 +249,8 @@ impl Remote {
         self.host.identity().cluster.to_string()
     }
 
-    /// Offers a request to one member after the other, until one takes it. So at most one proposes its commands. `kind_of` may tell
-    /// the kind of an error from the head of the answer.
+    /// Offers a request to the members in turn, until one accepts it, so at most one proposes its commands. `kind_of`
+    /// classifies an error response by its status and headers, if it can.
     pub(super) async fn offer(
         &self,
         head: impl Fn() -> axum::http::request::Builder,
@@ -316,7 +321,8 @@ async fn read_answer(
         rejection.map_err(|_| unknown(&format!("has answered {}", head.status)))?;
     let problem = Problem::new(head.status, &problem.code, &problem.message);
 
-    // The error of the next member would deny that the command may have been applied.
+    // Move on to the next member only if this one surely applied nothing. Otherwise the next member's error would hide
+    // that the command may have been applied.
     let declined = declined.or_else(|| declined_by_previous_release(group, &problem));
     let declined = declined.filter(|_| problem.outcome() == Outcome::NeverApplied);
     Ok(Err(Rejection { problem, declined }))

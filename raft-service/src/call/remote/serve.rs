@@ -1,4 +1,6 @@
-//! Answers the question of a host without a replica. It makes one attempt, because only the asking host knows what to repeat.
+//! Serves the request of a host that has no replica: proposes its commands here, or tells it the group's facts.
+//!
+//! It makes one attempt, because only the sender knows which commands are safe to retry.
 
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -28,7 +30,8 @@ pub(crate) async fn serve(local: &LocalReplica, body: &[u8]) -> Result<Bytes, Re
     };
     let results = join_all(parcels.into_iter().map(|parcel| propose(local, parcel))).await;
 
-    // The error of the whole request makes the other host look for a better member.
+    // If every command failed for a reason of this member, fail the whole request, so that the sender tries a different
+    // member.
     let is_shared = |error: &CallError| match error.kind {
         Kind::Passing => true,
         Kind::UnknownCommand => results.iter().flatten().count() == 1,

@@ -23,11 +23,12 @@ pub(crate) const ADDRESS: HeaderName = HeaderName::from_static("raft-group");
 /// The header [`ADDRESS`], as JSON.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Address {
-    /// A different cluster may have taken over the other host's address.
+    /// The cluster's ID, because a different cluster may have taken over the receiver's address.
     pub(crate) cluster: String,
     pub(crate) group: GroupId,
 }
 
+/// The body of a request.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Question {
@@ -37,7 +38,7 @@ pub(super) enum Question {
     Propose(Vec<Parcel>),
 }
 
-/// The attempt of one lane.
+/// The payloads of one lane's attempt, in their order.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Parcel {
     pub(super) lineage: Lineage,
@@ -45,6 +46,7 @@ pub(super) struct Parcel {
     pub(super) payloads: Vec<Bytes>,
 }
 
+/// The result of one payload: its log entry and response, or an error with its HTTP status.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Verdict {

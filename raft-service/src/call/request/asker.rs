@@ -1,4 +1,8 @@
-//! The sender of a request, and the site that it asks. All nodes and releases must compute the same hash of them.
+//! Hashes who sent a request, and to which site.
+//!
+//! Two clients or tenants may send the same request with the same idempotency key, and the second must not get the
+//! first one's response. So the client's certificate and the requested host name are part of the request's hash. All
+//! nodes and releases must compute the same value.
 //!
 //! Tokens and cookies are ordinary headers, so the hash of the request has them already.
 
@@ -61,7 +65,8 @@ fn first_value<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str>
     (!first.is_empty()).then_some(first)
 }
 
-/// A node does not know the IP addresses that are translated to its own.
+/// Whether the name may be that of a node, whatever the configuration says. Any IP address may, because a node does not
+/// know which ones are translated to its own.
 fn is_of_any_node(name: &str) -> bool {
     let is_ipv6 = name.starts_with('[');
     is_ipv6 || name.parse::<Ipv4Addr>().is_ok() || name.eq_ignore_ascii_case("localhost")

@@ -1,4 +1,7 @@
-//! The hash by which a client's retry is recognised. All nodes and releases must compute the same one.
+//! Hashes an HTTP request, to tell a client's retry from a different request with the same idempotency key.
+//!
+//! Comparing the commands is not enough, because a handler may put the time or a random ID into its command. All nodes
+//! and releases must compute the same hash.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -95,8 +98,9 @@ fn hash_of_headers(headers: &HeaderMap) -> u64 {
 
 /// Whether a header describes the connection, the route through proxies, or a trace.
 ///
-/// Any other header may name the user or change the command. Ignoring such a one would acknowledge a write that was never applied,
-/// which is worse than rejecting a retry. `asker.rs` takes the site from those that name it.
+/// Any other header may name the user or change the command. Ignoring one of those could acknowledge a write that was
+/// never applied, which is worse than rejecting a retry. The `asker` module hashes the site that `Host` and the
+/// forwarding headers name.
 fn varies_between_attempts(name: &str) -> bool {
     const PREFIXES: [&str; 4] = ["raft-", "x-b3-", "x-datadog-", "x-envoy-"];
     const NAMES: [&str; 33] = [

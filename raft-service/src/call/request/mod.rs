@@ -1,7 +1,11 @@
-//! The HTTP request that the current task handles: its hash, the groups that it has found by name, and what its commands have done.
+//! Connects the calls of a handler with the HTTP request that it handles.
 //!
-//! Handlers do not pass their request to a [`Group`](crate::Group), so the guard keeps this in a task-local variable. Outside of a
-//! handler's task, the functions here do nothing.
+//! A keyed command needs the request's hash to recognise a retry. And the error response must say whether any command
+//! of the request may have been applied. A [`RequestRecord`] holds both, and the groups that the request has looked up
+//! by name.
+//!
+//! Handlers do not pass their request to a [`Group`](crate::Group), so the server's middleware keeps the record in a
+//! task-local variable. Outside a handler's task, the functions here do nothing.
 
 mod asker;
 mod hash;
@@ -32,7 +36,7 @@ pub(crate) struct RequestRecord {
     lookups: BTreeMap<String, Lookup>,
     /// Whether a command was applied, or may have been.
     pub(crate) has_effect: bool,
-    /// The last error of a call after such a command. It is true of that call, and not of the whole request.
+    /// The last error of a call after such a command. Its outcome describes that call, and not the whole request.
     pub(crate) later_failure: Option<Problem>,
 }
 
@@ -71,8 +75,8 @@ impl RequestRecord {
     }
 }
 
-/// The name of a command with this key. Only the first such command gets the hashes of the request, or a second one would pass
-/// for its retry.
+/// The name of a command with this idempotency key. Only a request's first command with the key gets the request's
+/// hashes. Otherwise a second command would be taken for a retry of the first.
 pub(crate) fn name_for_key(group: GroupId, key: u128) -> CommandName {
     let of_request = with_current(|record| {
         let hash = record.hash.as_ref()?;

@@ -1,10 +1,10 @@
-//! The name under which a group remembers a command.
+//! The name under which a group remembers a command and its response, so that a retry is not applied again.
 
 use std::hash::{BuildHasher as _, RandomState};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Identifies the repetitions of a command.
+/// Identifies a command across its retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CommandName {
     /// The hash of the idempotency key. It must not depend on who is asking, or a retry by a different route would be applied

@@ -1,4 +1,5 @@
-//! The work for one command, as counts.
+//! Tests that encoding, checking and decoding a `ByName` command stay cheap. They count steps of work, and measure no
+//! time.
 
 use std::cell::Cell;
 

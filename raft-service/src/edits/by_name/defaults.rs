@@ -1,4 +1,7 @@
-//! Leaves the new fields that have their defaults out of a command, so that a member without them applies it.
+//! Lets older members apply a command with new `ByName` fields, as long as those have their default values.
+//!
+//! Such fields are moved from the command's body to its [appendix](super::format), which an older program can ignore.
+//! So the command need not wait for the end of a rolling upgrade.
 //!
 //! Only the program knows its defaults. So the command is decoded without the fields, and encoded again: a field has its default if
 //! it comes back with the same bytes.
@@ -22,7 +25,7 @@ pub(crate) struct Encoded<'a> {
     pub(crate) bytes: &'a [u8],
 }
 
-/// A `ByName` value that has some of the wanted fields.
+/// One `ByName` value in a command, with the occurrences of the fields that are searched for.
 struct Wrapped<'a> {
     bytes: &'a [u8],
     marks: Marks,
@@ -41,7 +44,8 @@ enum Appendix {
 const LENGTH_BYTES: usize = size_of::<u64>();
 
 impl<'a> Encoded<'a> {
-    /// The same command, with the defaults among the `new` fields in appendices. `None` if it has no such field.
+    /// The same command, with those `new` fields that have their defaults moved to appendices. `None` if it has no such
+    /// field.
     pub(crate) fn without_defaults(self, new: &Variants) -> Option<Vec<u8>> {
         let mut fields = new.clone();
         fields.retain(|id| self.shape.optional_field(*id).is_some());
@@ -63,7 +67,8 @@ impl<'a> Encoded<'a> {
     fn have_defaults(self, fields: &Variants) -> bool {
         let values = self.values_of(fields);
         let Some(rewrite) = self.reader.rewriter() else {
-            // A shape that the application has declared cannot be tried, and every older member accepts a null.
+            // A shape that the application has declared cannot encode commands. So only a null counts as a default,
+            // which every older member accepts.
             return values
                 .iter()
                 .all(|(_, value)| marker(value) == Marker::Null);
@@ -81,7 +86,7 @@ impl<'a> Encoded<'a> {
             })
     }
 
-    /// They are sorted, because a `HashMap` changes its order.
+    /// The encoded values of these fields in the command. They are sorted, because a `HashMap` changes its order.
     fn values_of(self, fields: &Variants) -> Vec<(VariantId, &'a [u8])> {
         let mut values: Vec<_> = self
             .find(fields)
@@ -125,7 +130,8 @@ impl<'a> Encoded<'a> {
 }
 
 impl<'a> Wrapped<'a> {
-    /// Passes over a value that has an appendix already, so that a retry keeps its bytes.
+    /// `None` if the value has none of the `wanted` fields. Also if it has an appendix already, so that a retry keeps
+    /// its bytes.
     fn with_any(wanted: &Variants, part: NamedPart<'_>, bytes: &'a [u8]) -> Option<Self> {
         let Ok(Stored {
             marks,

@@ -6,8 +6,9 @@
 //! patch: | bytes of the body to keep | bytes to skip | bytes to insert |
 //! ```
 //!
-//! The body is MessagePack, with structs as maps, and with the forms that types choose for people. A reader must understand all of it.
-//! The format is 2 if the body has a [mark](crate::edits::message_pack::Marks), and otherwise 1.
+//! The body is MessagePack, with structs as maps, and with serde's human-readable forms. A reader must understand all
+//! of it. The format is 2 if the body has a [mark](crate::edits::message_pack::Marks), which keeps `Some(None)` apart
+//! from `None`, and otherwise 1.
 //!
 //! The appendix after it is optional, and a reader may ignore it. It has a version of its own, and each patch is three values of
 //! MessagePack. The patches put back the fields that the proposer has [left out](super::defaults). Without them, a program with a
@@ -23,6 +24,7 @@ use rmp::encode::{write_bin, write_uint};
 
 use crate::edits::message_pack::{Marks, is_within_depth, take_shallow_value, take_value};
 
+/// The parts of an encoded `ByName` value.
 pub(super) struct Stored<'a> {
     pub(super) marks: Marks,
     pub(super) body: &'a [u8],
@@ -36,7 +38,7 @@ pub(super) struct Splice {
 }
 
 const APPENDIX: &[u8] = &[0xc1, 1];
-/// That of `serde_json`. It keeps a decoder within its stack.
+/// The deepest nesting, as in `serde_json`. It keeps a decoder from overflowing its stack.
 pub(super) const DEPTH_MAX: usize = 128;
 
 impl<'a> Stored<'a> {

@@ -1,4 +1,7 @@
-//! The fields that a program has given up on purpose, and that commands in its logs may still have.
+//! The `ByName` fields that a program has removed on purpose, and that commands in its logs may still have.
+//!
+//! Decoding a command normally fails if it would drop a field. For these it must not, or the log could not be replayed.
+//! The names reach `ByName`'s `Deserialize` through a thread-local variable.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

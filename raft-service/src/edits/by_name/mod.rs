@@ -1,8 +1,12 @@
-//! A value that is stored with its names, inside a command or a response.
+//! [`ByName`]: stores a part of a command or a response with the names of its fields.
+//!
+//! Commands are otherwise stored by position, so they cannot gain a field. The wrapper encodes its value as
+//! MessagePack. Decoding fails if the command has a field that this program would drop, because the replicas would then
+//! diverge.
 //!
 //! | module | job |
 //! |---|---|
-//! | `format` | its bytes |
+//! | `format` | the bytes of a value |
 //! | `names` | finds the names in a command |
 //! | `defaults` | leaves out the new fields that older members need not know |
 //! | `lost_fields` | the fields that a command may lose |
@@ -73,21 +77,23 @@ use crate::edits::message_pack::{
 /// | a name is gone that commands may have used | The program does not start, unless it has [retired](crate::Replicated::RETIRED_FIELDS) the field. |
 /// | a new field without a default, or a type of a different kind | The program does not start. |
 ///
-/// Serde does not tell the names in a `Value`, in a struct with `flatten`, or in an enum with `tag` or `untagged`. There, a member that
-/// lacks a variant or a field waits for an upgrade, unless that field is `None` or empty. `#[serde(other)]` makes no difference to that. In
-/// a response, unknown fields are ignored.
+/// Serde does not reveal the names in a `Value`, in a struct with `flatten`, or in an enum with `tag` or `untagged`, so
+/// those cannot be checked in advance. A member that meets an unknown variant or field there waits for an upgrade,
+/// unless that field is `None` or empty. `#[serde(other)]` does not change that. In a response, unknown fields are
+/// ignored.
 ///
 /// `apply` gets the value that the caller has built. That includes the `Option<Option<T>>` of a partial update, with or without
 /// `deserialize_with`. A command that would be decoded as a different value is rejected before it is proposed, as for `skip_deserializing`.
 ///
-/// The value is what its `Serialize` writes. So a field with `skip` or `skip_serializing` is not a part of it, and `untagged` variants that write
-/// the same are one value: the first of them. A type's own conversion of a text, of bytes or of a float also applies.
+/// Only what the value's `Serialize` writes is stored. So a field with `skip` or `skip_serializing` is lost, and
+/// `untagged` variants that write the same bytes are all read as the first of them. A type's own conversion of a text,
+/// of bytes or of a float also applies.
 ///
 /// A protobuf message works too, with the `Serialize` and `Deserialize` that `pbjson-build` generates. Its fields, the variants of its
 /// oneofs and the values of its enums are all checked by name. `docs/build/embedding.md` in the repository has the build script.
 ///
-/// In JSON and other formats for people, the wrapper is invisible. A value may have 128 levels.
-/// A [`Replicated`](crate::Replicated) state has names already, so keep the `T` there, without the wrapper.
+/// In JSON and other human-readable formats, the wrapper is invisible. A value may be nested 128 levels deep. A
+/// [`Replicated`](crate::Replicated) state is stored with names already, so keep the `T` there, without the wrapper.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ByName<T>(T);
 
@@ -140,7 +146,8 @@ impl<T: Serialize> Serialize for ByName<T> {
 
 impl<T: Serialize> Serialize for Writer<'_, T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // Only an outline changes its answer here, to see the value.
+        // Only the serializer that outlines a value claims to be human-readable here, so that it sees the value and not
+        // its bytes.
         if serializer.is_human_readable() {
             return self.0.serialize(serializer);
         }
@@ -174,7 +181,7 @@ impl<'de, T: Serialize + DeserializeOwned> Visitor<'de> for Reader<T> {
     }
 
     fn visit_newtype_struct<D: Deserializer<'de>>(self, content: D) -> Result<T, D::Error> {
-        // Only the reader of shapes changes its answer here, to see the names.
+        // Only the deserializer that reads shapes claims to be human-readable here, so that it sees the names.
         if content.is_human_readable() {
             return T::deserialize(content);
         }
@@ -186,12 +193,14 @@ impl<'de, T: Serialize + DeserializeOwned> Visitor<'de> for Reader<T> {
     }
 }
 
-/// Serde reads tagged enums and flattened structs as if they were for people, so an `IpAddr` or a `Uuid` must be written that way.
+/// Appends `value` to `out`. It uses the human-readable forms, because serde expects those of an `IpAddr` or a `Uuid`
+/// inside tagged enums and flattened structs.
 fn encode<T: Serialize>(value: &T, out: Vec<u8>) -> Result<Vec<u8>, String> {
     write_within_stack(value, Audience::People, out).map_err(text_of)
 }
 
-/// The value has been encoded with plain nils before, so it fits into the stack.
+/// Encodes a value in which a `Some` around nil needs a mark. It has been encoded without marks before, so it fits into
+/// the stack.
 #[cold]
 fn encode_spelled<T: Serialize>(value: &T, spellings: &Spellings) -> Result<Vec<u8>, String> {
     let mut body = Vec::new();
@@ -221,7 +230,7 @@ fn decode_changed<T: DeserializeOwned>(marks: Marks, from: &mut dyn Read) -> Opt
     decode(marks, &body).ok()
 }
 
-/// Fails if a command would lose a value.
+/// Decodes a stored value with its appendix. Fails if a command would lose a field or a variant; a response may.
 fn decode_whole<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let stored = Stored::parse(bytes)?;
     let mut marks = stored.marks;
@@ -281,8 +290,8 @@ fn require_all_fields(
     }
 }
 
-/// Unlike in a state, a zero counts: the proposer's default may be a different value. An empty value counts too if no default
-/// is written: it may be a variant without content.
+/// Whether a command may lose this field. Unlike in a state, a zero counts as data, because the proposer's default may
+/// be a different value. An empty value counts too if the type writes no defaults: it may be a variant without content.
 fn loss_in_command(field: &Occurrence<'_>, omits_defaults: fn() -> bool) -> Loss {
     if is_null(field.value) || (is_empty(field.value) && !omits_defaults()) {
         Loss::Harmless

@@ -1,4 +1,7 @@
-//! Finds the names in an encoded command, without decoding it.
+//! Finds the variants and the `ByName` field names in an encoded command, without decoding it.
+//!
+//! The gate needs them to tell whether every member knows the command. The search follows the command's shape through
+//! its bytes.
 
 use raft_core::internal::program::{NamedPart, TypeShape, VariantId};
 

@@ -1,4 +1,5 @@
-//! Generated values of serde's whole data model, as commands, responses and states.
+//! Tests that values come back unchanged as commands, responses and states. The values are generated from serde's whole
+//! data model.
 
 #![expect(
     clippy::disallowed_types,

@@ -1,4 +1,6 @@
-//! A stored command has the verdict that it had when `rmp_serde` read and rewrote it, in programs that differ from its proposer.
+//! Tests that a stored `ByName` command is accepted or rejected exactly as when `rmp_serde` decodes and rewrites it.
+//!
+//! Stored entries must replay with their old results, also in programs whose types differ from the proposer's.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;

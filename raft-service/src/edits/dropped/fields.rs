@@ -1,4 +1,4 @@
-//! Finds the stored values that a program drops when it decodes them (rule 266).
+//! Finds the stored fields that a program skips when it decodes a value.
 //!
 //! Serde skips an unknown field silently. So the decoded value is encoded again, and compared with the stored one. Only names count:
 //! the program may change a value that it has read, and the elements of a sequence are compared as a whole, in any order.
@@ -17,6 +17,7 @@ use super::unwritten::unwritten_fields;
 use super::variants::swallowed_variants;
 use crate::edits::message_pack::{Entry, add_maps, entries, is_null, is_reordering, is_zero, text};
 
+/// Walks the stored and the rewritten value together, level by level.
 struct FieldSearch<'a> {
     stored: &'a [u8],
     rewritten: &'a [u8],
@@ -24,7 +25,8 @@ struct FieldSearch<'a> {
     judge: &'a Judge<'a>,
     path: Vec<&'a str>,
     trials: Trials<'a>,
-    /// For zeros and for fields that are read. They have their own limit, so that many harmless changes hide no skipped value.
+    /// The trials for zeros, and for fields that are read but not written. They have their own limit, so that many
+    /// harmless changes cannot hide a skipped value.
     further_trials: Trials<'a>,
     found: Vec<DroppedField>,
     is_too_deep: bool,
@@ -211,7 +213,8 @@ impl<'a> FieldSearch<'a> {
             .into_iter()
             .partition(|suspect| self.has_found(suspect));
 
-        // A real map reads every key. One trial shows that, however many of its keys the program has normalized.
+        // A real map reads every key. One trial shows that it is one, however many of its keys the program has
+        // normalized.
         if new.len() > 1 && !self.trials.skips(pair, UNKNOWN_NAME) {
             return Vec::new();
         }
@@ -306,7 +309,8 @@ impl<'a> FieldSearch<'a> {
         })
     }
 
-    /// Whether an `added` field has a value that is not zero, and that it has not got from a `missing` one through an alias.
+    /// Whether the program has filled an `added` field with a nonzero default, as opposed to a value that it read from
+    /// a `missing` field through an alias.
     fn has_filled(
         &mut self,
         pair: MapPair<'a>,
@@ -381,7 +385,7 @@ fn entries_only_in<'a>(
         .collect()
 }
 
-/// A key may be a struct too.
+/// Adds the maps in `key` itself, which may be a struct, and those in its values.
 fn add_entries<'a>(nested: &Nested<'a>, key: &'a [u8], maps: &mut Vec<&'a [u8]>) {
     add_maps(key, maps);
     maps.extend(nested.maps_under(key));

@@ -1,5 +1,6 @@
-//! Matches the keys of stored maps with those of rewritten ones. A map may have millions, so a key that both sides have costs no
-//! allocation of its own.
+//! Matches the keys of the stored maps with those of their rewritten form, to find the fields that have vanished.
+//!
+//! A map may have millions of keys, so a key that both sides have costs no allocation of its own.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ struct Counts {
     rewritten: usize,
 }
 
-/// The entries of some maps that contain further maps.
+/// An index of those entries of some maps that contain further maps, so that the search can descend by key.
 pub(super) struct Nested<'a> {
     whole: &'a [u8],
     /// The hash of each key, and its offset in `whole`. Sorted.

@@ -1,4 +1,6 @@
-//! The maps that a stored value and its rewritten form have at one path.
+//! One level of the comparison: all maps that the stored value and its rewritten form have at the same path.
+//!
+//! The records of a list are compared together, because decoding may change their order.
 
 use super::keys::ChangedKeys;
 use crate::edits::message_pack::{Entry, entries};
@@ -9,7 +11,8 @@ pub(super) struct Level<'a> {
     pub(super) changed: ChangedKeys<'a>,
 }
 
-/// A map that loses more keys is taken for a real one. Each question about a key reads the whole map.
+/// A map that loses more keys than this is taken for a real map, and not a struct. The limit matters because each
+/// question about a key reads the whole map.
 pub(super) const FIELDS_MAX: usize = 256;
 
 impl<'a> Level<'a> {

@@ -1,4 +1,7 @@
-//! What the searches for dropped values ask, and what they find.
+//! The types that the searches for dropped values share.
+//!
+//! A search shows each suspicious [`Occurrence`] to a [`Judge`], which rates the [`Loss`]. Those that are not harmless
+//! are returned as [`DroppedField`]s.
 
 /// A stored field or variant that the program drops, and whose loss is not harmless.
 #[derive(Debug)]
@@ -20,9 +23,10 @@ pub(crate) enum Lost {
     Variant,
 }
 
+/// Rates the loss of one occurrence. States, restores and commands each have their own rule.
 pub(crate) type Judge<'a> = dyn Fn(&Occurrence<'_>) -> Loss + 'a;
 
-/// One occurrence of a field or a variant that is not written again.
+/// One occurrence of a stored field or variant that the rewritten value lacks.
 pub(crate) struct Occurrence<'a> {
     /// The keys that lead to its struct. One that is not a string is `*`.
     pub(super) parents: &'a [&'a str],
@@ -30,7 +34,8 @@ pub(crate) struct Occurrence<'a> {
     pub(crate) value: &'a [u8],
     /// The encoded defaults of the fields that only the program has at this path.
     pub(super) unstored: &'a [&'a [u8]],
-    /// Whether the value is zero, is not known to be in an `Option`, and the program has filled no field of that struct with anything else.
+    /// Whether the value seems never to have been set: it is zero, is not known to be in an `Option`, and the program
+    /// has filled no new field of that struct with a nonzero default.
     pub(crate) is_blank: bool,
 }
 
@@ -42,5 +47,5 @@ pub(crate) enum Loss {
     Forbidden,
 }
 
-/// Each level of a search reads its part of the bytes again.
+/// The deepest level that is searched. Each level reads its part of the bytes again.
 pub(super) const DEPTH_MAX: usize = 128;

@@ -1,7 +1,8 @@
-//! Tells a zero in an `Option` from a field that was never set.
+//! Tells a dropped `Some(0)` or `Some(false)`, which is data, from a plain zero that was never set.
 //!
-//! `Some(false)` has the bytes of `false`, but its loss leaves `None`, which means something else. Three facts show that a field is
-//! an `Option`: it is null in some record, it is left out of some record, or the program has a new `Option` that takes its value.
+//! `Some(false)` has the bytes of `false`, but its loss leaves `None`, which means something else. Any of three facts
+//! shows that a field is an `Option`: it is null in some record, it is left out of some record, or the program has a
+//! new `Option` that accepts its value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use super::level::{Level, value_of};
 use super::trials::{MapPair, Trials};
 use crate::edits::message_pack::{Entry, entries, is_null, text};
 
-/// The facts about the dropped zeros of one level.
+/// Decides which dropped fields of one level are `Option`s, and caches the evidence by key.
 #[derive(Default)]
 pub(super) struct OptionDetector<'a> {
     facts: BTreeMap<&'a [u8], OptionEvidence<'a>>,
@@ -88,7 +89,7 @@ impl<'a> OptionDetector<'a> {
         OptionEvidence::LeftOutOf(types)
     }
 
-    /// Serde writes a tag first.
+    /// Identifies the type of the record `map`, ignoring `key`. Serde writes an enum's tag first.
     fn type_of(&mut self, trials: &mut Trials<'a>, map: &'a [u8], key: &[u8]) -> RecordType<'a> {
         let tag = entries(map)
             .find(|(first, _)| *first != key)

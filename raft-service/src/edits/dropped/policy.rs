@@ -1,7 +1,8 @@
-//! Decides whether a program may drop a stored field (rule 266).
+//! Decides which stored fields a program may drop when it loads a state, and words the error if it may not.
 //!
-//! Only the data counts. A rollback and a replaced machine with an old image look alike, so neither may drop more than any other
-//! program. [`Replicated::RETIRED_FIELDS`](crate::Replicated::RETIRED_FIELDS) has the rule for users.
+//! A field may be dropped if it holds no data, if the program has retired it, or if the operator has accepted its loss.
+//! A rollback gets no exception, because it looks the same as a machine that was started with an old image by mistake.
+//! [`Replicated::RETIRED_FIELDS`](crate::Replicated::RETIRED_FIELDS) has the rule for users.
 
 use rmp::Marker;
 
@@ -54,7 +55,8 @@ impl<'a> LossPolicy<'a> {
     }
 
     pub(crate) fn judge(&self, field: &Occurrence<'_>) -> Loss {
-        // A state must load if its own release loaded it with the same types.
+        // Older format revisions keep their laxer rules: a state must still load if its own release loaded it with the
+        // same types.
         let revision = self.author.revision;
         if field.is_blank || (revision <= 2 && is_empty(field.value)) {
             return Loss::Harmless;

@@ -1,4 +1,7 @@
-//! Asks a program's `Deserialize` about a stored field, by decoding the stored bytes with one change.
+//! Finds out how a program's `Deserialize` treats a stored field, by experiment.
+//!
+//! Serde does not say which fields a type reads. So a *trial* decodes the stored bytes with one change. For example, if
+//! they still decode with a value that no type accepts, the program skips that field.
 //!
 //! Unlike a wrapper around the deserializer, this also sees into tagged enums and flattened structs, which serde buffers.
 
@@ -33,7 +36,7 @@ pub(super) struct MapPair<'a> {
     pub(super) counterpart: &'a [u8],
 }
 
-/// Answers a limited number of questions. Beyond that, each answer is `false`.
+/// Runs trials and caches their answers, up to [`QUESTIONS_MAX`]. Beyond that, each answer is `false`.
 pub(super) struct Trials<'a> {
     stored: &'a [u8],
     rewritten: &'a [u8],
@@ -45,7 +48,7 @@ pub(super) struct Trials<'a> {
 /// Hashes of the keys that a map has before and after. They stand for its type, which the bytes do not name.
 type TypeHash = [u64; 2];
 
-/// A hash of the way to some values, which is the same for all entries of a real map. It stands for their type too.
+/// A hash of the path to some values, which is the same for all entries of a real map. It stands for their type too.
 pub(super) type PathHash = u64;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,7 +66,8 @@ struct Pieces<'a>(VecDeque<&'a [u8]>);
 
 /// An extension of MessagePack. Serde can skip it and buffer it, but makes no number, text, collection or variant of it.
 const UNACCEPTABLE: &[u8] = b"\xd4\x00\x00";
-/// They can show that a value counts, but not the opposite: an empty map may stand for a struct with its defaults.
+/// An empty list and an empty map. As replacements they can show that a value matters, but not the opposite: an empty
+/// map may stand for a struct with its defaults.
 const EMPTY_COLLECTIONS: [&[u8]; 2] = [b"\x90", b"\x80"];
 /// A text that names no field and no variant.
 pub(super) const UNKNOWN_NAME: &[u8] = b"\xa1\x00";
@@ -158,7 +162,7 @@ impl<'a> Trials<'a> {
         })
     }
 
-    /// Whether the program makes the same of this `text` as of an unknown name.
+    /// Whether the program decodes this `text` as it does an unknown name.
     pub(super) fn swallows(&mut self, place: PathHash, text: &'a [u8]) -> bool {
         self.ask([place; 2], Question::Swallows(text), |trials| {
             let changed = trials.rewrites(&[text], UNKNOWN_NAME);

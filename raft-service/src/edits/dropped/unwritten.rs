@@ -9,7 +9,7 @@ use super::level::{FIELDS_MAX, Level};
 use super::trials::{MapPair, Trials, UNKNOWN_NAME};
 use crate::edits::message_pack::{Entry, elements, entries, is_empty, is_zero, offset_in, text};
 
-/// The map in which a field occurs first, and its key with a value that is zero only if all are.
+/// The first map that has the field, and the field's entry. Its value is zero only if all stored values are.
 pub(super) type Unwritten<'a> = (&'a [u8], Entry<'a>);
 
 /// `true`, 0, 1 and "1". Serde also reads a number as the variant with that index.
@@ -18,7 +18,7 @@ const NULL: &[u8] = b"\xc0";
 /// The number of a value's parts that are changed, one in each trial.
 const LEAVES_MAX: usize = 4;
 
-/// Leaves out the keys that the program is known to skip.
+/// The fields of one level that are read and never written, apart from the keys that are known to be `skipped`.
 pub(super) fn unwritten_fields<'a>(
     trials: &mut Trials<'a>,
     level: &Level<'a>,
@@ -51,7 +51,8 @@ pub(super) fn unwritten_fields<'a>(
     found
 }
 
-/// A real map reads any key. It may normalize its keys, or drop entries on purpose.
+/// Whether this is a real map and not a struct: it reads any key. Such a map may normalize its keys, or drop entries on
+/// purpose.
 fn is_real_map<'a>(trials: &mut Trials<'a>, pair: MapPair<'a>, value: &'a [u8]) -> bool {
     !trials.skips(pair, UNKNOWN_NAME) && trials.accepts(pair, (UNKNOWN_NAME, value))
 }

@@ -1,4 +1,4 @@
-//! The search for swallowed variants, as a part of that for all dropped values.
+//! Tests of the search for variants that `#[serde(other)]` swallows, through the entry point for all dropped values.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,8 @@
-//! Finds the stored variants that a program reads as the catch-all of `#[serde(other)]` (rule 266).
+//! Finds the stored variants that a program reads as the catch-all variant of `#[serde(other)]`, and so loses.
 //!
-//! The name of such a variant is rarer in the rewritten bytes. So is a text that the program has converted, or read through an
-//! alias. Two [trials](super::trials) tell them apart: its place takes a variant that no enum has, and an unknown name there gives
-//! the same result.
+//! The name of such a variant occurs less often in the rewritten bytes. But so does a text that the program has
+//! converted, or read through an alias. Two [trials](super::trials) identify a swallowed variant: its place accepts a
+//! variant that no enum has, and an unknown name there gives the same result.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,7 +57,8 @@ pub(super) fn swallowed_variants<'a>(
     search.found
 }
 
-/// A first pass sums the hashes in a few buckets, so that most texts that have not changed need no memory.
+/// The hashes of the texts that occur less often in `rewritten`. A first pass sums the hashes in a few buckets, so that
+/// most unchanged texts need no memory.
 fn rarer_texts(stored: &[u8], rewritten: &[u8]) -> BTreeSet<u64> {
     let signed_hashes = || {
         let added = texts(stored).map(|text| (xxh3_64(text), 1_i64));

@@ -1,6 +1,7 @@
-//! Some types have two forms, such as an `IpAddr`.
+//! Selects between the two encodings that some types have. For example, an `IpAddr` is a text for people, and bytes for
+//! programs.
 
-/// Whose forms the types choose, as by serde's `is_human_readable`.
+/// The answer to serde's `is_human_readable`.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Audience {
     People,

@@ -1,4 +1,6 @@
-//! Gets the number out of an element of a list. Serde shows a value only to a serializer.
+//! Extracts the bits of a number from a generic list element, so that a long list of numbers can be encoded in blocks.
+//!
+//! Serde shows a value only to a serializer, so this is a serializer that accepts nothing but `u8`, `f32` and `f64`.
 
 use std::any::type_name;
 use std::fmt::Error;

@@ -1,4 +1,4 @@
-//! Seeded choices, and MessagePack in every form that is made of them.
+//! Test inputs: a seeded source of random choices, and random MessagePack values in every form of the encoding.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

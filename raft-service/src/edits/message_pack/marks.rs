@@ -1,4 +1,6 @@
-//! A mark stands for a nil within a number of `Some`s. It is an extension of MessagePack:
+//! Keeps `Some(None)` apart from `None`, which MessagePack writes alike, as nil.
+//!
+//! A *mark* stands for a nil within a number of `Some`s. It is an extension type of MessagePack:
 //!
 //! ```text
 //! | 0xd5 | 0x53 | the number of `Some`s, as a big-endian u16 |

@@ -1,4 +1,7 @@
-//! MessagePack with the bytes of `rmp_serde`. That library loses the `Some`s around a nil, and takes each number of a list by itself.
+//! A MessagePack encoder and decoder for states and `ByName` values, compatible with `rmp_serde`.
+//!
+//! That library has two shortcomings here. It writes `Some(None)` as `None`, which would change a replicated value. And
+//! it handles each number of a list by itself, which is slow for a `Vec<u8>`.
 //!
 //! | module | job |
 //! |---|---|

@@ -1,7 +1,8 @@
-//! Handles many numbers of a list at once.
+//! Encodes, decodes and skips many numbers of a list at once, which makes a `Vec<u8>` fast.
 //!
-//! A `u8` below 128 is written as itself, and any other follows the marker `0xcc`. In a file, no processor can predict which comes
-//! next, and a branch for each element costs ten times the work itself. So the functions for bytes have no such branch.
+//! A `u8` below 128 is written as itself, and any other follows the marker `0xcc`. In binary data, the processor cannot
+//! predict which comes next, and a branch for each element costs ten times the work itself. So the functions for bytes
+//! work on words of eight, without such a branch.
 
 use rmp::Marker;
 

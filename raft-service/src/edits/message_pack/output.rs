@@ -1,4 +1,7 @@
-//! Holds the bytes of an encoding, and passes them on in large pieces if they are for a stream.
+//! The encoder's buffer. It keeps the whole encoding, or passes it to a stream in large pieces.
+//!
+//! The head of a collection has its length, which may be known only at its end. So the encoder can hold the bytes back
+//! until it has corrected the head.
 
 use std::io::Write;
 use std::ops::Range;

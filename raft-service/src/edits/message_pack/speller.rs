@@ -1,7 +1,11 @@
-//! Writes MessagePack as `rmp_serde` does with structs as maps, except for the nils that have a [spelling](Spellings).
+//! The MessagePack encoder. It writes the bytes of `rmp_serde` with structs as maps, except where a plain nil would be
+//! misread.
 //!
-//! That library can neither leave out a field after the head of its map, nor see the `Some`s around a nil, nor write many
-//! elements at once. It writes most scalars here.
+//! [`Spellings`] lists those places, by their *site* in the value's type. A nil there is written as a
+//! [mark](super::marks), or its field is left out.
+//!
+//! `rmp_serde` can neither leave out a field after the head of its map, nor see the `Some`s around a nil, nor write
+//! many elements at once. It still writes most scalars here.
 
 use std::io::{self, Write};
 use std::ops::Range;
@@ -60,7 +64,7 @@ enum Kind {
     Map,
 }
 
-/// Appends `value` to `bytes`.
+/// Appends `value` to `bytes`, with its nils written as `spellings` require. Returns whether that took any mark.
 pub(crate) fn spell<T: Serialize + ?Sized>(
     value: &T,
     spellings: &Spellings,

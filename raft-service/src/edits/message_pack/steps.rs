@@ -1,4 +1,5 @@
-//! Counts the values that are written, read or passed over one at a time. Tests hold the cost of an encoding by this count.
+//! Counts the values that are written, read or skipped one at a time. Tests bound the cost of an encoding by this
+//! count, which unlike a time is deterministic.
 
 #[cfg(test)]
 thread_local! {

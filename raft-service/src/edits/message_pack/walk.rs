@@ -1,4 +1,6 @@
-//! Walks through MessagePack without decoding it. Every function stops at invalid bytes, and no depth overflows the stack.
+//! Finds the parts of a MessagePack value without decoding it, for the checks that work on bytes of unknown types.
+//!
+//! Every function stops at invalid bytes, and no depth of nesting overflows the stack.
 
 use rmp::Marker;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -17,7 +19,7 @@ enum Token {
     Map(u32),
 }
 
-/// The reason why a value was not passed.
+/// The reason why a value could not be skipped.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Obstacle {
     InvalidBytes,

@@ -1,4 +1,7 @@
-//! Exchanges programs with the peers, and decides on the first use of a variant.
+//! Tells the peers which program this node runs, and decides when a new command variant may be used.
+//!
+//! In a rolling upgrade, a command with a new variant would stop every member that still runs the old program. So the
+//! gate holds such a command back, and asks this module for a decision.
 //!
 //! A node announces its [`Profile`] after each start, until every peer has answered with its own. Then nothing is sent. The
 //! first use of a variant concerns only the members of its group, and takes two further rounds:
@@ -37,18 +40,18 @@ use super::types::to_json;
 use crate::call::replicas::Replicas;
 use crate::edits::by_name::LostFields;
 
-/// The record of one start of a node or host, and the task that keeps it current.
+/// The background task that keeps a node's [`Record`] current, stores it, and answers the gate.
 pub(crate) struct ProgramExchange {
     id: NodeId,
     record: Record,
     accepted: Option<String>,
     path: Option<PathBuf>,
-    /// The content of the file.
+    /// The record as the file has it.
     saved: Option<Record>,
     saving: Option<JoinHandle<Result<(), Failure>>>,
     gate: Arc<Gate>,
     inbox: Inbox,
-    /// It is closed if the node takes no samples.
+    /// The samples of commands, as they are taken. The channel is closed if the node takes none.
     samples: watch::Receiver<RealSamples>,
     published: watch::Sender<Profile>,
     first_uses: Arc<Notify>,
@@ -56,14 +59,15 @@ pub(crate) struct ProgramExchange {
     round: Round,
 }
 
-/// The group of which every process of the cluster is a member. It carries the announcements, also without a quorum.
+/// The group of which every process of the cluster is a member: a lone node's only group, or the hosts' directory. Its
+/// transport carries the announcements, also without a quorum.
 pub(crate) enum ClusterGroup {
     OfNode(Node),
     /// The cluster directory.
     OfHost(Replicas),
 }
 
-/// The current question to all peers.
+/// One announcement to all peers, which is repeated until each has answered.
 struct Round {
     /// Random, so that no answer to an earlier start fits.
     number: u64,
@@ -73,7 +77,7 @@ struct Round {
     pause: Duration,
 }
 
-/// A later release may add fields.
+/// The message between peers, as JSON. A later release may add fields.
 #[derive(Serialize, Deserialize)]
 struct Announcement {
     profile: Profile,
@@ -175,7 +179,8 @@ impl ProgramExchange {
         cluster: &'a ClusterGroup,
     ) -> Pin<Box<dyn Future<Output = Failure> + Send + 'a>> {
         Box::pin(async {
-            // Most steps of a rollout only decide on a command, and must not compare shapes for the gate.
+            // Update the gate only if the record has changed, because that compares shapes, and most steps only decide
+            // on a command.
             let mut followed = self.record.clone();
             loop {
                 if let Err(failure) = self.step(cluster).await {
@@ -233,8 +238,8 @@ impl ProgramExchange {
             self.record.own.is_assumed = false;
         }
 
-        // A later member announces itself, so the membership needs no further look. But a peer that holds back commands with marks
-        // must stop counting when it is removed.
+        // A member that joins later announces itself, so the repetitions can end. But they continue while a peer cannot
+        // read marks: it holds back commands with marks, which must end when it is removed.
         let silent = &peers - &self.round.answered;
         let goes_on = !silent.is_empty() || self.record.peer_without_marks().is_some();
         self.round.repeats_at = goes_on.then(|| Instant::now() + self.round.pause);
@@ -316,8 +321,8 @@ impl ProgramExchange {
         Ok(())
     }
 
-    /// Answers this command and those that wait behind it. A decision takes turns of the event loop, so those with the same question
-    /// share one.
+    /// Decides on this command and on those that wait behind it. A decision needs the node's event loop, so commands
+    /// that ask the same question share one.
     async fn answer_first_uses(
         &mut self,
         cluster: &ClusterGroup,
@@ -349,7 +354,7 @@ impl ProgramExchange {
         cluster: &ClusterGroup,
         command: &FirstUse,
     ) -> Result<Result<(), ProposeError>, Failure> {
-        // A sample has given the variants new IDs. The caller tries again.
+        // A new sample has changed the shape, and with it the variants' IDs. The caller tries again.
         if command.shape != self.record.own.program.shape {
             return Ok(Err(ProposeError::NotLeader { leader: None }));
         }
@@ -431,7 +436,8 @@ impl ProgramExchange {
         let version = command.version;
 
         peers.iter().copied().find_map(|member| {
-            // The leader would reject it, and an attempt must not count as a use.
+            // Check the declared version here too: the leader would reject the command, and a rejected attempt must not
+            // count as a use.
             let program = self.record.peers.get(&member);
             let known = program.and_then(|program| program.version);
             if known.is_some_and(|known| known < version) || (program.is_none() && version > 0) {

@@ -1,4 +1,5 @@
-//! The file `shape` in a data directory.
+//! Stores a node's [`Record`] in the file `shape` of its data directory, so that the next program can compare itself
+//! with it.
 //!
 //! Its first line is `raft-shape`, the format version, and the XXH3 of the version and the rest. The rest is JSON.
 

@@ -1,4 +1,8 @@
-//! Holds back a command with a variant that a member of its group may not know. Every replica of the process calls this.
+//! Holds back a command with a variant that a member of its group may not know.
+//!
+//! Every proposal of the process passes this gate, so the usual case costs only a few atomic loads. A variant is *held*
+//! until the cluster has recorded its first use. A command with a held variant waits while the
+//! [exchange](super::exchange) asks the members.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -23,11 +27,11 @@ use crate::edits::by_name::{Encoded, has_marks, scan};
 pub(super) struct Gate {
     /// Whether the process is a host. The groups of a host have different members, so a use in one says nothing about the others.
     is_host: bool,
-    /// Without a held variant, a command costs only a look at this flag.
+    /// Whether any variant is held. If not, a command costs only a look at this flag.
     holds_any: AtomicBool,
-    /// The same for adapting a command, which only a held field with a default can need.
+    /// Whether an optional `ByName` field is held. Only then may a command need its default fields left out.
     holds_optional_field: AtomicBool,
-    /// The same for a command with a mark.
+    /// Whether a peer cannot read [marks](crate::edits::message_pack::Marks), so that commands with one must wait.
     holds_marks: AtomicBool,
     known: RwLock<GateRules>,
     announcements: mpsc::Sender<(NodeId, Vec<u8>)>,
@@ -36,7 +40,7 @@ pub(super) struct Gate {
     runtime: Handle,
 }
 
-/// The work that a [`Gate`] passes on.
+/// The announcements and the waiting commands that a [`Gate`] passes to the exchange.
 pub(super) struct Inbox {
     pub(super) announcements: mpsc::Receiver<(NodeId, Vec<u8>)>,
     pub(super) first_uses: mpsc::Receiver<FirstUse>,
@@ -61,6 +65,7 @@ pub(super) struct HeldCommand {
     pub(super) variants: Variants,
 }
 
+/// What the gate derives from the node's [`Record`].
 struct GateRules {
     shape: Shape,
     /// The variants that need a decision.

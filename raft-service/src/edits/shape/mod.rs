@@ -1,17 +1,22 @@
-//! Keeps a changed program from misreading commands and responses (rules 254 to 259).
+//! Keeps a changed program from misreading commands and responses.
+//!
+//! Commands are stored by position, without names, so a moved variant or a changed type would silently decode as
+//! something else. A program's *shape* says what each position means, and is read from the types' `Deserialize`. A node
+//! records its shape, and does not start with a program whose shape conflicts with it. During a rolling upgrade, a
+//! command with a new variant waits until every member knows it.
 //!
 //! A name inside `ByName` counts as a variant here.
 //!
 //! | module | job |
 //! |---|---|
-//! | `program` | the [`Shape`] and the command version of a program, and the rules by which two are compared |
-//! | `record` | what a node knows: its program, the variants that are in use, and the programs of its peers |
-//! | `file` | stores the record in the data directory |
-//! | `sampled` | the part of the shape that only real commands show, which `sampler` takes from them |
-//! | `watched` | connects a state machine with the sampler, and with the fields that its commands may lose |
-//! | `startup` | compares a starting program with that file, or else with the peers |
+//! | `types` | the [`Shape`], and the comparison of two shapes |
+//! | `program` | the shape, the command version and the retired fields of a program |
+//! | `record`, `file` | what a node knows and stores: its program, the variants in use, and its peers' programs |
+//! | `startup` | compares a starting program with that record, or else with the peers |
 //! | `gate` | holds back a command with a variant that was never used, or that a host lacks |
-//! | `exchange` | exchanges programs with the peers, and opens the gate when the members of a group know a variant |
+//! | `exchange` | announces the program to the peers, and opens the gate when a group's members know a variant |
+//! | `sampled`, `sampler` | the part of the shape that only real commands reveal |
+//! | `watched` | connects a state machine with the sampler, and with the fields that its commands may lose |
 
 mod exchange;
 mod file;

@@ -7,7 +7,7 @@ use raft_core::internal::program::{Mismatch, RealSamples, Variants, types_of};
 use raft_core::state_machine::CommandVersions;
 use serde::{Deserialize, Serialize};
 
-/// The commands that a program knows.
+/// One release of the application, as far as its commands are concerned. It is stored and sent as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Program {
     #[serde(with = "as_types")]
@@ -50,13 +50,14 @@ impl Program {
         }
     }
 
-    /// Whether this program's shape was read with the names inside `ByName`, and its variants were tried.
+    /// Whether the program's variants were tested for following a skipped one. Its shape then also has the names inside
+    /// `ByName`.
     pub(super) fn was_tried(&self) -> bool {
         self.is_unshifted || self.shifted.is_some()
     }
 
-    /// The first variant that follows a skipped one in this program, and that the `stored` one has `used` or returned intact. A
-    /// program that always had it there may never have used it.
+    /// The first variant that follows a skipped one in this program, although the `stored` program has `used` or
+    /// returned it correctly. A variant that was always shifted does not count, because it may never have been used.
     pub(super) fn newly_shifted(&self, stored: &Self, used: &Variants) -> Option<Mismatch> {
         if self.is_unshifted || !stored.was_tried() {
             return None;

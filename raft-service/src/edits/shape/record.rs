@@ -1,4 +1,7 @@
-//! A node's knowledge of its own program and those of its peers. There is no I/O here.
+//! What a node knows about its own program and those of its peers, and the rules for updating that.
+//!
+//! A new program replaces the recorded one only if it reads every variant that is in use. A node learns which are in
+//! use from its own proposals and from its peers' announcements. There is no I/O here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::program::Program;
 
+/// The content of the file `shape`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) own: Profile,
@@ -22,15 +26,15 @@ pub(super) struct Profile {
     pub(super) program: Program,
     /// The variants that commands in any log of the cluster may contain.
     pub(super) used: Variants,
-    /// Whether the node has only assumed that the cluster's data has the shape of its first program. That ends when it has
-    /// compared with a peer, or is the only member.
+    /// Whether the node has only assumed that the cluster's data has its program's shape, because it started without a
+    /// record. That ends when it has compared with a peer, or is the only member.
     pub(super) is_assumed: bool,
     /// The names of the fields in `ByName` that were retired, or whose loss was accepted. Commands are applied without them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) lost_fields: BTreeSet<String>,
 }
 
-/// The reason why a program must not run on some data, and the override.
+/// The reason why a program must not run on some data, and the value of `accept_shape` that overrides it.
 #[derive(Debug)]
 pub(super) struct Conflict {
     pub(super) mismatch: Mismatch,
@@ -71,7 +75,7 @@ impl Record {
         Ok(self)
     }
 
-    /// Adds the parts of the running program's shape that these real samples open. Their variants count as used.
+    /// Adds the parts of the running program's shape that these real samples reveal. Their variants count as used.
     pub(super) fn open(&mut self, samples: &RealSamples) {
         let own = &mut self.own;
         let opened = own.program.opened(samples);
@@ -90,7 +94,7 @@ impl Record {
         let own = &mut self.own;
         let mut compared = own.program.shape.compare(&peer.program.shape, &peer.used);
         if peer.is_assumed {
-            // It counts all its variants as used, only because it knows no better.
+            // The peer counts all its variants as used only because it has no record, so they prove nothing.
             compared
                 .mismatches
                 .retain(|mismatch| !mismatch.is_missing_variant());
@@ -164,8 +168,9 @@ impl Profile {
         self.program.shape == earlier.program.shape && !self.used.is_subset(&earlier.used)
     }
 
-    /// Decides on each field that the `next` program lacks, even an unused one: this node may have missed its use. So the
-    /// permission for an earlier field of that name ends.
+    /// Updates `lost_fields` for each optional field that the `next` program lacks: it may be lost only if `next`
+    /// retires it. That includes fields that seem unused, since this node may have missed their use. So the permission
+    /// for an earlier field of the same name ends here.
     fn review_lost_fields(&mut self, next: &Program) {
         let shape = &self.program.shape;
         let compared = next
@@ -186,7 +191,7 @@ impl Profile {
     }
 }
 
-/// Reports bytes in the place of a `ByName`, if both shapes would show one.
+/// Counts plain bytes in the place of a `ByName` as a mismatch, if both shapes are of a kind that tells the two apart.
 fn report_doubtful(compared: &mut Comparison, program: &Program, stored: &Program) {
     if program.was_tried() && stored.was_tried() {
         compared.mismatches.append(&mut compared.doubtful);

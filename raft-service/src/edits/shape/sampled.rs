@@ -1,8 +1,9 @@
-//! The shape of the commands beyond their validated types, and its file `shape-samples`.
+//! Checks the parts of a command that made-up values cannot reach, with real samples from the file `shape-samples`.
 //!
-//! In a tuple, only a value that a validated type accepts leads to the elements after it. A node takes such a value from the
-//! first command that it applies, stores it with the shape that it opens, and then opens the shape of its record too. The next program
-//! reads its own shape with the same values. It compares that with this file where the record lags.
+//! A shape is read by feeding made-up values to `Deserialize`. A type that validates its input may reject them all,
+//! which hides the elements after it in a tuple. So a node takes a real value from the first such command that it
+//! applies, stores it with the shape that it reveals, and then updates its record. The next program reads its own shape
+//! with the same samples, and compares it with this file wherever the record lags behind.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -57,8 +58,8 @@ impl Sampled {
         replace_file(&path_in(directory), &to_json(self));
     }
 
-    /// The reason why `program` would misread the commands of the node with this `profile`, and the ID of that change. Leaves to
-    /// the recorded shape whatever that shows.
+    /// The reason why `program` would misread the commands of the node with this `profile`, and the ID of that change.
+    /// `None` also for a mismatch that the recorded shape shows, because the record reports that one.
     pub(super) fn conflict(
         &self,
         profile: &Profile,
@@ -81,7 +82,8 @@ impl Sampled {
     }
 }
 
-/// A missing variant may never have been used, and a replica that meets it waits for an upgrade.
+/// The first mismatch other than a missing variant. That may never have been used, and a replica that meets it waits
+/// for an upgrade.
 fn misreading(mismatches: Vec<Mismatch>) -> Option<Mismatch> {
     mismatches
         .into_iter()

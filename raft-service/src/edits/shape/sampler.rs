@@ -1,4 +1,7 @@
-//! Takes the [real samples](super::sampled) from the commands that a node applies.
+//! Collects real values of validated types from the commands that a node applies.
+//!
+//! A *gap* is a part of the shape that is hidden behind a type which rejects all made-up values. One real value of that
+//! type closes the gap. [`sampled`](super::sampled) stores the values, and compares programs with them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,7 +19,7 @@ use super::types::Shape;
 /// The samples of one node or host.
 pub(crate) struct Sampler {
     pub(super) shape: Shape,
-    /// Without a gap, a batch of commands costs only a look at this flag.
+    /// Whether any gap is left. If not, a batch of commands costs only a look at this flag.
     has_gaps: AtomicBool,
     taken: RwLock<TakenSamples>,
     published: watch::Sender<RealSamples>,

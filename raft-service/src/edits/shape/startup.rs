@@ -1,6 +1,7 @@
-//! Compares a starting program with the data that it is about to read.
+//! Rejects a starting program that would misread the cluster's commands, by comparing its shape with the recorded one.
 //!
-//! A node without a record asks its peers over HTTP, because by the time that its transport runs, it also applies entries.
+//! A node without a record asks its peers for theirs. It uses HTTP, because once Raft's transport runs, the node
+//! already applies entries.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -108,8 +109,8 @@ impl<'a> StoredShapes<'a> {
         })
     }
 
-    /// Asks the peers at these URLs for clients, unless the node has compared with one before and lacks no samples. None of them
-    /// needs to answer.
+    /// Asks the peers at these HTTP URLs for their shapes and samples. Does nothing if the node has compared with a
+    /// peer before, and lacks no samples. No peer needs to answer.
     pub(crate) async fn ask_peers(&mut self, client: &HttpClient, urls: BTreeSet<String>) {
         if self.has_compared() && !self.may_lack_samples() {
             return;
@@ -184,7 +185,8 @@ impl<'a> StoredShapes<'a> {
         Ok(record)
     }
 
-    /// Compares the parts of the commands that the record cannot show. One key can accept one change, so only the first counts.
+    /// Compares the parts of the commands that only samples reveal. `accept_shape` can accept one change, so only the
+    /// first conflict counts.
     fn check_sampled(&self, shape: &Shape) -> Result<(), Failure> {
         let own = || {
             let profile = &self.stored.as_ref()?.own;
@@ -240,7 +242,8 @@ impl<'a> StoredShapes<'a> {
             .is_some_and(|record| !record.own.is_assumed)
     }
 
-    /// A host has applied only the commands of its own groups, and a node that was down has missed some.
+    /// Whether a peer may have further samples. A host has applied only the commands of its own groups, and a node that
+    /// was down has missed some.
     fn may_lack_samples(&self) -> bool {
         match (&self.sampled, &self.stored) {
             (Some(sampled), _) => sampled.command.has_opaque_part(),
@@ -263,7 +266,7 @@ async fn ask(client: HttpClient, url: String) -> Option<Answer> {
     serde_json::from_slice(&body).ok()
 }
 
-/// The answering end, without a check of the permission.
+/// The route `GET /raft/shape`, without a check of the permission. The caller adds that.
 pub(super) fn routes(config: &ServiceConfig, profile: watch::Receiver<Profile>) -> Router {
     let cluster = config.cluster.clone();
     let node = config.id;

@@ -1,4 +1,4 @@
-//! The types that real programs have, from the crates that define them.
+//! Tests of shapes with the types that real programs use, taken from the crates that define them.
 
 #![expect(
     clippy::disallowed_types,

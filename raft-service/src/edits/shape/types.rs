@@ -1,4 +1,7 @@
-//! The shape of a program's commands and responses.
+//! [`Shape`]: describes how a program encodes its commands and responses, so that two programs can be compared.
+//!
+//! A variant is *shifted* if it follows one with `#[serde(skip)]`. Serde then writes it with a different index than it
+//! reads.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -13,7 +16,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The meaning of each position in encoded commands and responses, as read from their `Deserialize`.
+/// A description of how a program encodes its commands and responses, which detects edits that would misread stored
+/// data.
+///
+/// Commands and responses are stored by position, without names. The shape says what each position means, and is read
+/// from the types' `Deserialize`.
 ///
 /// A [`Service`](crate::Service) records it without your help, and does not start if it would misread its data. Use this type
 /// to learn of such an edit earlier, in a test:
@@ -36,31 +43,36 @@ use xxhash_rust::xxh3::xxh3_64;
 ///
 /// # The rule
 ///
-/// A program may make any edit that keeps the bytes and their meaning. So it may rename a type, a field or a variant, add an alias
-/// or a `#[serde(skip)]` field, and use a newtype, a `Box`, a set for a `Vec`, a different map, or a struct for a tuple. It may append
-/// a variant to an enum at any depth, and change or remove an appended variant that was never used. It may also rename `Add` to
-/// `AddV1`, and append an `Add` with different fields.
+/// A program may make any edit that keeps the bytes and their meaning. It may:
 ///
-/// It must not move a variant or a field, add or remove a field, or remove a variant that may have been used. Nor may it change a
-/// type, such as `u32` to `u64`, `u64` to `i64`, `T` to `Option<T>`, `String` to `Uuid` or bytes to `ByName`. Such a program applies nothing, and leaves
-/// the record as it is. Its message names the path, both forms and the safe edit.
+/// - rename a type, a field or a variant, or add an alias or a `#[serde(skip)]` field;
+/// - use a newtype, a `Box`, a set for a `Vec`, a different map, or a struct for a tuple;
+/// - append a variant to an enum at any depth, and change or remove an appended variant that was never used;
+/// - rename `Add` to `AddV1`, and append an `Add` with different fields.
 ///
-/// A command must also decode as itself. Serde's `tag` and `untagged` prevent that, and so does a variant with `skip` or
-/// `skip_deserializing` for those after it. A service rejects the release that does this to a command in use. Otherwise it starts,
-/// and only the affected proposals fail. For a response that has always followed a skipped variant, it only warns.
+/// It must not move a variant or a field, add or remove a field, or remove a variant that may have been used. Nor may
+/// it change a type, such as `u32` to `u64`, `u64` to `i64`, `T` to `Option<T>`, `String` to `Uuid` or bytes to
+/// `ByName`. Such a program does not start, applies nothing, and leaves the recorded shape as it is. Its error names
+/// the path, both forms and the safe edit.
+///
+/// A command must also decode as the value that was encoded. Serde's `tag` and `untagged` prevent that. So does a
+/// variant with `skip` or `skip_deserializing`, for all variants after it. If an edit does this to a command that is in
+/// use, the service does not start. Otherwise it starts, and only the affected proposals fail. For a response that has
+/// always followed a skipped variant, it only warns.
 ///
 /// Inside [`ByName`](crate::ByName), names count instead of positions, and each name is treated like a variant.
 ///
-/// Responses follow the same rule, because they are kept for retries and travel between nodes. The exception is a variant at the end
-/// of an enum, which may come and go. It cannot wait, so return it only for a new command: an older node that receives it answers
-/// with the status 500 and the code `unknown`.
+/// Responses follow the same rule, because they are kept for retries and travel between nodes. The exception is a
+/// variant at the end of an enum, which may be added and removed. A response cannot be held back until all members know
+/// it, so return a new variant only for a new command. An older node that receives it answers with the status 500 and
+/// the code `unknown`.
 ///
 /// # New variants
 ///
-/// A command that contains a variant for the first time waits until every member of its group runs a program that knows it. Other
-/// hosts do not matter, and get no replica by a move until they know it too. A [`Group`](crate::Group) retries until its timeout, and
-/// then fails with the status 503; nothing was applied. A `Node` reports `ProposeError::NewVariant`, or `TooNew` if the member also
-/// lacks the command's declared version.
+/// The first command with a new variant waits until every member of its group runs a program that knows the variant.
+/// Hosts outside the group do not matter, but no replica is moved to them until they know it too. A
+/// [`Group`](crate::Group) retries until its timeout, and then fails with the status 503; nothing was applied. A `Node`
+/// reports `ProposeError::NewVariant`, or `TooNew` if the member also lacks the command's declared version.
 ///
 /// The nodes record the first use just before the command is proposed. Until then you can roll back. Afterwards a program without
 /// the variant does not start.
@@ -72,23 +84,23 @@ use xxhash_rust::xxh3::xxh3_64;
 ///
 /// # Validated values in tuples
 ///
-/// Serde reaches an element of a tuple only through a value of each earlier one. Made-up samples cover numbers, UUIDs, dates,
-/// decimals and URLs. A type that rejects them all, such as an ID with a prefix, hides the rest of its tuple. Named
-/// fields need no samples.
+/// The shape is read by feeding made-up values to `Deserialize`, and serde reaches an element of a tuple only after it
+/// has accepted each earlier one. The made-up values cover numbers, UUIDs, dates, decimals and URLs. A type that
+/// rejects them all, such as an ID with a prefix, hides the rest of its tuple. Named fields do not have this problem.
 ///
-/// A node therefore takes a real value of that type from the first command that it applies. It stores the value in the file
-/// `shape-samples`, with the part of the shape that it opens. A starting program reads its own shape with those values, and is
-/// rejected if the two differ. While a part is still hidden, it also asks its peers for theirs. The file keeps up to 64 values of up
-/// to 4 KiB, also after the application has deleted them.
+/// A node therefore takes a real value of that type from the first command that it applies. It stores this sample in
+/// the file `shape-samples`, with the part of the shape that it reveals. A starting program reads its own shape with
+/// those samples, and is rejected if the two differ. While a part is still hidden, it also asks its peers for their
+/// samples. The file keeps up to 64 values of up to 4 KiB, also after the application has deleted them.
 ///
-/// This covers the commands of a `Group` or `Groups`, once one of that kind has been sampled. Until then a start logs the type's
-/// name, and an edit after it goes unnoticed. Responses and [`Shape::check_file`] have no real values. To have all of these checked,
-/// give the variant named fields, which keeps the bytes.
+/// This covers the commands of a `Group` or `Groups`, once a command with that type has been applied. Until then each
+/// start logs the type's name, and an edit to the elements after it goes unnoticed. Responses and [`Shape::check_file`]
+/// get no real samples. To have all of these checked, give the variant named fields, which keeps the bytes.
 ///
 /// # The record
 ///
-/// The record is the file `shape` in the data directory. A node whose store is `memory` has none. Data without a record adopts the
-/// shape of its next start.
+/// A node records its shape in the file `shape` of its data directory, unless its store is `memory`. Data without a
+/// record adopts the shape of the next program that starts on it.
 ///
 /// A node without a record first asks the nodes of `[peers]` or `join` at `GET /raft/shape`, for up to 2 s. That route needs the
 /// operate permission, and is only for nodes. If none answers, the node starts, assumes that all its variants are in use, and compares
@@ -99,11 +111,13 @@ use xxhash_rust::xxh3::xxh3_64;
 ///
 /// # Override a rejection
 ///
-/// Set `accept_shape` in the configuration to the ID in the message. The ID names one change from one shape to a different one, so a
-/// forgotten key permits no later change. Use it only if no log holds an affected command, and no node proposes one during the
-/// rollout. The exception is an optional field in `ByName`: a `Group` or `Groups` then applies its commands without that field.
-/// A variant of a protobuf oneof is such a field, and its commands would do nothing. So stop each node in order first, which takes a snapshot.
-/// The command `dev` reads no configuration: delete its data directory instead.
+/// To start a rejected program anyway, set `accept_shape` in the configuration to the ID in the error. The ID names one
+/// change between two shapes, so a forgotten key permits no later change. Use it only if no log holds an affected
+/// command, and no node proposes one during the rollout.
+///
+/// The exception is a removed optional field in `ByName`: a `Group` or `Groups` then applies its commands without that
+/// field. A variant of a protobuf oneof is such a field, and its commands would do nothing. So first stop each node
+/// cleanly, which takes a snapshot. The command `dev` reads no configuration: delete its data directory instead.
 ///
 /// A backup holds no commands, so you can make any change to them by restoring a backup into a new cluster. A backup does hold the
 /// responses to recent idempotency keys, and has no shape. If the responses have changed, let no client repeat an earlier request there.
@@ -129,14 +143,15 @@ use xxhash_rust::xxh3::xxh3_64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shape(pub(super) Arc<Types>);
 
+/// The content of a [`Shape`], in the form in which it is stored and sent.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Types {
     pub(super) command: TypeShape,
     response: TypeShape,
-    /// Only the running program has it.
+    /// `None` in a shape that was stored or received: only the running program has its types.
     #[serde(skip)]
     pub(super) code: Option<TypeReaders>,
-    /// `None` if the program was not tried.
+    /// `None` if the variants were not tested for this, which needs the types' `Serialize`.
     #[serde(skip)]
     pub(super) shifted: Option<Shifted>,
 }
@@ -148,7 +163,7 @@ pub(super) struct Shifted {
     pub(super) responses: Variants,
 }
 
-/// The parts of a program from which its shape is read.
+/// The running program's types, from which its shape can be read again with new samples.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TypeReaders {
     command: TypeReader,
@@ -217,7 +232,7 @@ impl Shape {
         }
     }
 
-    /// The running program's shape, with the parts that these real samples open.
+    /// The running program's shape, including the parts that these real samples reveal.
     pub(super) fn opened(&self, samples: &RealSamples) -> Self {
         self.0
             .code

@@ -1,4 +1,7 @@
-//! Wraps a state machine whose commands have gaps or names.
+//! Wraps a state machine, so that the checks of edits take part when it applies commands.
+//!
+//! The wrapper shows each command to the [sampler](super::sampler), and lets its decoding drop the `ByName` fields that
+//! the program has retired. A machine whose commands need neither is not wrapped.
 
 use std::io::Read;
 use std::sync::Arc;

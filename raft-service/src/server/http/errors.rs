@@ -1,4 +1,8 @@
-//! Completes the error responses of an application's routes.
+//! Gives the error responses of an application's routes one format, with a truthful outcome.
+//!
+//! A client decides by an error's code whether its request may have been applied. But a handler may execute a command
+//! and then fail with an error that claims that nothing happened. This module changes the code of such an error to
+//! `unknown`.
 
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
@@ -12,7 +16,7 @@ use crate::call::request::RequestRecord;
 const AFTER_EFFECT: &str =
     "an earlier command of this request may have been applied, and then a call failed: ";
 
-/// Turns an error in plain text into a [`Problem`], and ensures that no code of the library's choice denies an effect of the
+/// Turns a plain-text error into a [`Problem`], and corrects any code of the library's that would deny an effect of the
 /// request. A response with its own content type passes unchanged, and so does a `Problem` that the handler has made.
 pub(super) async fn complete(answer: Response, request: &RequestRecord) -> Response {
     let status = answer.status();

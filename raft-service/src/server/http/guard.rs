@@ -1,6 +1,10 @@
-//! The checks around the routes of every application.
+//! The middleware around an application's routes.
 //!
-//! They are the steps of one middleware, because each layer of axum clones all layers below it for every request.
+//! For each request it checks the permission, limits the body, rejects writes to a fenced node, forwards to a host with
+//! a replica, and completes error responses.
+//!
+//! These are the steps of one middleware and not separate layers, because each axum layer clones all layers below it
+//! for every request.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -31,10 +35,15 @@ use crate::service::routing::Routing;
 use crate::service::{Permission, ServiceParts, permission_by_method};
 
 impl Replica {
-    /// Adds the checks that a [`Service`](crate::Service) puts around its routes, for an HTTP server of your own. They
-    /// verify the permission, limit the body, reject requests to a removed node and writes to a [fenced](Replica::fence)
-    /// one, honour `Prefer: wait`, turn errors in plain text into a [`Problem`], and add the headers `raft-epoch` and `raft-role`.
-    /// Without `access`, anybody may use the routes.
+    /// Adds the middleware that a [`Service`](crate::Service) puts around its routes, for an HTTP server of your own.
+    /// The middleware:
+    ///
+    /// - checks the permission against `access`, or admits anybody if that is `None`;
+    /// - limits the size of the body;
+    /// - rejects all requests to a removed node, and writes to a [fenced](Replica::fence) one;
+    /// - honours the header `Prefer: wait`;
+    /// - turns plain-text errors into a [`Problem`];
+    /// - adds the headers `raft-epoch` and `raft-role`.
     pub fn guard(&self, routes: Router, access: Option<Access>) -> Router {
         let hashing = Hashing::On {
             node_names: Vec::new(),
@@ -89,6 +98,7 @@ pub(super) fn guard_host(
     routes.layer(from_fn_with_state(host, answer_at_host))
 }
 
+/// The settings that the middleware has on both a lone node and a host.
 struct Guard {
     access: Option<Access>,
     permission: Permission,
@@ -110,6 +120,7 @@ enum Destination<'a> {
     Host(&'a HostGuard, Next),
 }
 
+/// The middleware of a lone node.
 struct NodeGuard {
     guard: Guard,
     node: Node,
@@ -117,7 +128,7 @@ struct NodeGuard {
     state: RoleHeaders,
 }
 
-/// A host deletes a removed replica, so no step has to reject the requests to one.
+/// The middleware of a host. A host deletes a removed replica, so it need not check the membership.
 struct HostGuard {
     guard: Guard,
     replicas: Replicas,
@@ -258,11 +269,11 @@ impl Destination<'_> {
 
 impl NodeGuard {
     async fn check(&self, is_write: bool) -> Result<(), Problem> {
-        // A removed node soon hears no leader. As long as it does, it can answer.
+        // Check the membership only without a leader. A removed node soon has none, and can answer until then.
         if self.state.leadership.borrow().leader.is_none() {
             Box::pin(self.check_membership()).await?;
         }
-        // Reads go on at a node that a recovery has given up, since it may hold the only copy of some writes.
+        // A node that a recovery has left behind still serves reads, since it may hold the only copy of some writes.
         if is_write {
             self.fence.check()?;
         }
@@ -284,7 +295,8 @@ impl NodeGuard {
 }
 
 impl HostGuard {
-    /// A client may have asked a host that has joined later, and that this host's configuration therefore lacks.
+    /// Whether the directory has a host with this name. The client may have asked a host that joined later, which this
+    /// host's configuration lacks.
     fn has_peer_named(&self, name: &str) -> bool {
         let hosts = self.replicas.directory().hosts();
         hosts

@@ -1,4 +1,7 @@
-//! The HTTP API of a node or host: the application's routes, and the admin API.
+//! The HTTP API of a node or host: the application's routes, and the admin API below `/raft`.
+//!
+//! [`Api`] builds both from the configuration. `guard` wraps the application's routes in the checks that every request
+//! needs, with `body_limit` and `errors`.
 
 mod body_limit;
 mod errors;
@@ -109,7 +112,7 @@ impl Api {
             .admin_options(parts, config)
             .fence(replica.fence())
             .transport(transport);
-        // Only a node that was given no initial members asks.
+        // Has an effect only on a node without initial members, which asks to be added at this address.
         let options = options.join(config.joins_at());
         let options = (parts.admin)(options).known_members(self.members.known.clone());
         let admin = router(replica.node().clone(), options);

@@ -1,4 +1,7 @@
-//! Undoes a first start that has failed.
+//! Empties the data directory again after a first start has failed.
+//!
+//! Opening the stores records the cluster and the node's ID permanently. If the start then fails, the operator must
+//! still be able to correct those.
 
 use std::fs;
 use std::io;
@@ -8,7 +11,8 @@ use raft_core::internal::stores::{content_of, holds_data, is_store_folder, remov
 
 use crate::state::machines::STATES;
 
-/// A data directory that is missing, or has only empty folders for the node. All that appears in it belongs to the start of this node.
+/// A data directory before its first start: it is missing, or has only empty folders for the node. So everything that
+/// appears in it belongs to this start.
 pub(super) struct UnusedDirectory {
     path: PathBuf,
     /// The names of those folders. They may be links or mount points.

@@ -1,4 +1,7 @@
-//! Compares the `[peers]` tables with the membership of the cluster.
+//! Explains to the operator how the `[peers]` tables differ from the cluster's membership.
+//!
+//! After the bootstrap the membership takes precedence, so an edit of another node's table has no effect on it. The
+//! start logs a warning with this text.
 
 use std::collections::BTreeSet;
 
@@ -7,8 +10,7 @@ use raft_core::membership::Membership;
 
 use crate::config::{NodeName, ServerConfig};
 
-/// The differences between the `[peers]` tables and the membership in force, with the remedy. `None` if
-/// they agree.
+/// The differences between the `[peers]` tables and the current membership, with the fix. `None` if they agree.
 pub(super) fn difference(config: &ServerConfig, membership: &Membership) -> Option<String> {
     let members = membership.members();
     let listed = config.peers.keys().map(|name| name.0);

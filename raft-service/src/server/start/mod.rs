@@ -1,4 +1,7 @@
 //! Starts a node or a host from its configuration.
+//!
+//! It opens the transport, the stores and the application, checks that the program can read the stored commands, starts
+//! Raft, and builds the routes.
 
 mod first_start;
 mod known_addresses;
@@ -102,7 +105,7 @@ impl Start<'_> {
         set_aside_outlived(&self.config.raft.directory, self.config.is_durable())
     }
 
-    /// Takes the application's handles, if it has any.
+    /// Connects the application's handles, if it has any, to this start.
     fn attach(&mut self, link: Option<Arc<ServiceLink>>) -> Result<(), Failure> {
         if let Some(engine) = link.as_ref().and_then(|link| link.engine.get()) {
             self.api.set_engine(engine, self.config);
@@ -205,7 +208,8 @@ impl Start<'_> {
         })?;
         install(exchange.as_mut(), hooks_of_node(&node)).await;
 
-        // A real node never does this by itself, because it would begin an empty cluster after the loss of its disk.
+        // Bootstrap a cluster of one node. A real node never does this by itself, because it would begin an empty
+        // cluster after the loss of its disk.
         let is_alone_in_test = self.parts.is_under_test && config.peers.len() == 1;
         if (self.parts.dev_config.is_some() || is_alone_in_test)
             && let Err(error) = node.found().await
@@ -214,7 +218,7 @@ impl Start<'_> {
             return Err(Failure::of(&error).into());
         }
 
-        // The configuration counts until the cluster has begun.
+        // Before the bootstrap there is no membership from which the configuration could differ.
         if config.founders.is_none()
             && let Ok(status) = node.status().await
             && status.raft.membership.founding().is_some()
@@ -250,7 +254,7 @@ impl Start<'_> {
         let declared = || Some(Program::new(self.parts.shape.clone()?, None));
         let mut exchange = self.compare(app.program.or_else(declared), true)?;
 
-        // A file that also lists other first hosts belongs to one of them.
+        // A file that also lists other hosts in `[peers]` belongs to one of the initial hosts.
         let only_joins = !config.join.is_empty() && config.other_raft_addresses().next().is_none();
         let directory = DirectoryOptions::new(config.backends().network.advertise)
             .peers(config.other_raft_addresses())
@@ -277,7 +281,8 @@ impl Start<'_> {
         Ok(self.started(Instance::Host(replicas, tuning), routes, exchange, builds))
     }
 
-    /// Fails if the program would misread the data.
+    /// Compares the program with the stored shapes, and prepares its announcement to the peers. Fails if it would
+    /// misread the data.
     fn compare(
         &self,
         program: Option<Program>,
@@ -323,7 +328,8 @@ impl Start<'_> {
     }
 }
 
-/// Called before the application can propose, and after the start, so that a program that fails to start is not recorded.
+/// Installs the gate for new commands, and records the program. This comes before the application can propose, and
+/// after the start, so that a program that fails to start is not recorded.
 async fn install(exchange: Option<&mut ProgramExchange>, hooks: &HookSlot) {
     if let Some(exchange) = exchange {
         hooks.set(exchange.hooks());

@@ -1,4 +1,4 @@
-//! Groups by name, at hosts with and without a replica.
+//! Tests that groups can be used by name at any host, with or without a replica.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! An application with its own HTTP server, and counters on disk and in memory.
+//! Test fixtures: an application with its own HTTP server, and counters on disk and in memory.
 
 use std::collections::BTreeMap;
 use std::fs;

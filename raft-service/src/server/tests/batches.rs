@@ -1,4 +1,4 @@
-//! The rounds of messages that concurrent calls share, counted on a paused clock.
+//! Tests that concurrent calls share their rounds of messages. The rounds are counted on a paused clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,5 @@
-//! Like a service with one group, one with many forwards requests, works over TLS, reloads its settings, and has fences.
+//! Tests that a service with many groups can do what one with a single group can: it forwards requests, works over TLS,
+//! reloads its settings, and is fenced.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! The commands of a host without a replica, on a way that loses, delays and rejects its requests.
+//! Tests the commands of a host without a replica, over a connection that loses, delays and rejects its requests.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The entries and round trips of a write, counted on a paused clock.
+//! Tests how many log entries and round trips a write takes. They are counted on a paused clock.
 
 use raft_core::TypedAdapter;
 use raft_core::message::Body;

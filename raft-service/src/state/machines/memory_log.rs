@@ -1,4 +1,8 @@
-//! Keeps states on disk from outliving a log in memory. A new log would give their indexes to different commands.
+//! Keeps a database on disk from outliving a log in memory.
+//!
+//! The database records the last index that it has applied. After a restart the log is empty, and would give those
+//! indexes to different commands. So a marker file says that the log was in memory, and the next start moves such
+//! databases aside.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
@@ -12,11 +16,11 @@ use raft_core::store::sync_directory;
 
 use super::directory::STATES;
 
-/// A file among the states, which says that their log is in memory. It is locked while their node runs.
+/// The marker file in the folder `states`. It is locked while its node runs.
 pub(crate) struct MemoryLogMarker(File);
 
 const MARKER: &str = "log-is-in-memory";
-/// The states of the last run with a log in memory.
+/// The folder to which the states of the previous run are moved.
 const PREVIOUS: &str = "states.previous";
 /// Every durable store has this file.
 const STORE_LOCK: &str = "lock";
@@ -25,7 +29,7 @@ const STORE_LOCK: &str = "lock";
 pub(crate) fn set_aside_outlived(data_directory: &Path, is_durable: bool) -> Result<(), Failure> {
     let states = data_directory.join(STATES);
     let cannot_use = || format!("cannot use {}", states.display());
-    // A log in memory takes no lock, which would do this.
+    // Complete any interrupted move. A durable store does that when it takes its lock, and a log in memory takes none.
     finish_moves(data_directory).or_fail(cannot_use)?;
 
     let was_durable = !states.join(MARKER).exists();

@@ -1,4 +1,15 @@
-//! Opens and deletes the state machines behind a handle, and keeps their views for reads.
+//! Opens and deletes the state machines of a node or host, and keeps their views for reads.
+//!
+//! A replica needs a new state machine at each start, and a handle must always read from the current one. [`Machines`]
+//! opens it through the application's [`Opener`], and keeps the latest [`View`] of each group.
+//!
+//! | module | job |
+//! |---|---|
+//! | `opener` | one function that opens a machine, for each kind of state |
+//! | `opening` | the argument of that function |
+//! | `directory` | the files of a replica's machine |
+//! | `new_database` | tells a newly created database from one with existing data |
+//! | `memory_log` | keeps a database from outliving a log in memory |
 
 mod directory;
 mod memory_log;
@@ -71,7 +82,7 @@ impl Machines {
         }
     }
 
-    /// A reader may keep its database open and locked.
+    /// Drops a group's view, because a reader may keep its database open and locked.
     fn close_view(&self, group: GroupId) {
         let view = self.0.views.lock().remove(&group);
         // It may block, so the lock is released first.
@@ -99,7 +110,8 @@ impl StateMachines for Machines {
             runtime: self.0.runtime.as_ref(),
         };
 
-        // After a failed first start, an operator may have moved a database there. A tenant's files are those of an interrupted opening.
+        // On a lone node, an operator may have moved a database there after a failed first start. On a host, any files
+        // are those of an interrupted opening.
         let had_data = opener.is_on_disk
             && group.id == GroupId::default()
             && bytes_within(&directory_of(data_directory, group.id)) > 0;
@@ -111,7 +123,7 @@ impl StateMachines for Machines {
             Ok((machine, view))
         });
         let (machine, view) = opened.inspect_err(|_| {
-            // A host declines such a replica, and so never deletes it.
+            // A host does not keep a replica that fails to open, so it would never delete this directory.
             if has_created.load(Ordering::Relaxed)
                 && let Err(error) = remove_directory(data_directory, group.id)
             {

@@ -1,7 +1,11 @@
-//! Tells whether a user's database began with its replica, with the same answer after a restart (rule 445).
+//! Tells a database that was newly created for a replica from one with existing data, also after a restart.
 //!
-//! The file `states/ID.new` is created with the replica's directory, and gets the fingerprint of the database when that has been
-//! opened. The database is new as long as it has that fingerprint. So one that an operator has put in its place is not.
+//! The initial voters of a group must agree on one database, and a new one is replaced by an imported one. But a new
+//! database is not empty: it may have a schema.
+//!
+//! So the marker file `states/ID.new` is created with the replica's directory, and gets the database's fingerprint
+//! after its first opening. The database is new as long as it has that fingerprint. One that an operator has put in its
+//! place is not.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -12,13 +16,13 @@ use std::time::UNIX_EPOCH;
 use raft_core::snapshot::ContentDigest;
 use raft_core::{StateMachine, StateMachineError};
 
-/// The file beside a replica's directory.
+/// The marker file beside a replica's directory.
 pub(super) struct NewDatabaseMarker<'a> {
     directory: &'a Path,
     path: PathBuf,
 }
 
-/// Measures the bytes that are written to it.
+/// Computes the size and the checksum of the bytes that are written to it.
 #[derive(Default)]
 struct Checksummer(ContentDigest);
 
@@ -46,8 +50,9 @@ impl<'a> NewDatabaseMarker<'a> {
         }
     }
 
-    /// Whether the database of `machine`, which has no records, is new. It is `unchanged_since_creation` if nobody can have put a
-    /// different one into the directory after this mark was created. Blocks.
+    /// Whether the database of `machine`, which has none of the library's records yet, is new. Stores the fingerprint
+    /// at the first call. `unchanged_since_creation` says that nobody can have replaced the database since the marker
+    /// was created. Blocks.
     pub(super) fn is_new(
         &self,
         machine: &mut dyn StateMachine,
@@ -77,8 +82,8 @@ impl<'a> NewDatabaseMarker<'a> {
             .map_err(|error| self.failure("fsync", &error))
     }
 
-    /// The digest is the best, because the snapshots of one state may vary. A machine that declines them leaves only
-    /// its files, which may change whenever it is opened.
+    /// Identifies the database's contents. The digest is best, because two snapshots of one state may differ. A machine
+    /// with neither leaves only its files, which may change whenever it is opened.
     fn fingerprint(&self, machine: &mut dyn StateMachine) -> Result<String, StateMachineError> {
         // The node reports a faulty digest, and does not stop for it.
         let digest = AssertUnwindSafe(|| machine.digest_view().ok()??.compute().ok());
@@ -121,7 +126,8 @@ impl Write for Checksummer {
     }
 }
 
-/// Opens no file, because closing it would release the locks that the database has on it.
+/// Writes the name, size and modification time of each file. Opens none, because closing it would release the
+/// database's locks on it.
 fn write_files(directory: &Path, out: &mut Checksummer) -> io::Result<()> {
     let paths = fs::read_dir(directory)?.map(|item| Ok(item?.path()));
     let mut paths = paths.collect::<io::Result<Vec<_>>>()?;

@@ -16,8 +16,8 @@ use tokio::runtime::Handle;
 use super::directory::{STATES, bytes_within, create_directory, directory_of, fsync_states};
 use super::new_database::NewDatabaseMarker;
 
-/// The replica whose machine is being opened. See [`Group::on_disk`](crate::Group::on_disk) and
-/// [`Group::of_machine`](crate::Group::of_machine).
+/// The argument of the function that opens a state machine. It tells the group, and where the machine may keep its
+/// files. See [`Group::on_disk`](crate::Group::on_disk) and [`Group::of_machine`](crate::Group::of_machine).
 #[derive(Clone, Copy, Debug)]
 pub struct Opening<'a> {
     pub(super) group: &'a GroupInfo,
@@ -45,8 +45,10 @@ impl Opening<'_> {
     /// Creates the directory for the files of this replica, durably, unless it exists. It is `states/ID` in the
     /// [data directory](Opening::data_directory). A host removes it when it deletes the replica.
     ///
-    /// A database in a directory that this call has created counts as new, and gives way to that of any other initial voter. It stays
-    /// new across restarts, until its contents change. So move an existing database there while the node is stopped, and not while you open it.
+    /// The initial voters of a new group must agree on one database. A database in a directory that this call has
+    /// created counts as new, and is replaced by the existing database of any other initial voter. It counts as new
+    /// until its contents change, also across restarts. So to import an existing database, move it there while the node
+    /// is stopped, and not while you open it.
     ///
     /// # Errors
     /// [`StateMachineError`] with the path, if the disk fails.
@@ -63,7 +65,8 @@ impl Opening<'_> {
         }
 
         create_directory(&directory)?;
-        // Once also if it existed: a killed process may have left that undone on the disk.
+        // Fsync once in each process even if the directory existed: a killed process may have created it without an
+        // fsync.
         fsync_states(self.data_directory)?;
         sync_directory(self.data_directory).map_err(StateMachineError::new)?;
         self.has_fsynced.store(true, Ordering::Relaxed);
@@ -82,8 +85,8 @@ impl Opening<'_> {
         self.data_directory.join(STATES)
     }
 
-    /// Tells the database that `machine` has just opened whether it is new, and where its copy belongs. `had_data` says whether a lone
-    /// node's directory had any before. Blocks.
+    /// Tells the machine that was just opened whether its database is new, and in which directory to keep a copy of it.
+    /// `had_data` says whether a lone node's directory had files before the opening. Blocks.
     pub(super) fn place(
         &self,
         machine: &mut dyn StateMachine,
@@ -101,7 +104,8 @@ impl Opening<'_> {
         } else {
             mark.is_new(machine, !had_data)?
         };
-        // A lone node may wait long for its peers, and then get a different database. A tenant begins at once, and must be cheap.
+        // Only a lone node pays for the fsync. It may wait long for its peers, and get a different database meanwhile.
+        // A host's group begins at once, and must be cheap to create.
         if is_new && self.group.id == GroupId::default() {
             mark.fsync()?;
         }

@@ -1,4 +1,5 @@
-//! Decodes the elements of a `Vec<u8>` in blocks.
+//! Decodes the elements of a `Vec<u8>` in blocks, because serde would otherwise take each byte through the whole
+//! deserializer.
 
 use std::any::type_name;
 

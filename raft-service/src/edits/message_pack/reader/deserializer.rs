@@ -1,4 +1,5 @@
-//! Shows one value to a visitor.
+//! The serde `Deserializer` of a [`Reader`]: reads one MessagePack value, and passes it to a visitor as `rmp_serde`
+//! would.
 
 use rmp::Marker;
 use rmp::decode::marker_to_len;

@@ -1,4 +1,5 @@
-//! Hands the parts of a collection, a variant or an extension to a visitor.
+//! Serde's access to the inside of a compound MessagePack value: the elements of a collection, a variant, or an
+//! extension.
 
 use rmp::decode::read_nil;
 use rmp_serde::decode::Error;

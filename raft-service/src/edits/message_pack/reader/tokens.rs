@@ -1,4 +1,4 @@
-//! Takes markers, lengths and data from the input.
+//! The [`Reader`], and its lowest layer: takes MessagePack's markers, lengths and data from the input.
 
 use rmp::Marker;
 use rmp_serde::decode::Error;

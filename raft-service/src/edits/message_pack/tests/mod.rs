@@ -1,4 +1,5 @@
-//! Compares each part with a plain method, which takes one value at a time, on generated inputs.
+//! Differential tests: each optimised part must agree, on generated inputs, with a plain method that takes one value at
+//! a time.
 
 mod reading;
 mod walking;

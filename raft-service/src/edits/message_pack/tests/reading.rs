@@ -1,4 +1,7 @@
-//! A generated type makes random requests, and notes all that it is shown. It also ignores errors, and stops early.
+//! Tests the decoder against `rmp_serde`.
+//!
+//! A generated type makes random requests to both, and records all that it is shown. It also ignores errors, and stops
+//! early.
 
 use std::cell::RefCell;
 use std::fmt::{self, Debug};

@@ -1,4 +1,5 @@
-//! The walks pass over many numbers at once.
+//! Tests that the functions of `walk`, which skip many numbers at once, agree with a walk that takes one value at a
+//! time.
 
 use raft_test_support::sampled;
 use rmp::Marker;

@@ -1,4 +1,6 @@
-//! A generated value makes random calls. Some of its collections announce no length, or a wrong one.
+//! Tests the encoder against `rmp_serde`.
+//!
+//! A generated value makes random calls to both. Some of its collections announce no length, or a wrong one.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
