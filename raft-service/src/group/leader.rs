@@ -15,7 +15,7 @@ use raft_core::sessions::Proposer as _;
 use tokio::task::JoinSet;
 
 use super::link::{ReplicaWithView, RunningHost, Stage};
-use super::target::UntypedGroup;
+use super::untyped_group::UntypedGroup;
 use crate::boxed::Boxed;
 
 pub(super) type Work = Boxed<'static, ()>;

@@ -18,9 +18,9 @@ use raft_http::Retry;
 
 use super::engine::Engine;
 use super::link::ServiceLink;
-use super::names::UntypedGroups;
 use super::one::Group;
-use super::target::UntypedGroup;
+use super::untyped_group::UntypedGroup;
+use super::untyped_groups::UntypedGroups;
 use crate::call::replicas::Replicas;
 use crate::state::machines::{Opener, Opening};
 use crate::state::{Machine, OnDisk, Replicated, StateCodec, TypedState};

@@ -6,8 +6,8 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `one`, `target` | `Group`, and its untyped part |
-//! | `many`, `names` | `Groups`, and its untyped part |
+//! | `one`, `untyped_group` | `Group`, and its untyped part |
+//! | `many`, `untyped_groups` | `Groups`, and its untyped part |
 //! | `link`, `finder` | what the service currently runs, and the replica for a write |
 //! | `key` | idempotency keys |
 //! | `leader` | tasks that run only on the leader |
@@ -21,10 +21,10 @@ mod key;
 mod leader;
 mod link;
 mod many;
-mod names;
 mod one;
 mod subscription;
-mod target;
+mod untyped_group;
+mod untyped_groups;
 
 pub use engine::Engine;
 pub use key::IdempotencyKey;

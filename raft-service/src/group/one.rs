@@ -23,7 +23,7 @@ use super::key::IdempotencyKey;
 use super::leader::{LeaderTask, Work};
 use super::link::{ReplicaWithView, ServiceLink};
 use super::subscription::Subscription;
-use super::target::UntypedGroup;
+use super::untyped_group::UntypedGroup;
 use crate::call::replica::{Replica, decode, encode};
 use crate::call::request::{CommandName, note_effect, note_failure};
 use crate::call::{CallFailure, FallbackSlot};

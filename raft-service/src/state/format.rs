@@ -16,7 +16,7 @@ use raft_core::internal::states::Spellings;
 use raft_core::{StateMachineError, codec};
 use serde::{Deserialize, Serialize};
 
-use super::loading::{LoadContext, encoded};
+use super::load_context::{LoadContext, encoded};
 use super::state_type::{
     AnyState, Decoded, Encoding, ErrorPaths, Input, StateType, StoredEncoding, output,
 };

@@ -12,7 +12,7 @@ use raft_core::id::GroupId;
 use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
 
-use super::loading::LoadContext;
+use super::load_context::LoadContext;
 use super::replicated::Replicated;
 use super::state_codec::StateCodec;
 use super::state_type::{Encoding, StateType};

@@ -13,7 +13,7 @@ use raft_core::internal::states::{Spellings, skip_sessions};
 
 use super::draining::Draining;
 use super::format::{HEADER_BYTES, Writer, decode, encode, is_written_by, split_header, trailer};
-use super::loading::LoadContext;
+use super::load_context::LoadContext;
 use super::state_type::{
     AnyState, Decoded, Encoding, ErrorPaths, StateType, StoredEncoding, input,
 };

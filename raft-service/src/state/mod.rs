@@ -13,7 +13,7 @@
 //! | `state_type` | hides the state's type from the modules below |
 //! | `format` | the bytes of a state |
 //! | `snapshot`, `load` | write and read them, with the buffers of `draining` |
-//! | `loading` | what both need to know about the running program |
+//! | `load_context` | what both need to know about the running program |
 //! | `digest`, `order` | hash a state, so that replicas can be compared |
 
 mod digest;
@@ -21,7 +21,7 @@ mod draining;
 mod format;
 mod in_memory;
 mod load;
-mod loading;
+mod load_context;
 pub(crate) mod machines;
 mod order;
 mod replicated;
@@ -32,7 +32,7 @@ mod typed;
 
 pub use in_memory::InMemory;
 pub(crate) use in_memory::state_type_of;
-pub(crate) use loading::LoadContext;
+pub(crate) use load_context::LoadContext;
 pub use machines::Opening;
 pub use replicated::Replicated;
 #[cfg(test)]

@@ -17,7 +17,7 @@ use raft_core::{SnapshotView, StateMachineError};
 
 use super::draining::Pieces;
 use super::format::{decode, encode, trailer};
-use super::loading::LoadContext;
+use super::load_context::LoadContext;
 use super::state_type::{AnyState, Decoded, Encoding, ErrorPaths, StateType, input};
 
 /// A state without its trailer.
@@ -51,7 +51,7 @@ impl StateType {
         Ok(Encoded { bytes, outline })
     }
 
-    /// The outline of a state, and the [spellings](super::loading) that it needs. If the state has a nil in a new place
+    /// The outline of a state, and the [spellings](super::load_context) that it needs. If the state has a nil in a new place
     /// where it might be misread, the state is first loaded once with plain nils, to learn them.
     pub(super) fn prepare(
         self,

@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::digest::{digest_of, digest_version};
-use super::loading::LoadContext;
+use super::load_context::LoadContext;
 use super::snapshot::{Encoder, encoded_view, streamed_view};
 use super::state_type::{Decoded, Encoding, StateType};
 

@@ -99,7 +99,7 @@ fn hash_of_headers(headers: &HeaderMap) -> u64 {
 /// Whether a header describes the connection, the route through proxies, or a trace.
 ///
 /// Any other header may name the user or change the command. Ignoring one of those could acknowledge a write that was
-/// never applied, which is worse than rejecting a retry. The `asker` module hashes the site that `Host` and the
+/// never applied, which is worse than rejecting a retry. The `sender` module hashes the site that `Host` and the
 /// forwarding headers name.
 fn varies_between_attempts(name: &str) -> bool {
     const PREFIXES: [&str; 4] = ["raft-", "x-b3-", "x-datadog-", "x-envoy-"];

@@ -7,9 +7,9 @@
 //! Handlers do not pass their request to a [`Group`](crate::Group), so the server's middleware keeps the record in a
 //! task-local variable. Outside a handler's task, the functions here do nothing.
 
-mod asker;
 mod hash;
 mod name;
+mod sender;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,9 +20,9 @@ use raft_admin::server::Problem;
 use raft_core::id::GroupId;
 use raft_core::node::Outcome;
 
-pub(crate) use self::asker::name_in_address;
 use self::hash::RequestHash;
 pub(crate) use self::name::CommandName;
+pub(crate) use self::sender::name_in_address;
 
 /// The record of one request.
 #[derive(Default)]
@@ -30,7 +30,7 @@ pub(crate) struct RequestRecord {
     /// `None` for a read without a key.
     hash: Option<RequestHash>,
     /// The hash of the site and the client's certificate. `None` if the request has neither.
-    asker: Option<u64>,
+    sender: Option<u64>,
     used_keys: BTreeSet<(GroupId, u128)>,
     /// The group that each name had in this host's copy of the directory, which may lag.
     lookups: BTreeMap<String, Lookup>,
@@ -63,7 +63,7 @@ impl RequestRecord {
 
         Self {
             hash: Some(RequestHash::attach(request)),
-            asker: asker::hash_of(request, is_node),
+            sender: sender::hash_of(request, is_node),
             ..Self::default()
         }
     }
@@ -81,7 +81,7 @@ pub(crate) fn name_for_key(group: GroupId, key: u128) -> CommandName {
     let of_request = with_current(|record| {
         let hash = record.hash.as_ref()?;
         let is_first = record.used_keys.insert((group, key));
-        is_first.then(|| CommandName::of_request(key, hash.value(), record.asker))
+        is_first.then(|| CommandName::of_request(key, hash.value(), record.sender))
     });
     of_request.flatten().unwrap_or(CommandName::new(key))
 }

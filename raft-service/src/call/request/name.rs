@@ -32,12 +32,12 @@ impl CommandName {
         Self::new(u128::from(random.hash_one(0)) << 64 | u128::from(random.hash_one(1)))
     }
 
-    pub(super) fn of_request(key: u128, anonymous: u64, asker: Option<u64>) -> Self {
-        let with_asker = asker.map(|asker| xxh3_64_with_seed(&asker.to_le_bytes(), anonymous));
+    pub(super) fn of_request(key: u128, anonymous: u64, sender: Option<u64>) -> Self {
+        let with_sender = sender.map(|sender| xxh3_64_with_seed(&sender.to_le_bytes(), anonymous));
         Self {
             key,
-            request_hash: Some(with_asker.unwrap_or(anonymous)),
-            anonymous_hash: with_asker.map(|_| anonymous),
+            request_hash: Some(with_sender.unwrap_or(anonymous)),
+            anonymous_hash: with_sender.map(|_| anonymous),
         }
     }
 }
@@ -48,13 +48,13 @@ mod tests {
 
     #[test]
     fn the_stored_hash_includes_the_asker_if_there_is_one() {
-        let hashes = |asker| {
-            let name = CommandName::of_request(1, 7, asker);
+        let hashes = |sender| {
+            let name = CommandName::of_request(1, 7, sender);
             (name.request_hash, name.anonymous_hash)
         };
-        let with_asker = xxh3_64_with_seed(&[9, 0, 0, 0, 0, 0, 0, 0], 7);
+        let with_sender = xxh3_64_with_seed(&[9, 0, 0, 0, 0, 0, 0, 0], 7);
 
         assert_eq!(hashes(None), (Some(7), None));
-        assert_eq!(hashes(Some(9)), (Some(with_asker), Some(7)));
+        assert_eq!(hashes(Some(9)), (Some(with_sender), Some(7)));
     }
 }
