@@ -47,35 +47,41 @@
 //!
 //! # Start here
 //!
-//! | to | use |
+//! | item | purpose |
 //! |---|---|
-//! | define the state and its commands | [`Replicated`] |
-//! | write and read, on any node | [`Group::execute`], [`Group::read`] |
-//! | let clients retry safely | [`Group::execute_keyed`] with an [`IdempotencyKey`] |
-//! | return an error from a handler | [`Problem`] |
-//! | run the server | [`Service::one_group`], then [`Service::run`] |
-//! | test it as a cluster | [`testing::TestCluster`] |
+//! | [`Service`] | The server. Make one with [`Service::one_group`], and call [`Service::run`]. |
+//! | [`Group`] | The handle to your data, on any node. Write with [`Group::execute`], and read with [`Group::read`]. |
+//! | [`Groups`] | Finds and creates a group for each tenant or shard, in a service from [`Service::many_groups`]. |
+//! | [`Replicated`] | The trait that defines a state in memory and its commands. |
+//! | [`ByName`] | Lets a command have JSON values, tagged enums, and optional fields that you add later. |
+//! | [`IdempotencyKey`] | Lets clients retry safely, with [`Group::execute_keyed`]. |
+//! | [`Problem`] | The error of every call, which a handler can return. |
+//! | [`testing`] | Runs your service as a whole cluster inside a test. |
 //!
 //! The manual is the folder `docs` of the repository.
 //!
-//! # Grow the service
+//! # Other kinds of state
 //!
-//! A program always uses its data through a [`Group`], so you can make each of these changes independently.
+//! If [`Replicated`] does not fit, implement one of four traits. The rest of the program still uses a [`Group`].
+//!
+//! | the state is | implement | make the group with |
+//! |---|---|---|
+//! | in memory, and you write its snapshots | [`TypedStateMachine`] | [`Group::of_machine`] |
+//! | in memory, and `apply` awaits | [`AsyncStateMachine`] | [`Group::of_async_machine`] |
+//! | in a database | [`DurableStateMachine`] | [`Group::on_disk`] |
+//! | in a database with an async client | [`AsyncDurableStateMachine`] | [`Group::on_disk_async`] |
+//!
+//! [`StateCodec`] gives the first two the checked snapshots of `Replicated`. For SQLite, use the crate `raft-sqlite`.
+//! [`Replica`] and [`Replicas`] are only for state machines that take their commands as bytes.
+//!
+//! # Grow the service
 //!
 //! | to | use |
 //! |---|---|
-//! | use JSON values, tagged enums or later optional fields in a command | [`ByName`] |
-//! | keep the state in a database | [`Group::on_disk`], or the crate `raft-sqlite` |
-//! | write the snapshots of a state in memory yourself | [`Group::of_machine`] |
-//! | await in the state machine | [`Group::of_async_machine`], [`Group::on_disk_async`] |
-//! | give such a machine the checked snapshots of `Replicated` | [`StateCodec`] |
-//! | have a group for each tenant or shard | [`Groups`] and [`Service::many_groups`] |
 //! | run a task only on the leader | [`Group::while_leader`] |
 //! | follow the applied commands | [`Group::subscribe`] |
 //! | keep your own `main`, HTTP server and signals | [`Service::start`] |
 //! | add your own section to the configuration | [`Service::open`] with [`App::of`], or [`Service::open_host`] with [`HostApp::of`] |
-//!
-//! [`Replica`], [`Replicas`], [`NamedRequests`] and [`session`] are only for state machines that take their commands as bytes.
 //!
 //! # Replace a default
 //!
@@ -109,12 +115,16 @@ mod group;
 pub mod logging;
 mod server;
 mod service;
+#[doc(hidden)]
 pub mod session;
 mod state;
 pub mod testing;
 
-pub use call::replica::{NamedRequests, Replica};
+#[doc(hidden)]
+pub use call::replica::NamedRequests;
+pub use call::replica::Replica;
 pub use call::replicas::Replicas;
+#[doc(inline)]
 pub use config::ServiceConfig;
 pub use edits::by_name::ByName;
 pub use edits::shape::Shape;
@@ -131,11 +141,14 @@ pub use raft_admin::Raftctl;
 pub use raft_admin::failure::{Failure, OrFail};
 pub use raft_admin::server::{Access, AdminOptions, Problem, Right, Tokens};
 pub use raft_admin::signals::stop_signal;
-/// The crate of the protocol, in the version that this one uses. The name `raft-core` on crates.io belongs to a different
+/// The core library, in the version that this one uses. The name `raft-core` on crates.io belongs to a different
 /// project, so use this path instead of a dependency.
 #[doc(no_inline)]
 pub use raft_core;
 pub use raft_core::host::GroupInfo;
 pub use raft_core::id::{GroupId, LogIndex};
 pub use raft_core::time::ClusterTime;
-pub use raft_core::{EntryMeta, Outcome, ReadMode};
+pub use raft_core::{
+    AsyncDurableStateMachine, AsyncStateMachine, DurableStateMachine, EntryMeta, Outcome, ReadMode,
+    TypedStateMachine,
+};

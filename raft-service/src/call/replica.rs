@@ -139,6 +139,7 @@ impl Replica {
     ///
     /// # Errors
     /// As [`Replica::read_point`], if the node has to ask for the [group's time](Node::estimated_time). No command was proposed then.
+    #[doc(hidden)]
     pub async fn named_requests(
         &self,
         limits: NamedLimits,
@@ -195,6 +196,7 @@ impl Replica {
 }
 
 /// Applies commands once for each name. See [`Replica::named_requests`].
+#[doc(hidden)]
 #[derive(Debug)]
 pub struct NamedRequests<'a> {
     replica: &'a Replica,
