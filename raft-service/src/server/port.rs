@@ -11,7 +11,6 @@ use super::http::Api;
 use super::process::{READY, STOPPING, notify};
 use crate::config::ServiceConfig;
 use crate::group::ServiceLink;
-use crate::service::untyped::Application;
 
 /// The owner of the HTTP port.
 pub(super) enum PortOwner {

@@ -15,7 +15,7 @@ use super::full_disk::FullDiskBackoff;
 use super::http::Api;
 use super::instance::StopCause;
 use super::port::{PortOwner, Serving};
-use super::preflight::{announce, credentials, history, prepare, warn_of};
+use super::preflight::{announce, history, prepare, warn_of};
 use super::process::Hangups;
 use super::reload::{Reload, Reloads};
 use super::repair::{NodeExit, StateRepairs, await_closed};
