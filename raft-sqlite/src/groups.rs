@@ -1,4 +1,5 @@
-//! A database for each group of a host.
+//! [`Databases`], which gives each group of a host its own database. It is for a bare `Host`; a
+//! service uses `raft_sqlite::groups`.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;

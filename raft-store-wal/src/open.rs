@@ -1,4 +1,4 @@
-//! Opens and rebuilds the stores of a single group.
+//! The public functions that open and rebuild the stores of a lone node, which runs a single group.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The store `redb`.
+//! The provider of `store = "redb"`. It forwards each method of [`StoreProvider`] to
+//! `raft-store-redb`.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! The store `rocksdb`.
+//! The provider of `store = "rocksdb"`. It forwards each method of [`StoreProvider`] to
+//! `raft-store-rocksdb`.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! The transports `tls`, `quic`, `grpc` and `tcp`.
+//! The providers of the transports `tls`, `quic`, `grpc` and `tcp`. Each binds its adapter crate's
+//! transport with the options from the configuration.
 
 use std::io;
 

@@ -1,4 +1,5 @@
-//! The store `wal`.
+//! The provider of `store = "wal"`. It forwards each method of [`StoreProvider`] to
+//! `raft-store-wal`.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! The interface of a key-value engine.
+//! The trait that a user implements to run Raft on a key-value database. It has only three methods,
+//! because the library supplies everything that is specific to Raft.
 
 use std::io;
 use std::ops::Range;

@@ -1,4 +1,5 @@
-//! Turns the changes of logs into puts and range deletions.
+//! Turns the log changes of a commit into puts and range deletions. An engine may apply those in
+//! any order, so only the net effect is kept, and no key is touched twice.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! The provider of a store on a key-value engine.
+//! Turns a [`KeyValueEngine`] into a [`StoreProvider`], which a configuration can select.
 
 use std::fmt;
 use std::path::Path;

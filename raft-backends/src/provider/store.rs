@@ -1,4 +1,5 @@
-//! The interface of a store that a configuration can name.
+//! [`StoreProvider`], the trait by which a program adds its own store. Two methods are required.
+//! The others have defaults that are built on those two.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The interface of a transport that a configuration can name.
+//! [`TransportProvider`], the trait by which a program adds its own transport, and the options that
+//! it gets from the configuration.
 
 use std::io;
 

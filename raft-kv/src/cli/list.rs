@@ -1,4 +1,5 @@
-//! `kv list` and `kv watch`.
+//! The commands for many keys. `kv list` prints them page by page, and `kv watch` prints their
+//! changes as they happen.
 
 use std::io::{ErrorKind, Write as _};
 use std::process::ExitCode;

@@ -1,4 +1,5 @@
-//! Facts about the user's schema.
+//! Reads facts about the user's schema that the checks of commands, migrations and imports need.
+//! SQLite has pragmas for some, and the others are parsed from the schema's SQL.
 
 pub(crate) mod calls;
 pub(crate) mod facts;

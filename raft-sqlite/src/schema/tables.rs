@@ -1,4 +1,5 @@
-//! Lists the user's tables.
+//! Lists the user's tables with their stored columns and rowids, for code that must visit every
+//! row, such as the digest.
 
 use rusqlite::Connection;
 

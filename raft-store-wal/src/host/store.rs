@@ -1,4 +1,5 @@
-//! The [`HostStore`] on a write-ahead log.
+//! [`WalHostStore`], the public [`HostStore`] on a write-ahead log. It hands each group its stores,
+//! and passes their commits to the shared log.
 
 use std::collections::BTreeSet;
 use std::fmt;

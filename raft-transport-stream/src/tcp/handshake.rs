@@ -1,4 +1,6 @@
-//! The handshake of mutual TLS, on any byte stream.
+//! The mutual TLS handshake on any byte stream: a TCP connection, or a gRPC call. Its result
+//! carries the peer's authenticated identity, and the signal to replace the stream when
+//! certificates change.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,3 +1,5 @@
+//! Tests of the local token: who gets it, and through which address.
+
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;

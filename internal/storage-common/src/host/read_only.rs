@@ -1,4 +1,5 @@
-//! Reads the groups in the database of a stopped host.
+//! Opens the database of a stopped host for offline tools. Each group can be read or salvaged by
+//! itself, so one corrupt group does not hide the others.
 
 use std::any::Any;
 use std::ops::Range;

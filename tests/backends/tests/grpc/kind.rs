@@ -1,4 +1,4 @@
-//! gRPC, on a port of its own or mounted in a server.
+//! Runs the shared transport tests on gRPC, on a port of its own or mounted in a server.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

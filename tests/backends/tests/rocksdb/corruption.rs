@@ -1,4 +1,5 @@
-//! Every byte of every file that RocksDB reads is flipped. `refusals` shows that it does not need the other files.
+//! Every byte of every file that RocksDB reads is flipped. `rejections` shows that it does not need
+//! the other files.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! Every flipped byte is corruption or harmless. The store never returns other data or fewer entries than were
-//! synced, and never panics.
+//! Every flipped byte is either reported as corruption or harmless. The store never returns
+//! different data or fewer entries than were fsynced, and never panics.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! The input and output of this process.
+//! Measures the I/O of this process.
 
 /// The number of bytes that this process has read, according to Linux.
 pub(crate) fn read_bytes() -> usize {

@@ -1,4 +1,4 @@
-//! The end of a connection while the network has no room for more data.
+//! A connection closes promptly even while the network has no room for more data.
 
 use std::net::UdpSocket;
 

@@ -1,4 +1,4 @@
-//! QUIC.
+//! Runs the shared transport tests on QUIC.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Plain text over TCP.
+//! Runs the shared transport tests on plain TCP.
 
 use std::io;
 use std::net::SocketAddr;

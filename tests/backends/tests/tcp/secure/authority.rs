@@ -1,4 +1,4 @@
-//! Authorities, certificates and files for tests.
+//! CAs, certificates and files for tests.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;

@@ -1,4 +1,4 @@
-//! TLS over TCP.
+//! Runs the shared transport tests on TLS over TCP.
 
 use std::io;
 use std::net::SocketAddr;

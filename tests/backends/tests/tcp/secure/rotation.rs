@@ -1,4 +1,4 @@
-//! Certificates and authorities are replaced while nodes run, without losing messages that matter.
+//! Certificates and CAs are replaced while nodes run, without losing messages that matter.
 
 use std::sync::Arc;
 

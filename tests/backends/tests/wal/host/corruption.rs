@@ -1,4 +1,5 @@
-//! Corruption is an error. If the caller lets the log be rebuilt, it costs the groups that it may have touched.
+//! Corruption is an error. If the caller lets the log be rebuilt, only the groups that it may have
+//! touched lose their data.
 
 use std::fs;
 use std::path::PathBuf;
