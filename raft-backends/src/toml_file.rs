@@ -135,7 +135,7 @@ impl<'a> TomlDocument<'a> {
             && let Some((source_key, source_parents)) = source.split_last()
             && let Some(value) = self
                 .table_at(source_parents)
-                .and_then(|it| it.get(*source_key).cloned())
+                .and_then(|table| table.get(*source_key).cloned())
             && let Some(table) = self.table_at(parents)
         {
             let key = Spanned::new(value.span(), (*key).to_owned().into());

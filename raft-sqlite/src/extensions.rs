@@ -96,7 +96,7 @@ impl Extensions {
         let is_added = |extension: &Extension| {
             !of_library
                 .iter()
-                .any(|it| it.kind == extension.kind && it.name == extension.name)
+                .any(|built_in| built_in.kind == extension.kind && built_in.name == extension.name)
         };
         let all: Vec<_> = list(options)?.into_iter().filter(is_added).collect();
 

@@ -140,7 +140,11 @@ impl<'a> WriteTransaction<'a> {
     /// Writes the changes of a log, and its new bounds.
     fn put_log(&mut self, key: GroupId, unsynced: &WriteBuffer, layout: Layout) {
         // The removals come first, so that they do not affect entries that the same commit puts.
-        for removed in unsynced.removals().into_iter().filter(|it| !it.is_empty()) {
+        for removed in unsynced
+            .removals()
+            .into_iter()
+            .filter(|range| !range.is_empty())
+        {
             let count = removed.end.distance_from(removed.start);
             if layout == Layout::Host && count <= SINGLE_REMOVALS_MAX {
                 for index in (removed.start.get()..removed.end.get()).map(LogIndex::new) {

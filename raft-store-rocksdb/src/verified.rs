@@ -109,7 +109,9 @@ fn whole_records(log: &[u8]) -> Vec<u8> {
     let mut begun: Option<Vec<u8>> = None;
     for block in log.chunks(BLOCK) {
         for (_, fragment) in (Fragments { block, at: 0 }) {
-            let (kind, data) = fragment.map_or((NOT_WRITTEN, &[][..]), |it| (it.kind, it.data));
+            let (kind, data) = fragment.map_or((NOT_WRITTEN, &[][..]), |fragment| {
+                (fragment.kind, fragment.data)
+            });
             match (kind, begun.take()) {
                 (WHOLE, _) => put_record(&mut kept, data),
                 (BEGINNING, _) => begun = Some(data.to_vec()),
@@ -299,7 +301,9 @@ impl<'a> Iterator for Fragments<'a> {
         }
         let fragment = Fragment::parse(rest);
         // The length itself may be broken, so the next fragment may begin at any byte.
-        self.at += fragment.as_ref().map_or(1, |it| HEADER + it.data.len());
+        self.at += fragment
+            .as_ref()
+            .map_or(1, |fragment| HEADER + fragment.data.len());
         Some((at, fragment))
     }
 }

@@ -347,7 +347,9 @@ mod tests {
             log.sync().unwrap();
             directory
         });
-        let [ours, other] = directories.each_ref().map(|it| it.path().join("raft.wal"));
+        let [ours, other] = directories
+            .each_ref()
+            .map(|directory| directory.path().join("raft.wal"));
         let log = replayed(&ours);
         let mut spans = SpanReader::new(FIRST_GROUP);
         spans.fill(&ours, 1, 0, &mut [0]).unwrap();

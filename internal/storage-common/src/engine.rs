@@ -234,7 +234,8 @@ impl<E: Engine> LogStore for EngineLog<E> {
     fn stage(&mut self) -> Result<(), StoreError> {
         let empty = WriteBuffer::new(self.unsynced.bounds());
         let changes = Some(std::mem::replace(&mut self.unsynced, empty));
-        self.shared.stage(changes.filter(|it| !it.is_empty()))
+        self.shared
+            .stage(changes.filter(|buffer| !buffer.is_empty()))
     }
 
     fn reclaim(&mut self, space: SpaceUse) -> Result<(), StoreError> {

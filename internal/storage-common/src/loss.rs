@@ -78,7 +78,7 @@ impl Loss {
 
 /// Whether a catalog record says that the replica is deleted.
 pub fn is_tombstone(group: GroupId, record: &[u8]) -> bool {
-    StoredGroup::decode(group, record).is_ok_and(|it| it.state != StoredState::Replica)
+    StoredGroup::decode(group, record).is_ok_and(|stored| stored.state != StoredState::Replica)
 }
 
 /// Copies the watermark of `directory` to `aside`, if there is one. It tells tools whether the end of the corrupt log is lost.

@@ -463,7 +463,10 @@ mod tests {
             std::fs::write(place.path().join("floor"), "my notes").unwrap();
             let other = StoreConfig::new(StoreKind::Memory, place.path()).open_or_rebuild_host();
             assert!(matches!(other, Err(OpenError::OtherKind { .. })), "{kind}");
-            assert!(config.open_host().is_err_and(|it| it.is_damage()), "{kind}");
+            assert!(
+                config.open_host().is_err_and(|error| error.is_damage()),
+                "{kind}"
+            );
             assert!(
                 config.open_or_rebuild_host().unwrap().may_repair(),
                 "{kind}"

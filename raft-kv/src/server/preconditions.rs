@@ -32,7 +32,10 @@ impl Preconditions {
 
     /// Whether the client of a read has this version already.
     pub(super) fn is_cached(&self, key: &str, version: u64) -> Result<bool, Problem> {
-        let fails = |test: &Option<Test>| test.as_ref().is_some_and(|it| !it.is_met(Some(version)));
+        let fails = |test: &Option<Test>| {
+            test.as_ref()
+                .is_some_and(|test| !test.is_met(Some(version)))
+        };
         match fails(&self.if_match) {
             true => Err(condition_failed(key, Some(version))),
             false => Ok(fails(&self.if_none_match)),
@@ -98,7 +101,10 @@ fn parse(line: &str, compares_weakly: bool) -> Option<Vec<Condition>> {
         let weak = rest.strip_prefix("W/");
         let (tag, after) = weak.unwrap_or(rest).strip_prefix('"')?.split_once('"')?;
         // Tags are opaque, so "017" is not "17".
-        let version = tag.parse().ok().filter(|it: &u64| it.to_string() == tag);
+        let version = tag
+            .parse()
+            .ok()
+            .filter(|version: &u64| version.to_string() == tag);
         let version = version.filter(|_| weak.is_none() || compares_weakly);
         conditions.push(version.map_or(NEVER, Condition::ChangedBy));
         rest = after;

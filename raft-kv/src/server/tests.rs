@@ -80,7 +80,9 @@ impl Server {
         let (method, path) = lines.next().unwrap().split_once(' ').unwrap();
         let headers = lines.map(|line| line.split_once(':').unwrap());
         let request = Request::builder().method(method).uri(path);
-        let request = headers.fold(request, |it, (name, value)| it.header(name, value.trim()));
+        let request = headers.fold(request, |builder, (name, value)| {
+            builder.header(name, value.trim())
+        });
         let response = self.api.clone().call(request.body(body.into()).unwrap());
         response.await.unwrap()
     }
@@ -292,7 +294,7 @@ async fn every_request_rides_out_an_election() {
         "PUT /kv/a",
         "PUT /kv/b | idempotency-key: 1",
     ];
-    let patient = join_all(heads.map(|head| server.send(head, ()).map(move |it| (head, it))));
+    let patient = join_all(heads.map(|head| server.send(head, ()).map(move |sent| (head, sent))));
     let propose = async |head: &str| {
         let command = Command(vec![Change::put("d", "1")]).encode().unwrap();
         let response = server.send(head, join_commands([command].iter())).await;

@@ -34,7 +34,10 @@ pub(crate) fn record_import(sql: &Connection, options: &Options) -> Result<(), E
     sql.execute_batch("BEGIN")?;
     // Even an empty history shows that no later baseline concerns this database.
     history::create(sql)?;
-    for script in scripts.iter().filter(|it| numbers.contains(&it.number)) {
+    for script in scripts
+        .iter()
+        .filter(|script| numbers.contains(&script.number))
+    {
         history::add(sql, script, false)?;
     }
     Ok(sql.execute_batch("COMMIT")?)

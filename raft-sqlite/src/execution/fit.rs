@@ -38,7 +38,7 @@ pub(super) fn contradiction(
     let harmless_through = numbers.len() + count_repeatable(sql, options, pending)?;
     Ok(differences
         .iter()
-        .find(|it| !matches!(it, Difference::HasEarly(_, at) if *at <= harmless_through))
+        .find(|difference| !matches!(difference, Difference::HasEarly(_, at) if *at <= harmless_through))
         .map(Difference::to_string))
 }
 

@@ -15,7 +15,10 @@ pub(super) fn apply(runner: &mut Runner, migrations: &[Migration]) -> Result<(),
     let Some(first) = migrations.first() else {
         return Ok(());
     };
-    let scripts: Vec<_> = migrations.iter().map(|it| it.script.sql.as_str()).collect();
+    let scripts: Vec<_> = migrations
+        .iter()
+        .map(|migration| migration.script.sql.as_str())
+        .collect();
 
     runner.needs_whole_rollback = true;
     run_checked(runner, &scripts, first.moment)?;

@@ -68,7 +68,7 @@ impl Listed {
 impl Drop for Listed {
     fn drop(&mut self) {
         let mut directories = lock();
-        if let Some(own) = directories.iter().rposition(|it| *it == self.0) {
+        if let Some(own) = directories.iter().rposition(|listed| *listed == self.0) {
             directories.remove(own);
         }
 

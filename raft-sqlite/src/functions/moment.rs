@@ -95,7 +95,11 @@ pub(super) fn note_replaced_now() -> rusqlite::Result<()> {
 
 /// Whether a function that an index may call has used the command's date.
 pub(crate) fn has_replaced_now() -> bool {
-    CURRENT.with_borrow(|current| current.as_ref().is_some_and(|it| it.has_replaced_now))
+    CURRENT.with_borrow(|current| {
+        current
+            .as_ref()
+            .is_some_and(|current| current.has_replaced_now)
+    })
 }
 
 /// Outside of a command, only the expressions of indexes and generated columns are evaluated.

@@ -162,7 +162,11 @@ impl Sides<'_> {
         }
 
         let title = title_of(&script.name);
-        let others = || self.scripts.iter().filter(|it| it.number != script.number);
+        let others = || {
+            self.scripts
+                .iter()
+                .filter(|other| other.number != script.number)
+        };
 
         self.history.values().rfind(|record| {
             let has_text = record.checksum == script.checksum
@@ -187,13 +191,15 @@ impl Sides<'_> {
             return Ok(true);
         }
 
-        let to_run = earlier.iter().filter(|it| !it.is_renumbered);
+        let to_run = earlier
+            .iter()
+            .filter(|unrecorded| !unrecorded.is_renumbered);
         let doubt = Doubt {
             script,
             former_number: former.number,
             has_same_text: script.checksum == former.checksum,
             is_latest: self.history.range(script.number..).next().is_none(),
-            runs_after: to_run.map(|it| it.script).collect(),
+            runs_after: to_run.map(|unrecorded| unrecorded.script).collect(),
         };
         match (self.resolve)(&doubt)? {
             Some(verdict) => Ok(verdict == Verdict::Skip),
@@ -204,8 +210,8 @@ impl Sides<'_> {
     /// Whether a different script lies between the `former` position of `script` and its current
     /// one, and so may have undone it.
     fn may_be_undone(&self, script: &Script, former: &Record) -> bool {
-        let scripts = || self.scripts.iter().filter(|it| !it.is_blank());
-        let is_withdrawn = |record: &Record| !scripts().any(|it| is_version_of(it, record));
+        let scripts = || self.scripts.iter().filter(|script| !script.is_blank());
+        let is_withdrawn = |record: &Record| !scripts().any(|script| is_version_of(script, record));
 
         let has_passed_script = scripts()
             .filter(|other| other.number < script.number && other.checksum != script.checksum)
@@ -223,7 +229,7 @@ impl Sides<'_> {
         let twins = || {
             self.history
                 .values()
-                .filter(|it| has_name_and_text(script, it))
+                .filter(|record| has_name_and_text(script, record))
         };
         if twins().any(|twin| twin.number == script.number && twin.has_run) {
             return script.number;

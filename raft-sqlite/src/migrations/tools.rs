@@ -86,7 +86,7 @@ impl Listed {
             if tool.rows == Rows::Last {
                 let numbers = scripts.iter().map(|earlier| earlier.number);
                 self.numbers
-                    .extend(numbers.filter(|it| *it < script.number));
+                    .extend(numbers.filter(|earlier| *earlier < script.number));
             }
         }
     }
@@ -112,7 +112,9 @@ impl Tool {
 
         let number = number_of(migration);
         let Some(script) = scripts.iter().find(|script| Some(script.number) == number) else {
-            return scripts.iter().find(|it| is_diesel_version(migration, it));
+            return scripts
+                .iter()
+                .find(|script| is_diesel_version(migration, script));
         };
         let is_renamed = has_title(migration) && title_of(&script.name) != title_of(migration);
         (!is_renamed).then_some(script)

@@ -195,7 +195,7 @@ pub(crate) fn records(body: &[u8]) -> Option<Vec<Record<'_>>> {
 pub(crate) fn each_record(body: &[u8]) -> impl Iterator<Item = Option<Record<'_>>> + Clone {
     let mut left = body;
     std::iter::from_fn(move || {
-        let bytes = Some(std::mem::take(&mut left)).filter(|it| !it.is_empty())?;
+        let bytes = Some(std::mem::take(&mut left)).filter(|rest| !rest.is_empty())?;
         let found = first_record(bytes, body.len() - bytes.len());
         left = found.map(|(_, rest)| rest).unwrap_or_default();
         Some(found.map(|(record, _)| record))

@@ -160,9 +160,11 @@ fn check_not_migrated(
     let (Some(key), 1) = (keys.values().next(), keys.len()) else {
         return Ok(());
     };
-    state.of(*key, |it| {
-        let marker = it.stable.get(StableKey::MigrationMarker.name());
-        marker.map_or(Ok(()), |it| MigrationMarker::from_record(it)?.permit())
+    state.of(*key, |stored| {
+        let marker = stored.stable.get(StableKey::MigrationMarker.name());
+        marker.map_or(Ok(()), |record| {
+            MigrationMarker::from_record(record)?.permit()
+        })
     })
 }
 

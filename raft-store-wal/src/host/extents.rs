@@ -45,7 +45,7 @@ impl Extents {
 
     /// Whether the extents cover exactly `range`, without a gap.
     pub(super) fn cover(&self, range: &Range<LogIndex>) -> bool {
-        let follow = |next, it: &Extent| (it.first == next).then_some(it.end);
+        let follow = |next, extent: &Extent| (extent.first == next).then_some(extent.end);
         self.list.iter().try_fold(range.start, follow) == Some(range.end)
     }
 
@@ -88,12 +88,12 @@ impl Extents {
             return false;
         }
         let from = self.ending_by(range.start);
-        let to = self.list.partition_point(|it| it.first < range.end);
+        let to = self.list.partition_point(|extent| extent.first < range.end);
         if from >= to {
             return false;
         }
         let ends = [from, to - 1].map(|at| self.list.get(at).copied());
-        let removed = self.list.drain(from..to).map(|it| it.place.length);
+        let removed = self.list.drain(from..to).map(|extent| extent.place.length);
         self.bytes -= removed.sum::<u64>();
         self.span = self.find_span();
         if let [Some(mut before), Some(mut after)] = ends {
@@ -158,8 +158,11 @@ mod tests {
             assert_eq!(kept.bytes(), kept.iter().count() as u64);
 
             for index in 1..10 {
-                let segment =
-                    |it: &Extents| it.find(LogIndex::new(index)).map(|it| it.place.segment);
+                let segment = |extents: &Extents| {
+                    extents
+                        .find(LogIndex::new(index))
+                        .map(|extent| extent.place.segment)
+                };
                 let old = Some((index - 1) / 3 * 3 + 1);
                 let expected = if range.contains(&index) {
                     (Some(99), old)

@@ -76,11 +76,11 @@ impl Files {
         bytes_max: usize,
     ) -> Result<Vec<Entry>, StoreError> {
         loop {
-            let (bounds, changes) = self.look(group, |it| (it.bounds, it.changes));
+            let (bounds, changes) = self.look(group, |state| (state.bounds, state.changes));
             let read = StoredRange::new(&self.place, bounds, range.clone(), bytes_max)?;
             let read = self.collect(group, range.start, read);
             // If entries were purged, replaced or copied meanwhile, their file may be gone. That is no corruption.
-            if self.look(group, |it| it.changes) == changes {
+            if self.look(group, |state| state.changes) == changes {
                 return read.and_then(|entries| self.fitting(group, bounds, entries));
             }
         }
@@ -96,12 +96,12 @@ impl Files {
     ) -> Result<Vec<Entry>, StoreError> {
         let first = entries
             .first()
-            .filter(|it| it.index() == bounds.range().start);
+            .filter(|entry| entry.index() == bounds.range().start);
         let last = entries
             .last()
-            .filter(|it| it.index() == bounds.last.id.index);
-        if first.is_none_or(|it| it.follows(bounds.purged))
-            && last.is_none_or(|it| it.link() == bounds.last)
+            .filter(|entry| entry.index() == bounds.last.id.index);
+        if first.is_none_or(|entry| entry.follows(bounds.purged))
+            && last.is_none_or(|entry| entry.link() == bounds.last)
         {
             return Ok(entries);
         }
@@ -123,7 +123,7 @@ impl Files {
         mut read: StoredRange<'_>,
     ) -> Result<Vec<Entry>, StoreError> {
         while read.wants_more()? {
-            let extent = self.look(group, |it| it.extents.find(next));
+            let extent = self.look(group, |state| state.extents.find(next));
             let (body, end) = match extent {
                 Some(extent) => (self.body(extent.place)?, extent.end),
                 None => (Bytes::new(), next),
@@ -135,7 +135,9 @@ impl Files {
                 break;
             }
             for (index, record) in found {
-                if !read.wants_more()? || !read.take(body.get(record).map(|it| (index, it)))? {
+                if !read.wants_more()?
+                    || !read.take(body.get(record).map(|bytes| (index, bytes)))?
+                {
                     return Ok(read.into_entries());
                 }
                 next = index.next();
@@ -160,7 +162,7 @@ impl Files {
 
     /// The record of a snapshot in the log.
     pub(super) fn snapshot(&self, group: GroupId, id: LogId) -> Result<Option<Bytes>, StoreError> {
-        let locate = |it: &GroupState| it.snapshot(id);
+        let locate = |state: &GroupState| state.snapshot(id);
         while let Some(place) = self.look(group, locate) {
             let body = match self.body(place) {
                 Err(_) if self.look(group, locate) != Some(place) => continue,
@@ -202,10 +204,14 @@ impl Files {
         }
 
         // The open file may have become a later segment, which has a different salt.
-        let head = self.state().segments.get(&place.segment).map(|it| it.0);
+        let head = self
+            .state()
+            .segments
+            .get(&place.segment)
+            .map(|known| known.0);
         let length = head
             .and_then(|head| head.frame(&bytes))
-            .map(|it| it.1.len());
+            .map(|found| found.1.len());
         let length = length.ok_or_else(|| corrupt("it fails its integrity check"))?;
         Ok(Bytes::from(bytes).slice(HEADER_BYTES..HEADER_BYTES + length))
     }

@@ -162,7 +162,11 @@ impl CommitStart {
         let mut body = Vec::new();
         frame::put_record(&mut body, Kind::Commit, FIRST_GROUP, |out| {
             out.extend(self.first_segment.to_le_bytes());
-            out.extend(self.previous.iter().flat_map(|it| it.get().to_le_bytes()));
+            out.extend(
+                self.previous
+                    .iter()
+                    .flat_map(|group| group.get().to_le_bytes()),
+            );
         });
         body
     }

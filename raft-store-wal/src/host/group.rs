@@ -80,7 +80,7 @@ impl Group {
             .unstaged
             .lock()
             .as_ref()
-            .and_then(|it| it.stable.clone());
+            .and_then(|unstaged| unstaged.stable.clone());
         unstaged.unwrap_or_else(|| self.log.stable(self.id))
     }
 
@@ -89,7 +89,7 @@ impl Group {
         // Only durable entries can be read. A host stages each group once for a commit, so it seldom has to wait here.
         let files = &self.log.files;
         let staged = self.log.bounds(self.id);
-        if files.look(self.id, |it| it.bounds) != staged {
+        if files.look(self.id, |state| state.bounds) != staged {
             self.log.commit_group(self.id)?;
         }
         let read = files.entries(self.id, index..index.next(), 1)?;
@@ -102,7 +102,7 @@ impl Group {
         let mut unstaged = self.unstaged.lock();
         let Some(changes) = unstaged
             .take()
-            .filter(|it| it.stable.is_some() || !it.log.is_empty())
+            .filter(|unstaged| unstaged.stable.is_some() || !unstaged.log.is_empty())
         else {
             return Ok(());
         };
@@ -128,27 +128,33 @@ impl Group {
 
 impl LogStore for Handle {
     fn bounds(&self) -> Result<LogBounds, StoreError> {
-        let unstaged = self.0.unstaged.lock().as_ref().map(|it| it.log.bounds());
+        let unstaged = self
+            .0
+            .unstaged
+            .lock()
+            .as_ref()
+            .map(|unstaged| unstaged.log.bounds());
         Ok(unstaged.unwrap_or_else(|| self.0.log.bounds(self.0.id)))
     }
 
     fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
-        self.0.change(|it| it.log.append(entries, self.0.place()))
+        self.0
+            .change(|unstaged| unstaged.log.append(entries, self.0.place()))
     }
 
     fn append_shared(&mut self, entries: &Entries) -> Result<(), StoreError> {
         self.0
-            .change(|it| it.log.append_shared(entries, self.0.place()))
+            .change(|unstaged| unstaged.log.append_shared(entries, self.0.place()))
     }
 
     fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
         self.0
-            .change(|it| it.log.truncate(from, |index| self.0.link(index)))
+            .change(|unstaged| unstaged.log.truncate(from, |index| self.0.link(index)))
     }
 
     fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
         self.0
-            .change(|it| it.log.purge(through, |index| self.0.link(index)))
+            .change(|unstaged| unstaged.log.purge(through, |index| self.0.link(index)))
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
@@ -184,7 +190,8 @@ impl StableStore for Handle {
         let mut stable = decode_stable(self.0.place(), self.0.id, &self.0.stable())?;
         stable.insert(key.name().to_owned(), value.to_vec());
         let encoded = records::encode_stable(self.0.place(), self.0.id, &stable)?;
-        self.0.change(|it| it.stable = Some(encoded.into()));
+        self.0
+            .change(|unstaged| unstaged.stable = Some(encoded.into()));
         Ok(())
     }
 }

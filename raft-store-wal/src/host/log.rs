@@ -278,13 +278,13 @@ impl Committer {
         let newest = writer.newest_segment();
         commits.commit("fsync the log", SyncMark::default(), |number| {
             let (mut blocks, lengths) = start.join(frames)?;
-            let has_data = frames.iter().any(|it| it.has_data);
+            let has_data = frames.iter().any(|batch| batch.has_data);
             let places = writer.write_frames(number, &mut blocks, &lengths, has_data, None)?;
 
             let (mut state, mut rest) = (files.state_mut(), &*blocks);
             for (place, length) in places.into_iter().zip(lengths) {
                 let body = Header::unsealed_length(rest)
-                    .and_then(|it| rest.get(HEADER_BYTES..HEADER_BYTES + it));
+                    .and_then(|length| rest.get(HEADER_BYTES..HEADER_BYTES + length));
                 state.apply(
                     &files.place,
                     writer.tail().head,

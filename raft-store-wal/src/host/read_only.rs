@@ -111,8 +111,10 @@ impl ReadOnlyLog {
         if self.is_corrupt && !(self.losses.is_current(files, group) && is_intact(files, group)?) {
             return Err(affected_group(&files.place, group));
         }
-        let bounds = files.look(group, |it| it.bounds);
-        let stable = files.look(group, |it| decode_stable(&files.place, group, &it.stable))?;
+        let bounds = files.look(group, |state| state.bounds);
+        let stable = files.look(group, |state| {
+            decode_stable(&files.place, group, &state.stable)
+        })?;
         let part = self.part(group)?;
         let reader = Box::new(part.clone());
         Ok(ReadOnlyStores::new(

@@ -102,11 +102,15 @@ fn unfinished_or_next(directory: &Path, main: &Path) -> Result<String, StoreErro
 
 impl Rebuild<'_> {
     fn copy(&mut self, group: GroupId) -> Result<(), StoreError> {
-        let (bounds, stable) = self.old.look(group, |it| (it.bounds, it.stable.clone()));
+        let (bounds, stable) = self
+            .old
+            .look(group, |state| (state.bounds, state.stable.clone()));
         let state = Restatement {
             bounds,
             stable: &stable,
-            record: &self.old.look(group, |it| it.catalog_record().to_vec()),
+            record: &self
+                .old
+                .look(group, |state| state.catalog_record().to_vec()),
             snapshots: Vec::new(),
         };
         self.new.add(|frames| frames.restate(group, &state))?;
@@ -129,8 +133,8 @@ impl Rebuild<'_> {
     /// Gives a group empty stores that record its former incarnations. `is_current` tells whether its stable records are the
     /// last that it has written.
     fn reset(&mut self, group: GroupId, record: &[u8], is_current: bool) -> Result<(), StoreError> {
-        let stable = self.old.look(group, |it| {
-            decode_stable(&self.old.place, group, &it.stable)
+        let stable = self.old.look(group, |state| {
+            decode_stable(&self.old.place, group, &state.stable)
         });
         let aside = directory_of(self.aside, group);
         let mut former = former_incarnations(stable, self.reason)?;
@@ -154,8 +158,8 @@ impl Rebuild<'_> {
         group: GroupId,
         keeps: impl Fn(&[u8]) -> bool,
     ) -> Result<(), StoreError> {
-        for (id, _) in self.old.look(group, |it| it.snapshots.clone()) {
-            if let Some(record) = self.old.snapshot(group, id)?.filter(|it| keeps(it)) {
+        for (id, _) in self.old.look(group, |state| state.snapshots.clone()) {
+            if let Some(record) = self.old.snapshot(group, id)?.filter(|record| keeps(record)) {
                 self.new
                     .add(|frames| frames.record(group, Kind::Snapshot, &record))?;
             }

@@ -82,7 +82,7 @@ pub(super) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
     let mut heads = numbers
         .iter()
         .rev()
-        .filter_map(|it| Head::at(directory, *it).ok().flatten());
+        .filter_map(|number| Head::at(directory, *number).ok().flatten());
     let mut store = heads.next().map(|head| head.store);
 
     let mut memory = Vec::new();
@@ -93,7 +93,9 @@ pub(super) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
             None => replay.read_corrupt(*number, &mut store)?,
         };
         // Skip an unreadable segment. The next segment reveals that its commits are missing.
-        if let Some(segment) = read.filter(|it| it.head.is_host && Some(it.head.store) == store) {
+        if let Some(segment) =
+            read.filter(|segment| segment.head.is_host && Some(segment.head.store) == store)
+        {
             memory = replay.segment(segment)?;
         }
     }
@@ -160,7 +162,7 @@ impl Replay<'_> {
             // overwrote it.
             let frame = head
                 .frame(rest)
-                .filter(|(it, _)| it.commit > self.found.commits);
+                .filter(|(header, _)| header.commit > self.found.commits);
             let Some((header, body)) = frame else {
                 self.note_end(head, offset, rest);
                 offset += ALIGNMENT;
@@ -193,14 +195,15 @@ impl Replay<'_> {
         }
 
         // A commit is in one segment, and the frames before its start are those of a torn attempt.
-        if start.is_some() || self.open.last().is_some_and(|it| it.0 != head) {
+        if start.is_some() || self.open.last().is_some_and(|frame| frame.0 != head) {
             self.open.clear();
         }
         match self.open.last() {
             Some((_, _, last, _)) if last.check == header.previous => {}
             Some(_) => self.start = None,
             None => {
-                self.start = start.filter(|_| self.check.is_none_or(|it| it == header.previous));
+                self.start =
+                    start.filter(|_| self.check.is_none_or(|check| check == header.previous));
             }
         }
         self.open.push((head, place, header, body));
@@ -232,7 +235,7 @@ impl Replay<'_> {
             if losses.doubted.contains_key(&group)
                 && state
                     .get(group)
-                    .is_some_and(|it| it.restated == Some(place))
+                    .is_some_and(|state| state.restated == Some(place))
             {
                 losses.doubted.remove(&group);
             }
@@ -356,8 +359,8 @@ impl Replayed {
             let detail = format!("segment {first:016x} is missing, or its header is corrupt");
             return Some(StoreError::damaged(place, "the segments", &detail));
         }
-        let incomplete = self.state.groups().filter(|(_, it)| {
-            !it.has_whole_log() || it.snapshots.iter().any(|(_, place)| place.is_none())
+        let incomplete = self.state.groups().filter(|(_, state)| {
+            !state.has_whole_log() || state.snapshots.iter().any(|(_, place)| place.is_none())
         });
         let group = incomplete.map(|(group, _)| group).min()?;
         Some(StoreError::damaged(

@@ -29,7 +29,7 @@ impl Losses {
     /// The writes that a group may have lost since it was last restated.
     pub(super) fn of(&self, files: &Files, group: GroupId) -> Loss {
         let loss = self.doubted.get(&group).copied().unwrap_or_default();
-        match files.look(group, |it| it.restated) {
+        match files.look(group, |state| state.restated) {
             Some(_) => loss,
             None => loss.max(Loss::Isolated),
         }
@@ -47,8 +47,9 @@ impl Losses {
             let loss = self.of(files, group);
             // An adopted group has no catalog record. But after a loss, a missing record may have
             // been lost instead.
-            let found = Some(record.as_ref()).filter(|it| !it.is_empty() || loss == Loss::Nothing);
-            let has_data = files.look(group, |it| !it.is_empty());
+            let found =
+                Some(record.as_ref()).filter(|record| !record.is_empty() || loss == Loss::Nothing);
+            let has_data = files.look(group, |state| !state.is_empty());
             catalog.insert(group, loss.last_record(group, found, has_data));
         }
         catalog
@@ -62,15 +63,18 @@ impl Losses {
         snapshots: Arc<dyn SnapshotStore>,
     ) -> Result<Salvage, StoreError> {
         let mut left = Salvage::new(snapshots);
-        let stable = files.look(group, |it| decode_stable(&files.place, group, &it.stable));
+        let stable = files.look(group, |state| {
+            decode_stable(&files.place, group, &state.stable)
+        });
         left.records = by_key(unless_corrupt(stable)?.unwrap_or_default());
-        left.bounds = files.look(group, |it| it.bounds);
+        left.bounds = files.look(group, |state| state.bounds);
         if let Some((last, _)) = self.ends.get(&group)
             && last.id > left.bounds.last.id
         {
             left.bounds.last = *last;
         }
-        let extents: Vec<Extent> = files.look(group, |it| it.extents.iter().copied().collect());
+        let extents: Vec<Extent> =
+            files.look(group, |state| state.extents.iter().copied().collect());
         for extent in extents {
             let body = unless_corrupt(files.body(extent.place))?.unwrap_or_default();
             for (index, record) in entries_in(&body, group) {
@@ -87,7 +91,7 @@ impl Losses {
 /// Whether the group's entries form the checksum chain that its bounds describe, and it has the
 /// snapshots that it needs.
 pub(super) fn is_intact(files: &Files, group: GroupId) -> Result<bool, StoreError> {
-    let (bounds, snapshots) = files.look(group, |it| (it.bounds, it.snapshots.clone()));
+    let (bounds, snapshots) = files.look(group, |state| (state.bounds, state.snapshots.clone()));
     let is_needed = |id: LogId| id.index >= bounds.purged.id.index;
     if snapshots
         .iter()

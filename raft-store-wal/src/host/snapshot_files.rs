@@ -54,8 +54,12 @@ pub(super) fn find(data: &Path) -> Result<(Vec<PathBuf>, BTreeSet<GroupId>), Sto
     if !exists(&root)? {
         return Ok((parents, groups));
     }
-    let number = |name: &str| name.parse().ok().filter(|it: &u64| it.to_string() == name);
-    for bucket in list_by(&root, |name| number(name).filter(|it| *it < 256))? {
+    let number = |name: &str| {
+        name.parse()
+            .ok()
+            .filter(|number: &u64| number.to_string() == name)
+    };
+    for bucket in list_by(&root, |name| number(name).filter(|number| *number < 256))? {
         let path = root.join(bucket.to_string());
         let found = list_by(&path, |name| number(name).filter(|id| id % 256 == bucket))?;
         groups.extend(found.into_iter().map(GroupId::new));
@@ -69,7 +73,9 @@ impl SnapshotFiles {
     pub(super) fn open_all(data: &Path) -> Result<Self, StoreError> {
         let (parents, groups) = find(data)?;
         // A killed process may have created or removed a directory without the fsync.
-        parents.iter().try_for_each(|it| sync_directory(it))?;
+        parents
+            .iter()
+            .try_for_each(|parent| sync_directory(parent))?;
         let found = || Slot {
             was_found: true,
             ..Slot::default()

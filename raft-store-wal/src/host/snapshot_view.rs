@@ -76,8 +76,8 @@ impl SnapshotView<'_> {
     /// The descriptions of the intact snapshots in the log, and the errors of the corrupt ones.
     fn describe_small(&self) -> Result<(Vec<SnapshotMeta>, Vec<StoreError>), StoreError> {
         let (mut intact, mut corrupt) = (Vec::new(), Vec::new());
-        let mut ids: Vec<LogId> = self.log.look(self.group, |it| {
-            it.snapshots.iter().map(|(id, _)| *id).collect()
+        let mut ids: Vec<LogId> = self.log.look(self.group, |state| {
+            state.snapshots.iter().map(|(id, _)| *id).collect()
         });
         ids.sort_by_key(|id| Reverse((id.index, id.term)));
         for id in ids {

@@ -39,7 +39,7 @@ impl Snapshots {
         Ok(SnapshotView {
             log: &self.log.files,
             group: self.group,
-            large: self.files.existing(self.group)?.map(|it| it as _),
+            large: self.files.existing(self.group)?.map(|store| store as _),
         })
     }
 
@@ -52,7 +52,7 @@ impl Snapshots {
     }
 
     fn remove_small(&self, id: LogId) -> Result<(), StoreError> {
-        match self.log.files.look(self.group, |it| it.snapshot(id)) {
+        match self.log.files.look(self.group, |state| state.snapshot(id)) {
             Some(_) => self.commit(Kind::SnapshotRemoval, &encode_id(id)),
             None => Ok(()),
         }
@@ -132,7 +132,7 @@ impl Sink {
         self.has_failed = true;
         let files = self.store.files.open(self.store.group);
         let mut file = files
-            .and_then(|it| it.create(&self.header))
+            .and_then(|store| store.create(&self.header))
             .map_err(as_io)?;
         file.write_all(&std::mem::take(&mut self.small))?;
         (self.file, self.has_failed) = (Some(file), false);

@@ -103,14 +103,18 @@ impl HostLogState {
             known: "the records of `raftwal4`".to_owned(),
         };
         let found = frame::each_record(body);
-        let first = found.clone().next().map(|it| it.ok_or_else(unknown));
+        let first = found
+            .clone()
+            .next()
+            .map(|record| record.ok_or_else(unknown));
         let Some(first) = first.transpose()? else {
             return Ok(None);
         };
 
         let (id, is_start) = (first.group, first.kind == Kind::Commit);
-        let fits = |it: Record<'_>| is_start || (it.group == id && it.kind != Kind::Commit);
-        if !found.clone().all(|it| it.is_some_and(fits)) {
+        let fits =
+            |record: Record<'_>| is_start || (record.group == id && record.kind != Kind::Commit);
+        if !found.clone().all(|record| record.is_some_and(fits)) {
             return Err(unknown());
         }
         if is_start {
@@ -118,7 +122,7 @@ impl HostLogState {
         }
 
         let group = self.groups.entry(id).or_default();
-        let restated = |group: &GroupState| group.restated.map(|it| it.segment);
+        let restated = |group: &GroupState| group.restated.map(|position| position.segment);
         let before = (restated(group), group.oldest_data(), group.needed_bytes());
         let changes = group.changes;
         for record in found.flatten() {
@@ -126,7 +130,11 @@ impl HostLogState {
         }
         // The cost of an append or a restatement must not grow with the log.
         if group.changes != changes || group.oldest_entries.is_none() {
-            group.oldest_entries = group.extents.iter().map(|it| it.place.segment).min();
+            group.oldest_entries = group
+                .extents
+                .iter()
+                .map(|extent| extent.place.segment)
+                .min();
         }
 
         self.needed_bytes = self.needed_bytes - before.2 + group.needed_bytes();
@@ -185,7 +193,7 @@ impl GroupState {
     fn needed_bytes(&self) -> u64 {
         let places = self.snapshots.iter().map(|(_, place)| *place);
         let places = places.chain([self.restated]).flatten();
-        self.extents.bytes() + places.map(|it| it.length).sum::<u64>()
+        self.extents.bytes() + places.map(|position| position.length).sum::<u64>()
     }
 
     fn apply(

@@ -146,7 +146,10 @@ impl Upkeep {
     /// The frames of a commit that only empties the oldest segment, or a part of it. `None` if there is too little to gain.
     pub(super) fn reclaiming_frames(&mut self, files: &Files, space: SpaceUse) -> Option<Frames> {
         let before = self.reclaims_before.take().unwrap_or(self.newest);
-        let oldest = files.state().first_needed().filter(|it| *it < before)?;
+        let oldest = files
+            .state()
+            .first_needed()
+            .filter(|oldest| *oldest < before)?;
         // A group that cannot be copied keeps its segment and all later ones.
         if !self.unreadable.is_empty() || !self.is_worth_reclaiming(&files.state(), space) {
             return None;
@@ -227,8 +230,12 @@ impl Upkeep {
             (bytes, before) = (bytes - size, number + 1);
         }
         self.due_before = std::mem::replace(&mut self.named_before, before).min(before);
-        let has_old_entries =
-            |it: &GroupState| it.extents.iter().any(|it| it.place.segment < before);
+        let has_old_entries = |state: &GroupState| {
+            state
+                .extents
+                .iter()
+                .any(|extent| extent.place.segment < before)
+        };
         let oldest = state
             .by_data
             .iter()
@@ -241,12 +248,12 @@ impl Upkeep {
 }
 
 fn restate(files: &Files, group: GroupId, frames: &mut Frames) -> Result<(), StoreError> {
-    files.look(group, |it| {
+    files.look(group, |current| {
         let state = Restatement {
-            bounds: it.bounds,
-            stable: &it.stable,
-            record: it.catalog_record(),
-            snapshots: it.snapshots.iter().map(|(id, _)| *id).collect(),
+            bounds: current.bounds,
+            stable: &current.stable,
+            record: current.catalog_record(),
+            snapshots: current.snapshots.iter().map(|(id, _)| *id).collect(),
         };
         frames.restate(group, &state)
     })
@@ -260,22 +267,24 @@ fn copy(
     reads_max: usize,
     frames: &mut Frames,
 ) -> Result<usize, StoreError> {
-    let (snapshots, (range, mut reads)) = files.look(group, |it| {
-        let is_here = |it: &&Extent| it.place.segment == segment;
-        let all = it.extents.iter();
-        let span = match it.extents.bytes() <= SMALL_BYTES as u64 {
-            true if it.extents.iter().any(|it| is_here(&it)) => span(all),
+    let (snapshots, (range, mut reads)) = files.look(group, |state| {
+        let is_here = |extent: &&Extent| extent.place.segment == segment;
+        let all = state.extents.iter();
+        let span = match state.extents.bytes() <= SMALL_BYTES as u64 {
+            true if state.extents.iter().any(|extent| is_here(&extent)) => span(all),
             _ => {
-                let run = all.skip_while(|it| !is_here(it)).take_while(is_here);
+                let run = all
+                    .skip_while(|extent| !is_here(extent))
+                    .take_while(is_here);
                 span(run.take(reads_max))
             }
         };
-        (it.snapshots.clone(), span)
+        (state.snapshots.clone(), span)
     });
 
     for (id, place) in snapshots {
         if frames.len() < end
-            && place.is_some_and(|it| it.segment == segment)
+            && place.is_some_and(|position| position.segment == segment)
             && let Some(record) = files.snapshot(group, id)?
         {
             frames.record(group, Kind::Snapshot, &record)?;
@@ -295,7 +304,7 @@ fn copy(
 /// The indexes that consecutive extents cover, and the number of the extents.
 fn span<'a>(extents: impl Iterator<Item = &'a Extent>) -> (Option<Range<LogIndex>>, usize) {
     extents.fold((None, 0), |(range, count), extent| {
-        let first = range.map_or(extent.first, |it| it.start);
+        let first = range.map_or(extent.first, |range| range.start);
         (Some(first..extent.end), count + 1)
     })
 }

@@ -79,7 +79,12 @@ impl RaftService {
                 "only nodes may call this method, and the header raft-node names none",
             );
         };
-        let Some(acceptor) = self.acceptor.lock().clone().filter(|it| it.is_running()) else {
+        let Some(acceptor) = self
+            .acceptor
+            .lock()
+            .clone()
+            .filter(|acceptor| acceptor.is_running())
+        else {
             return rejection(Code::Unavailable, "the node is not running");
         };
 

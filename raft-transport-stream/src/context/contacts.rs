@@ -117,7 +117,7 @@ impl Contacts {
                 return;
             }
             let of_node = peers.get(&(caller.0, None));
-            let recorded = of_node.map(|it| it.known.borrow().recorded.clone());
+            let recorded = of_node.map(|contact| contact.known.borrow().recorded.clone());
             let contact = peers.entry(caller).or_insert_with(|| {
                 let contact = Contact::default();
                 let recorded = recorded.unwrap_or_default();

@@ -69,7 +69,7 @@ fn origin(context: &Context, queue: &Queue) -> Origin {
     // Host messages alone do not follow a lone node that has moved, or they would displace the lane to its new address.
     let seeks = first
         .map(|(group, _)| group)
-        .filter(|it| *it == local.group);
+        .filter(|wanted| *wanted == local.group);
     Origin { local, seeks }
 }
 

@@ -53,7 +53,10 @@ impl Routes {
             return done;
         }
 
-        let address = contact.map_or_else(|| Some(to.address.clone()), |it| it.other_than(""));
+        let address = contact.map_or_else(
+            || Some(to.address.clone()),
+            |contact| contact.other_than(""),
+        );
         let Some(address) = address else {
             queues.retain(|_, of_peer| !of_peer.is_empty());
             return None;
@@ -101,7 +104,7 @@ impl Routes {
     fn close(&self, key: (NodeId, Lane), address: &str) -> bool {
         let mut queues = self.0.lock();
         let of_peer = queues.entry(key).or_default();
-        if of_peer.get(address).is_some_and(|it| !it.is_idle()) {
+        if of_peer.get(address).is_some_and(|queue| !queue.is_idle()) {
             return false;
         }
         of_peer.remove(address);

@@ -144,7 +144,9 @@ mod tests {
     /// Returns the turns in which each node has asked.
     async fn questions(arrives: impl Fn(usize, u32) -> bool) -> [Vec<u32>; 2] {
         let contacts = [Contact::default(), Contact::default()];
-        let mut nodes = contacts.each_ref().map(|it| Silence::new(it, WITHIN));
+        let mut nodes = contacts
+            .each_ref()
+            .map(|contact| Silence::new(contact, WITHIN));
         let mut asked = [Vec::new(), Vec::new()];
         for turn in 0..20 {
             for (node, silence) in nodes.iter_mut().enumerate() {

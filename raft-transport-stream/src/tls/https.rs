@@ -72,7 +72,7 @@ impl Credentials {
         let node = names.iter().find_map(|name| self.names().parse(name));
 
         let issuers = &self.current().files.issuers;
-        let holds_secret = node.is_none() && issuers.iter().any(|it| it.is_of_holder(own));
+        let holds_secret = node.is_none() && issuers.iter().any(|issuer| issuer.is_of_holder(own));
         Some(ClientCertificate {
             names,
             node,

@@ -61,7 +61,7 @@ pub(super) fn certificate(
         Subject::Leaf { names, public_key } => {
             let names: Vec<_> = names
                 .iter()
-                .map(|it| value(DNS_NAME, it.as_bytes()))
+                .map(|dns_name| value(DNS_NAME, dns_name.as_bytes()))
                 .collect();
             (
                 name("raft"),

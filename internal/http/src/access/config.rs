@@ -136,8 +136,8 @@ fn is_written_as_list(text: &str) -> bool {
     let inner = text
         .trim()
         .strip_prefix('[')
-        .and_then(|it| it.strip_suffix(']'));
+        .and_then(|rest| rest.strip_suffix(']'));
     inner
         .map(str::trim)
-        .is_some_and(|it| it.is_empty() || it.starts_with(['"', '\'']))
+        .is_some_and(|inner| inner.is_empty() || inner.starts_with(['"', '\'']))
 }

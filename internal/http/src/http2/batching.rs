@@ -37,7 +37,8 @@ impl AfterHandlers {
 
 impl Wake for AfterHandlers {
     fn wake(self: Arc<Self>) {
-        let is_handler = Handle::try_current().is_ok_and(|it| it.id() == self.application.id());
+        let is_handler =
+            Handle::try_current().is_ok_and(|runtime| runtime.id() == self.application.id());
         if !is_handler {
             return self.connection.wake_by_ref();
         }

@@ -116,9 +116,9 @@ fn lone_group(
         return Ok(None);
     }
     // Rebuilt stores have only the former identity until their node starts.
-    let former = decode::<FormerIncarnations>(&stable)?.and_then(|it| it.identity);
+    let former = decode::<FormerIncarnations>(&stable)?.and_then(|former| former.identity);
     let identity = decode::<Identity>(&stable)?.or(former);
-    Ok(Some(identity.map_or(LONE_KEY, |it| it.group)))
+    Ok(Some(identity.map_or(LONE_KEY, |identity| identity.group)))
 }
 
 fn decode<R: StableRecord>(stable: &StableRecords) -> Result<Option<R>, StoreError> {

@@ -68,10 +68,10 @@ fn salvage(
     let snapshots = ReadOnlySnapshots::open(snapshots::directory(root, key))?;
     let mut left = Salvage::new(Arc::new(snapshots));
     let stable = database.record(&records::stable_name(key));
-    let stable = stable.and_then(|it| records::decode_stable(database.name(), key, &it));
+    let stable = stable.and_then(|sealed| records::decode_stable(database.name(), key, &sealed));
     left.records = by_key(unless_corrupt(stable)?.unwrap_or_default());
     let bounds = database.record(&records::log_name(key));
-    let bounds = bounds.and_then(|it| records::decode_log(database.name(), key, &it));
+    let bounds = bounds.and_then(|sealed| records::decode_log(database.name(), key, &sealed));
     left.bounds = unless_corrupt(bounds)?.unwrap_or_default();
     let range = left.bounds.range();
     for index in (range.start.get()..range.end.get()).map(LogIndex::new) {

@@ -143,7 +143,9 @@ fn link_snapshots(from: &Path, to: &Path) -> Result<(), StoreError> {
     for item in fs::read_dir(from).map_err(failed())? {
         let item = item.map_err(failed())?;
         let target = to.join(item.file_name());
-        let is_finished = target.extension().is_some_and(|it| it == "snap");
+        let is_finished = target
+            .extension()
+            .is_some_and(|extension| extension == "snap");
         if is_finished && fs::hard_link(item.path(), &target).is_err() {
             fs::copy(item.path(), target).map_err(failed())?;
         }

@@ -123,10 +123,10 @@ impl CorruptHost {
     }
 
     fn has_data(&self, group: GroupId) -> bool {
-        self.stable(group).is_ok_and(|it| !it.is_empty())
+        self.stable(group).is_ok_and(|stable| !stable.is_empty())
             || self
                 .bounds(group)
-                .is_ok_and(|it| it != LogBounds::default())
+                .is_ok_and(|bounds| bounds != LogBounds::default())
     }
 
     fn loss_of(&self, record: &str) -> Loss {
@@ -249,7 +249,9 @@ impl CorruptHost {
 impl LogReader for Intact {
     fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
         self.bounds.check_not_purged(range.start)?;
-        let first = self.entries.partition_point(|it| it.index() < range.start);
+        let first = self
+            .entries
+            .partition_point(|entry| entry.index() < range.start);
         let mut read = Vec::new();
         let mut bytes = 0;
         for entry in self.entries.iter().skip(first) {

@@ -59,7 +59,9 @@ impl GroupSnapshots {
         if !state.is_durable {
             // A killed process, or the thread of a different group, may have made a directory without its fsync.
             let path = directory(&self.root, self.key);
-            let made = path.ancestors().take_while(|it| it.starts_with(&self.root));
+            let made = path
+                .ancestors()
+                .take_while(|ancestor| ancestor.starts_with(&self.root));
             made.filter_map(Path::parent).try_for_each(sync_directory)?;
             state.is_durable = true;
         }
@@ -77,11 +79,13 @@ impl GroupSnapshots {
 
 impl SnapshotStore for GroupSnapshots {
     fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
-        self.existing()?.map_or(Ok(Vec::new()), |it| it.list())
+        self.existing()?
+            .map_or(Ok(Vec::new()), |store| store.list())
     }
 
     fn damaged(&self) -> Result<Vec<StoreError>, StoreError> {
-        self.existing()?.map_or(Ok(Vec::new()), |it| it.damaged())
+        self.existing()?
+            .map_or(Ok(Vec::new()), |store| store.damaged())
     }
 
     fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
@@ -106,7 +110,7 @@ impl SnapshotStore for GroupSnapshots {
 
     fn remove_snapshot(&self, meta: &SnapshotMeta) -> Result<(), StoreError> {
         let store = self.existing()?;
-        store.map_or(Ok(()), |it| it.remove_snapshot(meta))
+        store.map_or(Ok(()), |store| store.remove_snapshot(meta))
     }
 
     fn data_directory(&self) -> Option<PathBuf> {
@@ -115,7 +119,7 @@ impl SnapshotStore for GroupSnapshots {
 
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
         let store = self.existing()?;
-        store.map_or(Ok(()), |it| it.retain(keep, through))
+        store.map_or(Ok(()), |store| store.retain(keep, through))
     }
 }
 
@@ -137,7 +141,7 @@ pub(super) fn remove(root: &Path, keys: &[GroupId]) -> Result<(), StoreError> {
             parents.insert(parent.to_owned());
         }
     }
-    parents.iter().try_for_each(|it| sync_directory(it))
+    parents.iter().try_for_each(|parent| sync_directory(parent))
 }
 
 /// Removes the files in `directory`. Its subdirectories belong to the other groups, and stay.

@@ -31,7 +31,8 @@ impl Operator {
         let ran = tokio::task::spawn_blocking(move || command.output()).await;
         let ran = ran.or_fail(|| format!("cannot wait for `{line}`"))?;
         let ran = ran.or_fail(|| format!("cannot run `{line}`"))?;
-        let [output, errors] = [&ran.stdout, &ran.stderr].map(|it| String::from_utf8_lossy(it));
+        let [output, errors] =
+            [&ran.stdout, &ran.stderr].map(|output| String::from_utf8_lossy(output));
         match ran.status.success() {
             true => Ok(output.into_owned()),
             false => Err(Failure::new(format!("`{line}` failed: {output}{errors}"))),

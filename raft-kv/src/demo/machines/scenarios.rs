@@ -303,7 +303,13 @@ impl Scenarios {
 /// Whether the vote of this node counts, according to the leader.
 fn has_vote(leader: &NodeReport, id: u64) -> bool {
     let mut voters = leader.members.iter().filter(|member| member.voter);
-    voters.any(|voter| voter.id == id && voter.progress.as_ref().is_some_and(|it| it.vote_counts))
+    voters.any(|voter| {
+        voter.id == id
+            && voter
+                .progress
+                .as_ref()
+                .is_some_and(|progress| progress.vote_counts)
+    })
 }
 
 /// Whether this text says that the cluster has to be recovered, and how.

@@ -56,7 +56,11 @@ impl Violations {
             tables.any(|former| may_be_same(former, child))
         };
 
-        if let Some((_, reason)) = self.mismatches.iter().find(|(it, _)| !had_mismatch(it)) {
+        if let Some((_, reason)) = self
+            .mismatches
+            .iter()
+            .find(|(table, _)| !had_mismatch(table))
+        {
             return Err(reason.clone().into());
         }
 
@@ -64,7 +68,9 @@ impl Violations {
             let former_rows: u64 = before
                 .rows
                 .iter()
-                .filter(|(it, _)| may_be_same(&it.child, child) && may_be_same(&it.parent, parent))
+                .filter(|(known, _)| {
+                    may_be_same(&known.child, child) && may_be_same(&known.parent, parent)
+                })
                 .map(|(_, rows)| rows)
                 .sum();
 

@@ -38,7 +38,10 @@ pub(super) fn find(
         .collect();
 
     let candidates: Vec<&Fact> = if expects {
-        timeline.facts().filter(|it| !found.contains(it)).collect()
+        timeline
+            .facts()
+            .filter(|fact| !found.contains(fact))
+            .collect()
     } else {
         found.iter().collect()
     };
@@ -46,7 +49,7 @@ pub(super) fn find(
     let mut causes = Vec::new();
     for fact in candidates
         .into_iter()
-        .filter(|it| complaint.may_concern(it))
+        .filter(|fact| complaint.may_concern(fact))
     {
         // Without its table on both sides, the error would be about that.
         let table = Fact::object(&fact.table);
@@ -76,7 +79,11 @@ pub(super) fn find(
         });
     }
 
-    let is_unknown = |script: &&Script| timeline.unknown_from.is_some_and(|it| script.number >= it);
+    let is_unknown = |script: &&Script| {
+        timeline
+            .unknown_from
+            .is_some_and(|first_unknown| script.number >= first_unknown)
+    };
     let unknown = ahead.into_iter().filter(is_unknown);
     causes.extend(unknown.filter_map(|script| Cause::in_text_of(script, complaint)));
     Ok(causes)
@@ -86,7 +93,8 @@ impl Cause {
     /// The fallback if the script's effect is unknown, because it or an earlier one fails on an
     /// empty database. It is assumed to create any name that it contains.
     fn in_text_of(script: &Script, complaint: &Complaint<'_>) -> Option<Self> {
-        let names = calls::tokens(&script.sql).map(|(_, it)| it.trim_matches(['"', '`', '[', ']']));
+        let names =
+            calls::tokens(&script.sql).map(|(_, token)| token.trim_matches(['"', '`', '[', ']']));
         let name = names
             .filter(|name| !name.is_empty())
             .find(|name| complaint.expects() && complaint.names(name))?;

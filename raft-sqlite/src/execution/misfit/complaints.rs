@@ -66,7 +66,10 @@ pub(super) fn text_of(result: &Result<impl Serialize, impl Display>, last_error:
 pub(super) fn find(text: &str) -> Vec<Complaint<'_>> {
     let mut complaints = Vec::new();
 
-    for pattern in PATTERNS.iter().filter(|it| text.contains(it.text)) {
+    for pattern in PATTERNS
+        .iter()
+        .filter(|pattern| text.contains(pattern.text))
+    {
         for line in text.split(char::is_control) {
             let found = line.split(pattern.text).skip(1);
             complaints.extend(found.map(|rest| Complaint {

@@ -42,7 +42,11 @@ pub(super) fn comes_from_command<C: Command>(
 
         let text = probe(&|runner| text_of_run(runner, &command, entry))?;
         let complaints = complaints::find(&text);
-        if text.contains(&in_syntax_error) || complaints.iter().any(|it| it.names(&misspelt)) {
+        if text.contains(&in_syntax_error)
+            || complaints
+                .iter()
+                .any(|complaint| complaint.names(&misspelt))
+        {
             return Ok(true);
         }
     }
@@ -67,7 +71,9 @@ pub(super) fn omits_column<C: Command>(
         Ok(()) => text_of_run(runner, &entry.command, entry),
         Err(_) => String::new(),
     })?;
-    Ok(complaints::find(&text).iter().any(|it| it.names(RENAMED)))
+    Ok(complaints::find(&text)
+        .iter()
+        .any(|complaint| complaint.names(RENAMED)))
 }
 
 fn text_of_run<C: Command>(runner: &mut Runner, command: &C, entry: &Entry<C>) -> String {
