@@ -1,5 +1,5 @@
-//! Finds the Cargo.lock that the demonstration uses as its input: the workspace's, or in a package its own.
-//! Also tells the demonstration whether it is optimised.
+//! Finds the Cargo.lock that the demonstration uses as its input: the workspace's, or in a package
+//! its own. Also tells the demonstration whether it is optimised.
 
 use std::env;
 use std::error::Error;

@@ -11,7 +11,8 @@ use serde::ser::{Serialize, Serializer};
 
 /// `HOST:PORT`. The host may be a name, which is looked up when the address is used.
 ///
-/// The address for other nodes may instead have the [form of a registered transport](crate::TransportName::address).
+/// The address for other nodes may instead have the [form of a registered
+/// transport](crate::TransportName::address).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Address(String);
 
@@ -64,7 +65,8 @@ impl Address {
 impl FromStr for Address {
     type Err = InvalidAddress;
 
-    /// Checks the form: an IP address or a DNS name, a colon, a port from 1 to 65535, at most 255 bytes.
+    /// Checks the form: an IP address or a DNS name, a colon, a port from 1 to 65535, at most 255
+    /// bytes.
     fn from_str(text: &str) -> Result<Self, InvalidAddress> {
         let text = text.to_owned();
         match AddressHost::of(&text) {

@@ -16,11 +16,13 @@ pub enum StoreKind {
     Redb,
     /// `rocksdb`: a RocksDB database and a directory of snapshots; durable.
     Rocksdb,
-    /// `memory`: nothing is stored. For tests and trials: a process that restarts has forgotten its votes.
+    /// `memory`: nothing is stored. For tests and trials: a process that restarts has forgotten its
+    /// votes.
     Memory,
 }
 
-/// A built-in transport. A [`TransportName`](crate::TransportName) also names `grpc`, or a registered one.
+/// A built-in transport. A [`TransportName`](crate::TransportName) also names `grpc`, or a
+/// registered one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TransportKind {
     /// `tls`: TCP with mutual TLS 1.3.
@@ -28,7 +30,8 @@ pub enum TransportKind {
     Tls,
     /// `quic`: QUIC, with mutual TLS 1.3.
     Quic,
-    /// `tcp`: plain TCP. Nothing is encrypted, and no node is authenticated, so it is never a default.
+    /// `tcp`: plain TCP. Nothing is encrypted, and no node is authenticated, so it is never a
+    /// default.
     Tcp,
 }
 

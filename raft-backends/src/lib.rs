@@ -53,24 +53,27 @@
 //!
 //! # Your own backends
 //!
-//! Implement [`StoreProvider`] or [`TransportProvider`], as the built-in backends do, and call [`register_store`] or
-//! [`register_transport`] at the start of `main`. A configuration can then name the backend, and have a section for it.
-//! For a store on a key-value database, implement the three methods of [`KeyValueEngine`], and register its [`KeyValueStore`].
+//! Implement [`StoreProvider`] or [`TransportProvider`], as the built-in backends do, and call
+//! [`register_store`] or [`register_transport`] at the start of `main`. A configuration can then
+//! name the backend, and have a section for it. For a store on a key-value database, implement the
+//! three methods of [`KeyValueEngine`], and register its [`KeyValueStore`].
 //!
 //! # Features
 //!
-//! Each backend is compiled by the feature of its name: `wal`, `redb` and `rocksdb`; `tls`, `quic`, `grpc` and
-//! `tcp`. The default is `wal` and `tls`. The feature adds the adapter's crate, so a program need not depend on that:
+//! Each backend is compiled by the feature of its name: `wal`, `redb` and `rocksdb`; `tls`, `quic`,
+//! `grpc` and `tcp`. The default is `wal` and `tls`. The feature adds the adapter's crate, so a
+//! program need not depend on that:
 //!
 //! ```toml
 //! raft-backends = { git = "file:///path/to/clone", features = ["redb", "quic"] }
 //! ```
 //!
-//! A configuration that names any other backend is rejected, even if the program depends on that backend's crate, and the
-//! error names the feature. The feature `toml` adds [`from_toml`] and [`read_toml`], whose errors name the
-//! line and the key that was probably meant.
+//! A configuration that names any other backend is rejected, even if the program depends on that
+//! backend's crate, and the error names the feature. The feature `toml` adds [`from_toml`] and
+//! [`read_toml`], whose errors name the line and the key that was probably meant.
 //!
-//! The page `docs/start/core-and-adapters.md` of the repository builds a whole server on this crate.
+//! The page `docs/start/core-and-adapters.md` of the repository builds a whole server on this
+//! crate.
 
 mod address;
 mod built_in;

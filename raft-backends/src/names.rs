@@ -24,17 +24,21 @@ pub struct StoreName(&'static str);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransportName(&'static str);
 
-/// Makes a store known to the whole process. Call it before a configuration or a command line is read.
+/// Makes a store known to the whole process. Call it before a configuration or a command line is
+/// read.
 ///
-/// `store = "NAME"` then selects it, and the section of that name is deserialized as a `P`. `provider` itself serves if there is
-/// no such section, and in an offline command without `--config`. Data directories record the name, so it must
-/// never change. Registering the same type again replaces the provider.
+/// `store = "NAME"` then selects it, and the section of that name is deserialized as a `P`.
+/// `provider` itself serves if there is no such section, and in an offline command without
+/// `--config`. Data directories record the name, so it must never change. Registering the same type
+/// again replaces the provider.
 ///
-/// Environment variables override the keys of the section like any others, and its paths reach the provider as they are written.
+/// Environment variables override the keys of the section like any others, and its paths reach the
+/// provider as they are written.
 ///
-/// The record is the empty file `raft-store-NAME`, or `raft-store-NAME.host`; a built-in store is known by its main file, such as
-/// `raft.wal`. A data directory without a record, or with `raft-store-unnamed`, opens with the registered store that
-/// [owns](StoreProvider::owns) its files, and needs no migration.
+/// The record is the empty file `raft-store-NAME`, or `raft-store-NAME.host`; a built-in store is
+/// known by its main file, such as `raft.wal`. A data directory without a record, or with
+/// `raft-store-unnamed`, opens with the registered store that [owns](StoreProvider::owns) its
+/// files, and needs no migration.
 ///
 /// ```
 /// use std::path::Path;
@@ -64,7 +68,8 @@ pub struct TransportName(&'static str);
 /// ```
 ///
 /// # Errors
-/// [`RegisterError`] if the name is taken, or is not 1 to 32 lowercase letters, digits, `-` and `_`.
+/// [`RegisterError`] if the name is taken, or is not 1 to 32 lowercase letters, digits, `-` and
+/// `_`.
 pub fn register_store<P: StoreProvider + DeserializeOwned>(
     name: &'static str,
     provider: P,
@@ -117,8 +122,8 @@ impl StoreName {
 }
 
 impl TransportName {
-    /// `grpc`: gRPC calls with mutual TLS 1.3 inside. It is built in, but has no [`TransportKind`]. A transport that the program
-    /// registers under this name takes its place.
+    /// `grpc`: gRPC calls with mutual TLS 1.3 inside. It is built in, but has no [`TransportKind`].
+    /// A transport that the program registers under this name takes its place.
     pub const GRPC: Self = Self("grpc");
 
     /// The transport's provider, with its default or registered settings.
@@ -155,8 +160,9 @@ pub(crate) fn check_address(provider: &dyn TransportProvider, address: &str) -> 
 }
 
 impl Address {
-    /// For `#[serde(deserialize_with)]`: reads the address of a node as `HOST:PORT`, or in the form of any registered transport.
-    /// Once the transport is known, call [`BackendConfig::check_address`](crate::BackendConfig::check_address).
+    /// For `#[serde(deserialize_with)]`: reads the address of a node as `HOST:PORT`, or in the form
+    /// of any registered transport. Once the transport is known, call
+    /// [`BackendConfig::check_address`](crate::BackendConfig::check_address).
     ///
     /// # Errors
     /// If no transport accepts the text. The error has the reason of each.

@@ -22,7 +22,8 @@ pub type RocksdbSection = raft_store_rocksdb::RocksdbConfig;
 #[cfg(not(feature = "rocksdb"))]
 pub type RocksdbSection = absent::Rocksdb;
 
-/// The section `tls`: the cluster's secret, or the node's own certificate and the CAs that it trusts.
+/// The section `tls`: the cluster's secret, or the node's own certificate and the CAs that it
+/// trusts.
 #[cfg(any(feature = "tls", feature = "quic"))]
 pub type TlsSection = raft_transport_stream::tls::TlsConfig;
 /// The section `tls`, in a build without secure transports.

@@ -23,7 +23,8 @@ impl Settings {
                 Err(error) => error,
             };
 
-            // An environment variable is always a string, and only the type knows whether `7` is meant as a number.
+            // An environment variable is always a string, and only the type knows whether `7` is
+            // meant as a number.
             if unquote(&mut section, error.path()).is_none() {
                 return Err(describe(&error));
             }
@@ -31,7 +32,8 @@ impl Settings {
     }
 }
 
-/// Replaces the string at `path` by the number, boolean or list that it spells. `None` if there is no such string.
+/// Replaces the string at `path` by the number, boolean or list that it spells. `None` if there is
+/// no such string.
 fn unquote(section: &mut Value, path: &Path) -> Option<()> {
     let mut value = section;
     for segment in path {

@@ -37,12 +37,14 @@ enum Problem {
     },
 }
 
-/// A configuration that is read in parts, or whose keys are overridden from elsewhere. [`from_toml`] does neither.
+/// A configuration that is read in parts, or whose keys are overridden from elsewhere.
+/// [`from_toml`] does neither.
 #[derive(Clone)]
 pub struct TomlDocument<'a> {
     text: &'a str,
     root: DeTable<'a>,
-    /// The source and the value of each override. Their spans follow the end of the text, one position for each.
+    /// The source and the value of each override. Their spans follow the end of the text, one
+    /// position for each.
     overrides: Vec<(&'a str, &'a str)>,
     /// The sections that were taken.
     sections: Vec<&'a str>,
@@ -104,8 +106,9 @@ impl<'a> TomlDocument<'a> {
         self.root.contains_key(key)
     }
 
-    /// Overrides or adds the key at `path`, such as `["raft", "listen"]`. `value` is a string without quotes if the key
-    /// takes one, and otherwise a TOML value. Errors name `source`, such as an environment variable, instead of a line.
+    /// Overrides or adds the key at `path`, such as `["raft", "listen"]`. `value` is a string
+    /// without quotes if the key takes one, and otherwise a TOML value. Errors name `source`, such
+    /// as an environment variable, instead of a line.
     pub fn set(&mut self, source: &'a str, path: impl IntoIterator<Item = String>, value: &'a str) {
         let at = self.text.len() + 1 + self.overrides.len();
         self.overrides.push((source, value));
@@ -161,8 +164,8 @@ impl<'a> TomlDocument<'a> {
         value.map(|value| self.read(key, value)).transpose()
     }
 
-    /// Removes a section and reads it. A missing section counts as an empty one. Errors of [`TomlDocument::finish`] list
-    /// its name among the known keys.
+    /// Removes a section and reads it. A missing section counts as an empty one. Errors of
+    /// [`TomlDocument::finish`] list its name among the known keys.
     ///
     /// # Errors
     /// As [`from_toml`].

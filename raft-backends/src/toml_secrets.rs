@@ -4,7 +4,8 @@
 use toml::Spanned;
 use toml::de::DeValue;
 
-/// Everything below a key that has one of these words is secret. That includes keys, because a token may be written as one.
+/// Everything below a key that has one of these words is secret. That includes keys, because a
+/// token may be written as one.
 const WORDS: [&str; 6] = ["access", "password", "s3", "secret", "tls", "token"];
 
 /// A shorter key is quoted, whatever its characters.
@@ -68,7 +69,8 @@ impl Secrets {
     }
 }
 
-/// A token may be written as a key outside those sections too. The name of a setting has only words in lower case.
+/// A token may be written as a key outside those sections too. The name of a setting has only words
+/// in lower case.
 fn may_be_token(key: &str) -> bool {
     let is_of_name = |char: char| char.is_ascii_lowercase() || matches!(char, '_' | '-');
     key.len() >= TOKEN_CHARACTERS_MIN && !key.chars().all(is_of_name)

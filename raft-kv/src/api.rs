@@ -14,19 +14,21 @@
 //! | `GET /openapi.json` | the OpenAPI document of all these routes |
 //! | `/raft/..` | the [admin API](raft_admin::server) |
 //!
-//! Any node answers: a node that does not lead passes changes on to the leader. If a request was not carried
-//! out, the answer is a [`Problem`].
+//! Any node answers: a node that does not lead passes changes on to the leader. If a request was
+//! not carried out, the answer is a [`Problem`].
 //!
-//! **Conditional writes.** An answer has the entry that was the last to change the key in the header `ETag`. A
-//! change with `If-Match: "17"` is made only if entry 17 is still that entry, and with `If-None-Match: *` only
-//! if the key does not exist. Otherwise the status is 412. Both headers follow RFC 9110, also for reads.
+//! **Conditional writes.** An answer has the entry that was the last to change the key in the
+//! header `ETag`. A change with `If-Match: "17"` is made only if entry 17 is still that entry, and
+//! with `If-None-Match: *` only if the key does not exist. Otherwise the status is 412. Both
+//! headers follow RFC 9110, also for reads.
 //!
-//! **Idempotent writes.** The server repeats a change, also across changes of the leader, and makes it once. A
-//! client that gets no answer cannot know whether the change was made. It may send the change again, to any
-//! node, if both requests have the same `Idempotency-Key` header: a change that was made is then not made again
-//! for ten minutes. Meanwhile the same header with a different change of the same keys gets the status 422. The
-//! cluster remembers at least 1,400 such changes a second, in up to 512 MiB. When that is full, new ones get the
-//! status 503, and changes without the header go on.
+//! **Idempotent writes.** The server repeats a change, also across changes of the leader, and makes
+//! it once. A client that gets no answer cannot know whether the change was made. It may send the
+//! change again, to any node, if both requests have the same `Idempotency-Key` header: a change
+//! that was made is then not made again for ten minutes. Meanwhile the same header with a different
+//! change of the same keys gets the status 422. The cluster remembers at least 1,400 such changes a
+//! second, in up to 512 MiB. When that is full, new ones get the status 503, and changes without
+//! the header go on.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use raft_admin::server::Problem;
@@ -85,7 +87,8 @@ pub struct Page {
 pub struct Made {
     /// The entry. To continue after a lost connection, `watch` from the last one.
     pub index: u64,
-    /// The changes. Empty in a progress line, which says that the client has all changes through `index`.
+    /// The changes. Empty in a progress line, which says that the client has all changes through
+    /// `index`.
     pub changes: Vec<MadeChange>,
 }
 

@@ -1,13 +1,14 @@
-//! Checks whether a history of one register is linearizable: each operation must have taken effect at one
-//! moment between its call and its answer.
+//! Checks whether a history of one register is linearizable: each operation must have taken effect
+//! at one moment between its call and its answer.
 //!
-//! No value is written twice, so this needs no search (Gibbons and Korach, "Testing shared memories",
-//! 1997). The register has each value for one period, which contains the write and all reads of the value.
-//! If one of these operations ends before another begins, the register certainly had the value from that
-//! end to that beginning: the value is *held* during this time. Otherwise the register must have the value
-//! at some moment between the last beginning and the first end. The history is linearizable if and only if
-//! three conditions are true: no read ends before its value's write begins, no two values are held at the
-//! same time, and each value that is not held has a possible moment left.
+//! No value is written twice, so this needs no search (Gibbons and Korach, "Testing shared
+//! memories", 1997). The register has each value for one period, which contains the write and all
+//! reads of the value. If one of these operations ends before another begins, the register
+//! certainly had the value from that end to that beginning: the value is *held* during this time.
+//! Otherwise the register must have the value at some moment between the last beginning and the
+//! first end. The history is linearizable if and only if three conditions are true: no read ends
+//! before its value's write begins, no two values are held at the same time, and each value that is
+//! not held has a possible moment left.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -54,8 +55,8 @@ pub enum Violation {
 }
 
 impl Register {
-    /// Adds a write. `ended` is `None` if its outcome is unknown, because it may then take effect at any
-    /// later time.
+    /// Adds a write. `ended` is `None` if its outcome is unknown, because it may then take effect
+    /// at any later time.
     pub fn write(&mut self, value: Value, began: Moment, ended: Option<Moment>) {
         let stretch = self.stretch(Some(value));
         stretch.write_began = Some(began);

@@ -27,7 +27,8 @@ pub(crate) fn integrity(sql: &Connection) -> Result<(), Error> {
 /// different member. Reads every page, but does not compare the indexes with their tables, which
 /// takes nearly all the time.
 ///
-/// It also finds a function or a collation of the schema that this program lacks. It fails only if the whole check does.
+/// It also finds a function or a collation of the schema that this program lacks. It fails only if
+/// the whole check does.
 pub(crate) fn structure(sql: &Connection) -> Result<(), Error> {
     let checked = without_check_constraints(sql, || {
         sql.prepare("PRAGMA integrity_check")?;
@@ -48,8 +49,8 @@ fn without_check_constraints(
     checked
 }
 
-/// Fails if `ALTER TABLE` has changed the meaning of an index. That happens if the index has a text in double quotes, and the
-/// table gets a column of that name.
+/// Fails if `ALTER TABLE` has changed the meaning of an index. That happens if the index has a text
+/// in double quotes, and the table gets a column of that name.
 pub(crate) fn altered_indexes(sql: &Connection, altered: &BTreeSet<String>) -> Result<(), Error> {
     // The column -2 is an expression, and `hidden` marks a generated column.
     const COMPUTED: &str = "SELECT DISTINCT tbl_name FROM sqlite_schema AS own,
@@ -130,7 +131,8 @@ pub(crate) fn replicable(sql: &Connection, options: &Options) -> Result<(), Erro
     foreign_keys(sql, options)
 }
 
-/// Rejects a random name. `CREATE TABLE .. AS` calls repeated columns `id:1` to `id:4`, and draws the further numbers.
+/// Rejects a random name. `CREATE TABLE .. AS` calls repeated columns `id:1` to `id:4`, and draws
+/// the further numbers.
 pub(crate) fn column_names(sql: &Connection, created: &BTreeSet<String>) -> Result<(), Error> {
     for table in created {
         let mut names = Vec::new();
@@ -156,7 +158,8 @@ pub(crate) fn column_names(sql: &Connection, created: &BTreeSet<String>) -> Resu
     Ok(())
 }
 
-/// Rejects an exhausted `AUTOINCREMENT`. The next insert would fail like a full disk, and so stop every member.
+/// Rejects an exhausted `AUTOINCREMENT`. The next insert would fail like a full disk, and so stop
+/// every member.
 pub(crate) fn sequences(sql: &Connection) -> Result<(), Error> {
     const EXHAUSTED: &str =
         "SELECT name FROM sqlite_sequence WHERE CAST(seq AS INTEGER) = 0x7fffffffffffffff";

@@ -8,13 +8,15 @@ use serde::de::DeserializeOwned;
 
 use crate::error::Error;
 
-/// A change of the database, which every member applies. [`Migrations`](crate::Migrations) create the schema.
+/// A change of the database, which every member applies. [`Migrations`](crate::Migrations) create
+/// the schema.
 ///
 /// # Determinism
 ///
-/// Every member runs the SQL itself. The node that proposes a command adds a stamp of about 60 bytes, with its date, a random seed, and
-/// 6 more bytes for each function that [`Options::on_connect`](crate::Options::on_connect) registers. These work in statements, defaults
-/// and triggers:
+/// Every member runs the SQL itself. The node that proposes a command adds a stamp of about 60
+/// bytes, with its date, a random seed, and 6 more bytes for each function that
+/// [`Options::on_connect`](crate::Options::on_connect) registers. These work in statements,
+/// defaults and triggers:
 ///
 /// | SQL | result in a command |
 /// |---|---|
@@ -25,8 +27,9 @@ use crate::error::Error;
 /// | FTS5, `AUTOINCREMENT`, `ALTER TABLE` | As in SQLite. |
 /// | `DEFERRABLE INITIALLY DEFERRED` | The foreign key is checked at the end of the command. |
 ///
-/// A read uses the clock and the random numbers of its own node. A command with the following SQL is rejected, and
-/// [`Options::forbid`](crate::Options::forbid) adds rules of your own. A [migration](crate::Migrations) may do more.
+/// A read uses the clock and the random numbers of its own node. A command with the following SQL
+/// is rejected, and [`Options::forbid`](crate::Options::forbid) adds rules of your own. A
+/// [migration](crate::Migrations) may do more.
 ///
 /// | SQL | reason |
 /// |---|---|
@@ -38,10 +41,11 @@ use crate::error::Error;
 /// | FTS5's hidden column, as in `SELECT search FROM search`, except before `MATCH` and in `bm25`, `highlight` and `snippet` | It counts the cursors of one connection. Write `search MATCH 'tea'` for `search = 'tea'`. Reads may use both. |
 /// | the rowid 2^63 - 1 | The next ones would be random. |
 ///
-/// The crate cannot check your Rust code. Use `Connection::total_changes` only for the difference between two calls, because SQLite
-/// cannot reset that counter. FTS5 computes `rank` with the system's C library, so do not store its last digit if the members run on
-/// different platforms. The check of the hidden column catches mistakes, but SQL that is written to evade it can still read the column,
-/// for example after a read of `fts5vocab`.
+/// The crate cannot check your Rust code. Use `Connection::total_changes` only for the difference
+/// between two calls, because SQLite cannot reset that counter. FTS5 computes `rank` with the
+/// system's C library, so do not store its last digit if the members run on different platforms.
+/// The check of the hidden column catches mistakes, but SQL that is written to evade it can still
+/// read the column, for example after a read of `fts5vocab`.
 ///
 /// # SQL of a different release
 ///
@@ -64,11 +68,13 @@ use crate::error::Error;
 ///
 /// # Repeated commands
 ///
-/// SQLite rolls back the whole transaction after an interrupted write, `OR ROLLBACK` or `RAISE(ROLLBACK)`. That includes the earlier
-/// commands of the batch, so the crate runs them again.
+/// SQLite rolls back the whole transaction after an interrupted write, `OR ROLLBACK` or
+/// `RAISE(ROLLBACK)`. That includes the earlier commands of the batch, so the crate runs them
+/// again.
 ///
-/// Valid SQL can also fail like a fault of the node: an exhausted `AUTOINCREMENT` looks like a full disk, and some changes of a schema
-/// look like corruption. The crate rules out the node's fault and runs the command again. If the error returns, it is a rejection.
+/// Valid SQL can also fail like a fault of the node: an exhausted `AUTOINCREMENT` looks like a full
+/// disk, and some changes of a schema look like corruption. The crate rules out the node's fault
+/// and runs the command again. If the error returns, it is a rejection.
 pub trait Command: Serialize + DeserializeOwned + 'static {
     /// The result of a command that was not rejected.
     type Response: Serialize + DeserializeOwned;
@@ -79,23 +85,27 @@ pub trait Command: Serialize + DeserializeOwned + 'static {
     /// get no date, and the database gets no migrations.
     const LATEST_VERSION: u16 = 0;
 
-    /// Applies the command. `sql` is in a transaction, and a rejected command leaves no change behind.
+    /// Applies the command. `sql` is in a transaction, and a rejected command leaves no change
+    /// behind.
     ///
-    /// The effect and the response must depend only on the command, the database and `entry`. SQL gets the same date and
-    /// the same random numbers on every member. SQL that depends on the node is rejected, such as a temporary table. The
-    /// function may be called again for a command that was rolled back, so it must have no side effects.
+    /// The effect and the response must depend only on the command, the database and `entry`. SQL
+    /// gets the same date and the same random numbers on every member. SQL that depends on the node
+    /// is rejected, such as a temporary table. The function may be called again for a command that
+    /// was rolled back, so it must have no side effects.
     ///
-    /// Do not replace the authorizer or the hooks of `sql`. Limits and the progress handler are yours, until you return.
-    /// Do not combine a progress handler with `prepare_cached`: SQLite also counts the steps of a statement's earlier runs.
+    /// Do not replace the authorizer or the hooks of `sql`. Limits and the progress handler are
+    /// yours, until you return. Do not combine a progress handler with `prepare_cached`: SQLite
+    /// also counts the steps of a statement's earlier runs.
     ///
     /// # Errors
-    /// [`Error::Rejected`] becomes the response, and any other error stops this node. `?` tells them apart. Never ignore an
-    /// error that is not a rejection: it has not happened on the other members. Keep SQLite's text in a rejection, because it
-    /// shows when this program lacks a function that the proposer's has, or expects a different schema.
+    /// [`Error::Rejected`] becomes the response, and any other error stops this node. `?` tells
+    /// them apart. Never ignore an error that is not a rejection: it has not happened on the other
+    /// members. Keep SQLite's text in a rejection, because it shows when this program lacks a
+    /// function that the proposer's has, or expects a different schema.
     fn apply(&self, sql: &mut Connection, entry: EntryMeta) -> Result<Self::Response, Error>;
 
-    /// The version in which this command was added. The leader accepts a command only if every member knows its
-    /// [version](raft_core::state_machine::CommandVersions).
+    /// The version in which this command was added. The leader accepts a command only if every
+    /// member knows its [version](raft_core::state_machine::CommandVersions).
     fn version(&self) -> u16 {
         0
     }

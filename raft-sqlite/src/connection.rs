@@ -54,13 +54,15 @@ pub(crate) fn for_writes(
     )?;
 
     if pragma(&sql, "page_count")? == 0 {
-        // For a new file, the preparation suffices. Running the pragma would add a transaction with its fsyncs.
+        // For a new file, the preparation suffices. Running the pragma would add a transaction with
+        // its fsyncs.
         sql.prepare("PRAGMA auto_vacuum = FULL")?;
     }
     Ok(sql)
 }
 
-/// A read-only connection. It has opened all files, so a restore that replaces them later does not affect it.
+/// A read-only connection. It has opened all files, so a restore that replaces them later does not
+/// affect it.
 pub(crate) fn for_reads(file: &Path, options: &Options) -> Result<Connection, Error> {
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let sql = Connection::open_with_flags(file, flags)?;

@@ -32,47 +32,56 @@ const CANNOT_LOAD: &str = "cannot load the new database";
 const NO_NODE: &str = "no node proposes the migrations of this database: set `Options::simulate_stamps` in the conformance \
     suite and the simulator, and let a state machine that wraps it forward `command_versions`";
 
-/// A SQLite database that commands of type `C` change. The proposer of a command gets its response or its [`Rejection`].
+/// A SQLite database that commands of type `C` change. The proposer of a command gets its response
+/// or its [`Rejection`].
 ///
-/// A service opens it through `raft_sqlite::group` or `raft_sqlite::groups`. For a node that you start yourself, pass
-/// it to [`Durable::open`](raft_core::typed::Durable::open).
+/// A service opens it through `raft_sqlite::group` or `raft_sqlite::groups`. For a node that you
+/// start yourself, pass it to [`Durable::open`](raft_core::typed::Durable::open).
 ///
 /// The node takes no snapshot of its own before it purges its log (see
 /// [`SnapshotView::placeholder`]), so the database files are the node's only copy of the state.
 ///
 /// # Transactions and snapshots
 ///
-/// Each batch of commands is one transaction, with a savepoint for each command. The applied index and the sessions go into the table
-/// `_raft` in the same transaction, so they always match the data. Each connection caches 64 statements for `prepare_cached`.
+/// Each batch of commands is one transaction, with a savepoint for each command. The applied index
+/// and the sessions go into the table `_raft` in the same transaction, so they always match the
+/// data. Each connection caches 64 statements for `prepare_cached`.
 ///
-/// The database runs in WAL mode with `synchronous=NORMAL`. Its commits are atomic but not fsynced, because the Raft log has every
-/// command that a power failure loses. Before the node purges that log, one commit with `synchronous=FULL` fsyncs all earlier ones, with
-/// `F_FULLFSYNC` on macOS.
+/// The database runs in WAL mode with `synchronous=NORMAL`. Its commits are atomic but not fsynced,
+/// because the Raft log has every command that a power failure loses. Before the node purges that
+/// log, one commit with `synchronous=FULL` fsyncs all earlier ones, with `F_FULLFSYNC` on macOS.
 ///
-/// For a snapshot or a backup, a read transaction freezes the state. It must pass `PRAGMA integrity_check`, and is then streamed from the
-/// main file and the WAL, without a temporary file. A backup or an import must pass the same check on each member, while
-/// commands continue. A restore then writes the new file, runs only `PRAGMA quick_check`, adds the library's records, and renames it.
-/// Running reads finish on the old file. Within a state machine that does not forward `restore_check`, each restore runs the whole check.
+/// For a snapshot or a backup, a read transaction freezes the state. It must pass
+/// `PRAGMA integrity_check`, and is then streamed from the main file and the WAL, without a
+/// temporary file. A backup or an import must pass the same check on each member, while commands
+/// continue. A restore then writes the new file, runs only `PRAGMA quick_check`, adds the library's
+/// records, and renames it. Running reads finish on the old file. Within a state machine that does
+/// not forward `restore_check`, each restore runs the whole check.
 ///
-/// The digest runs the integrity check, and hashes the schema and each row with its rowid. The page layout does not count. SQLite has
-/// no checksums, so the integrity check finds corrupt pages and indexes, but only the digest finds a changed value.
+/// The digest runs the integrity check, and hashes the schema and each row with its rowid. The page
+/// layout does not count. SQLite has no checksums, so the integrity check finds corrupt pages and
+/// indexes, but only the digest finds a changed value.
 ///
 /// # Deleted rows
 ///
-/// Each commit overwrites deleted rows with zeros, and removes the free pages from the database. So later backups do not contain them,
-/// and the file shrinks at its next checkpoint. The Raft log has the commands until it is purged. An FTS5 index keeps deleted words
-/// until it merges, unless you set its option `secure-delete`.
+/// Each commit overwrites deleted rows with zeros, and removes the free pages from the database. So
+/// later backups do not contain them, and the file shrinks at its next checkpoint. The Raft log has
+/// the commands until it is purged. An FTS5 index keeps deleted words until it merges, unless you
+/// set its option `secure-delete`.
 ///
 /// # Imports
 ///
-/// A restore imports a file with any page size, text encoding, journal mode and `auto_vacuum`, and drops the statistics of `ANALYZE`. The
-/// file is loaded beside the database first, and these are rejected with the reason, while the old state keeps serving:
+/// A restore imports a file with any page size, text encoding, journal mode and `auto_vacuum`, and
+/// drops the statistics of `ANALYZE`. The file is loaded beside the database first, and these are
+/// rejected with the reason, while the old state keeps serving:
 ///
 /// - a file that is empty, compressed, encrypted, truncated, or fails the integrity check;
 /// - a virtual table other than FTS5, an object named `_raft`, or the rowid 2^63 - 1;
-/// - a table to which commands could not write, because it, its index or its trigger needs a missing table, a function that commands
-///   may not call, or a function or a collation that [`Options::on_connect`] does not register;
-/// - a file that does not fit the [baseline or the list of its tool](crate::Migrations::baseline), or on which a later migration fails.
+/// - a table to which commands could not write, because it, its index or its trigger needs a
+///   missing table, a function that commands may not call, or a function or a collation that
+///   [`Options::on_connect`] does not register;
+/// - a file that does not fit the [baseline or the list of its tool](crate::Migrations::baseline),
+///   or on which a later migration fails.
 pub struct Database<C> {
     slot: Owner,
     reader: Reader,
@@ -88,14 +97,16 @@ pub struct Database<C> {
 }
 
 impl<C: Command> Database<C> {
-    /// Opens or creates the database `file`, and its directory. Names that begin with that of `file` and a hyphen belong to
-    /// the database too. Blocks, but does not read the whole file.
+    /// Opens or creates the database `file`, and its directory. Names that begin with that of
+    /// `file` and a hyphen belong to the database too. Blocks, but does not read the whole file.
     ///
-    /// The files stay open. For many groups use [`Databases`](crate::Databases) or `raft_sqlite::groups`, which close idle ones.
+    /// The files stay open. For many groups use [`Databases`](crate::Databases) or
+    /// `raft_sqlite::groups`, which close idle ones.
     ///
     /// # Errors
-    /// [`Error::Rejected`] for a database that was not made by this crate: import that through a restore. [`Error::Corrupt`]
-    /// if the schema cannot be read. [`Error::Failed`] if the database is in use, or the disk fails.
+    /// [`Error::Rejected`] for a database that was not made by this crate: import that through a
+    /// restore. [`Error::Corrupt`] if the schema cannot be read. [`Error::Failed`] if the database
+    /// is in use, or the disk fails.
     pub fn open(file: impl AsRef<Path>, options: Options) -> Result<Self, Error> {
         Owner::lone(file.as_ref(), options).map(Self::of)
     }
@@ -132,7 +143,8 @@ impl<C: Command> Database<C> {
         self.reader.clone()
     }
 
-    /// Whether every command would be rejected for its missing tables, so that a test would pass without testing anything.
+    /// Whether every command would be rejected for its missing tables, so that a test would pass
+    /// without testing anything.
     fn never_gets_schema(&self) -> bool {
         let options = &self.slot.options;
         !self.has_node.load(Ordering::Relaxed)
@@ -209,7 +221,8 @@ impl<C: Command> DurableStateMachine for Database<C> {
     fn snapshot(&mut self) -> Result<SnapshotView, DurableError> {
         let frozen = self.slot.freeze();
         let files = Arc::clone(&self.slot.files);
-        // An error of the view, such as a lack of file descriptors, fails only this snapshot, unless it is corruption.
+        // An error of the view, such as a lack of file descriptors, fails only this snapshot,
+        // unless it is corruption.
         Ok(SnapshotView::new(move |out| {
             let frozen = frozen.map_err(|error| files.blame(error))?;
             check::integrity(&frozen.sql).map_err(|error| files.blame(error))?;

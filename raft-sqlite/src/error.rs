@@ -20,13 +20,16 @@ pub struct Rejection(String);
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The request is at fault, as with a syntax error or a violated constraint. Every member has the same result.
+    /// The request is at fault, as with a syntax error or a violated constraint. Every member has
+    /// the same result.
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// This node's file is corrupt. The replica stops, at its next command at the latest, so that it can be repaired.
+    /// This node's file is corrupt. The replica stops, at its next command at the latest, so that
+    /// it can be repaired.
     #[error("{0}")]
     Corrupt(#[source] DurableError),
-    /// This node has failed, for instance for lack of disk space or memory. A different node may succeed.
+    /// This node has failed, for instance for lack of disk space or memory. A different node may
+    /// succeed.
     #[error("{0}")]
     Failed(#[source] DurableError),
 }
@@ -99,7 +102,8 @@ impl From<rusqlite::Error> for Error {
             ErrorCode::DatabaseCorrupt if i32::from(cause.extended_code) == ffi::SQLITE_CORRUPT_VTAB => Self::rejected(format!(
                 "a full-text index does not match its content ({error}): run its 'rebuild' command"
             )),
-            // A write to a full-text index while `fts5vocab` reads it. The extended code may follow a fault of the disk.
+            // A write to a full-text index while `fts5vocab` reads it. The extended code may follow
+            // a fault of the disk.
             ErrorCode::OperationAborted if i32::from(cause.extended_code) == ffi::SQLITE_ABORT => Self::rejected(format!(
                 "{error}: a table has changed while it was read, so finish the read first"
             )),

@@ -19,11 +19,13 @@ use crate::error::{Error, Rejection};
 use crate::options::Options;
 use crate::schema::calls;
 
-/// The extensions of this program. One that replaces a function of SQLite or of the library does not count.
+/// The extensions of this program. One that replaces a function of SQLite or of the library does
+/// not count.
 #[derive(Debug)]
 pub(crate) struct Extensions {
     all: Vec<Extension>,
-    /// For each one, the CRC-32C of its kind and name (4 bytes), and the number of its arguments (2). The log stores this.
+    /// For each one, the CRC-32C of its kind and name (4 bytes), and the number of its arguments
+    /// (2). The log stores this.
     pub(crate) description: Vec<u8>,
 }
 
@@ -110,7 +112,8 @@ impl Extensions {
 }
 
 impl Extension {
-    /// Makes `sql` like a connection that has never had this. A module cannot be removed, so the guard hides it.
+    /// Makes `sql` like a connection that has never had this. A module cannot be removed, so the
+    /// guard hides it.
     pub(crate) fn remove_from(&self, sql: &Connection) -> rusqlite::Result<()> {
         match self.kind {
             Kind::Function => sql.remove_function(self.name.as_str(), self.arguments.into()),
@@ -170,8 +173,8 @@ impl<'a> Programs<'a> {
         Ok(())
     }
 
-    /// Fails if a script calls a function that only the proposer has. SQLite would accept it in a trigger, a view or a default,
-    /// and this member's own commands would then be rejected.
+    /// Fails if a script calls a function that only the proposer has. SQLite would accept it in a
+    /// trigger, a view or a default, and this member's own commands would then be rejected.
     pub(crate) fn check_script(self, subject: &dyn Display, script: &str) -> Result<(), Error> {
         if self.are_same() {
             return Ok(());
@@ -221,7 +224,8 @@ impl Kind {
     }
 }
 
-/// Lets a member wait for an upgrade if it cannot load a state, because an index there needs an extension that it lacks.
+/// Lets a member wait for an upgrade if it cannot load a state, because an index there needs an
+/// extension that it lacks.
 pub(crate) fn of_other_program(error: Error) -> Error {
     let Error::Rejected(reason) = &error else {
         return error;

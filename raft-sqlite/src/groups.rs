@@ -22,23 +22,28 @@ use crate::open::host::{Layout, directory_of};
 use crate::options::Options;
 use crate::reader::Reader;
 
-/// The state machines of a host: a [`Database`] for each group. Give one clone to the host, and read through the others.
+/// The state machines of a host: a [`Database`] for each group. Give one clone to the host, and
+/// read through the others.
 ///
 /// # Idle databases
 ///
-/// A host opens a database when a command, a read, a verification, a backup or a move needs it. The least recently used one is closed
-/// to stay within [`Options::open_files_max`]. A database that only a verification, a backup or a move has opened is closed right
-/// afterwards, and any other after [`Options::idle_timeout`] or when the host stops.
+/// A host opens a database when a command, a read, a verification, a backup or a move needs it. The
+/// least recently used one is closed to stay within [`Options::open_files_max`]. A database that
+/// only a verification, a backup or a move has opened is closed right afterwards, and any other
+/// after [`Options::idle_timeout`] or when the host stops.
 ///
-/// A closed database has no descriptor and no page cache, but keeps a WAL of up to 256 KiB, so `sqlite.db` alone is not the whole state.
-/// The host fsyncs that WAL once, and copies the applied index and the sessions to the file `sqlite.cache`.
+/// A closed database has no descriptor and no page cache, but keeps a WAL of up to 256 KiB, so
+/// `sqlite.db` alone is not the whole state. The host fsyncs that WAL once, and copies the applied
+/// index and the sessions to the file `sqlite.cache`.
 ///
-/// A start does not open such a database. It only compares the inode, size and modification time of its files and its folder with those
-/// in the cache. It opens the database if they differ, as for a tenant that was active at a crash, or if the sessions take more than
-/// 64 KiB. So you may delete the cache while the host is stopped. The file `sqlite.lock` keeps a second host out.
+/// A start does not open such a database. It only compares the inode, size and modification time of
+/// its files and its folder with those in the cache. It opens the database if they differ, as for a
+/// tenant that was active at a crash, or if the sessions take more than 64 KiB. So you may delete
+/// the cache while the host is stopped. The file `sqlite.lock` keeps a second host out.
 ///
-/// A database that is opened again must be at the applied index at which it was closed. Otherwise its files were removed or replaced,
-/// and it reports corruption. Only a verification finds a file that was changed or swapped and has the same index.
+/// A database that is opened again must be at the applied index at which it was closed. Otherwise
+/// its files were removed or replaced, and it reports corruption. Only a verification finds a file
+/// that was changed or swapped and has the same index.
 pub struct Databases<C> {
     shared: Arc<HostDatabases>,
     commands: PhantomData<fn(C)>,
@@ -51,7 +56,8 @@ struct HostDatabases {
 }
 
 impl<C: Command> Databases<C> {
-    /// Keeps the database of group N in `directory/N/sqlite.db`. Only those in use are open: see [`Options::open_files_max`].
+    /// Keeps the database of group N in `directory/N/sqlite.db`. Only those in use are open: see
+    /// [`Options::open_files_max`].
     pub fn new(directory: impl Into<PathBuf>, options: Options) -> Self {
         let shared = HostDatabases {
             directory: directory.into(),
@@ -64,8 +70,8 @@ impl<C: Command> Databases<C> {
         }
     }
 
-    /// The reader of a group; `None` if this host has no replica of it. Call it for each read, after the read barrier,
-    /// because a replica that restarts gets a new one.
+    /// The reader of a group; `None` if this host has no replica of it. Call it for each read,
+    /// after the read barrier, because a replica that restarts gets a new one.
     pub fn reader(&self, group: GroupId) -> Option<Reader> {
         self.shared.readers.lock().get(&group).cloned()
     }

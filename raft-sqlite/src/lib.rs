@@ -1,7 +1,8 @@
 //! A replicated SQLite database, as a state machine of [`raft_core`].
 //!
-//! You supply typed [commands](Command), and the function that applies one. This crate adds [migrations](Migrations), transactions, exactly-once
-//! sessions, snapshots, restores and imports, integrity checks, the digest, a bounded WAL, and a pool for reads.
+//! You supply typed [commands](Command), and the function that applies one. This crate adds
+//! [migrations](Migrations), transactions, exactly-once sessions, snapshots, restores and imports,
+//! integrity checks, the digest, a bounded WAL, and a pool for reads.
 //!
 //! ```
 //! use raft_core::typed::{Durable, TypedNode};
@@ -60,9 +61,10 @@
 //! # }
 //! ```
 //!
-//! A service gets its handle from `group` or `groups`, and reads with `Query`; the default feature `service` has them. A bare
-//! host takes [`Databases`]. `docs/build/sqlite.md` in the repository is the guide. [`Command`] has the exact rules for SQL, and
-//! [`Database`] describes how the state is stored.
+//! A service gets its handle from `group` or `groups`, and reads with `Query`; the default feature
+//! `service` has them. A bare host takes [`Databases`]. `docs/build/sqlite.md` in the repository is
+//! the guide. [`Command`] has the exact rules for SQL, and [`Database`] describes how the state is
+//! stored.
 
 mod check;
 mod command;

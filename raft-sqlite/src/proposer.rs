@@ -70,7 +70,8 @@ pub(crate) struct Reporters {
 /// The migration state of the database, from one read.
 #[derive(Default)]
 struct Survey {
-    /// The first script that the history lacks. The first format proposes it as it is, so a renumbered one has no SQL.
+    /// The first script that the history lacks. The first format proposes it as it is, so a
+    /// renumbered one has no SQL.
     missing: Option<Script>,
     /// Names the scripts that the database has applied with a different text.
     edited: Option<String>,
@@ -89,8 +90,8 @@ struct Survey {
 /// [baseline](crate::Migrations::baseline).
 ///
 /// # Errors
-/// A [`ProposeError`] if the group has not committed them `within` that time; the call is safe to repeat. A [`Rejection`] if a
-/// migration has failed.
+/// A [`ProposeError`] if the group has not committed them `within` that time; the call is safe to
+/// repeat. A [`Rejection`] if a migration has failed.
 pub async fn migrate(node: &Node, within: Duration) -> Result<Result<(), Rejection>, ProposeError> {
     let Some(proposer) = Proposer::of(node) else {
         return Ok(Ok(()));
@@ -192,7 +193,8 @@ impl Proposer {
 
             let (missing, plan) = match self.reader.inspect(read).await {
                 Ok(survey) => (self.settle(&survey, generation, format), survey.plan),
-                // The next entry reports the corruption, so that the replica is repaired. It is harmless for intact members.
+                // The next entry reports the corruption, so that the replica is repaired. It is
+                // harmless for intact members.
                 Err(Error::Corrupt(_)) => (self.scripts().first().cloned(), Plan::default()),
                 Err(error) => return Err(error),
             };
@@ -366,7 +368,8 @@ impl Survey {
             }
         });
 
-        // In the first format, each member would record a script of the baseline without running it.
+        // In the first format, each member would record a script of the baseline without running
+        // it.
         if let Some(script) = missing.as_mut().filter(|script| script.is_baseline) {
             script.is_baseline = !history::began_with_import(sql)?;
         }
@@ -386,7 +389,8 @@ impl Survey {
     }
 }
 
-/// A payload that only opens or renews a session needs none. The node rejects one that cannot be decoded.
+/// A payload that only opens or renews a session needs none. The node rejects one that cannot be
+/// decoded.
 fn needs_migrations<C: Command>(payload: &[u8]) -> bool {
     let Ok(Some(command)) = machine_command(&payload.to_vec().into()) else {
         return false;

@@ -1,7 +1,8 @@
 //! Runs the reads of async tasks on a bounded number of blocking threads.
 //!
-//! Waking a thread costs more than a point read, and so does a transaction. So one worker takes all waiting reads, and those that
-//! were queued together share a transaction. A further thread stands by, and becomes a worker if a read has waited too long.
+//! Waking a thread costs more than a point read, and so does a transaction. So one worker takes all
+//! waiting reads, and those that were queued together share a transaction. A further thread stands
+//! by, and becomes a worker if a read has waited too long.
 
 use std::collections::VecDeque;
 use std::panic::{self, AssertUnwindSafe};
@@ -18,7 +19,8 @@ use tokio::sync::{Semaphore, oneshot};
 const QUEUED_MAX: usize = 1_024;
 /// The time for which a read waits behind others before it gets a thread of its own.
 const WAIT_MAX: Duration = Duration::from_millis(2);
-/// Beside reads that take this long, waking a thread costs little. So they do not wait for each other.
+/// Beside reads that take this long, waking a thread costs little. So they do not wait for each
+/// other.
 const LONG_READ: Duration = Duration::from_micros(200);
 
 /// `T` is the transaction that reads may share.
@@ -56,7 +58,8 @@ type Run<T> = Box<dyn FnOnce(&mut WorkerState<T>, &ReadQueue<T>) + Send>;
 /// The state that a worker keeps from one read to the next.
 struct WorkerState<T> {
     transaction: Option<T>,
-    /// The jobs before this position were queued before the transaction began. A later one could miss a commit in it.
+    /// The jobs before this position were queued before the transaction began. A later one could
+    /// miss a commit in it.
     until: u64,
     /// The time at which the worker has taken its current job.
     running_since: Option<Instant>,
@@ -109,7 +112,8 @@ impl<T: 'static> ReadQueue<T> {
 
     /// Returns the result of `read`, or resumes its panic. `None` if the runtime shuts down first.
     ///
-    /// `read` gets the transaction that an earlier read has left, if that began after this one was queued.
+    /// `read` gets the transaction that an earlier read has left, if that began after this one was
+    /// queued.
     pub(crate) async fn run<R: Send + 'static>(
         self: &Arc<Self>,
         read: impl FnOnce(&mut Option<T>) -> R + Send + 'static,
@@ -140,7 +144,8 @@ impl<T: 'static> ReadQueue<T> {
         let caller = Arc::clone(&self.callers);
         let is_alone = Arc::strong_count(&caller) <= 2;
         if self.push(run) == 0 && !is_alone {
-            // A barrier releases its reads together. A worker that began now would sleep between any two of them.
+            // A barrier releases its reads together. A worker that began now would sleep between
+            // any two of them.
             go_to_end_of_queue().await;
         }
         drop(unattended);
@@ -201,7 +206,8 @@ impl<T: 'static> ReadQueue<T> {
 
     /// Returns true if the calling thread has become a worker, and false if no job is left.
     fn stand_by(&self) -> bool {
-        // It pauses even if no job is left, so that frequent reads start this thread only once in that time.
+        // It pauses even if no job is left, so that frequent reads start this thread only once in
+        // that time.
         let waited = self.lock().waited().unwrap_or_default();
         let mut pause = self.wait_max.saturating_sub(waited);
 
@@ -238,7 +244,8 @@ impl<T: 'static> ReadQueue<T> {
         }
     }
 
-    /// Ends the calling worker if there is no job. Both happen under one lock, so that no job is left without a worker.
+    /// Ends the calling worker if there is no job. Both happen under one lock, so that no job is
+    /// left without a worker.
     fn next_job(&self, shared: &mut WorkerState<T>) -> Option<Run<T>> {
         let now = now();
         let mut state = self.lock();

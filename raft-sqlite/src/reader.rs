@@ -13,10 +13,11 @@ use crate::open::set::Lease;
 use crate::open::slot::Slot;
 use crate::read_queue::ReadQueue;
 
-/// Reads this node's copy of a [`Database`](crate::Database), while commands are applied. Clones share a pool of connections.
+/// Reads this node's copy of a [`Database`](crate::Database), while commands are applied. Clones
+/// share a pool of connections.
 ///
-/// For a linearizable read, await `Node::read_barrier` or `Replica::read_point` first. Then call [`migrate`](crate::migrate), or the
-/// read may see an older schema.
+/// For a linearizable read, await `Node::read_barrier` or `Replica::read_point` first. Then call
+/// [`migrate`](crate::migrate), or the read may see an older schema.
 #[derive(Clone)]
 pub struct Reader {
     slot: Arc<Slot>,
@@ -36,8 +37,9 @@ impl Reader {
         Self { slot, queue }
     }
 
-    /// Calls `read` on a blocking thread of tokio, in a read-only transaction: all of its statements see the same state.
-    /// The rules for [commands](crate::Command::apply) apply, except that all functions are allowed.
+    /// Calls `read` on a blocking thread of tokio, in a read-only transaction: all of its
+    /// statements see the same state. The rules for [commands](crate::Command::apply) apply, except
+    /// that all functions are allowed.
     ///
     /// # Errors
     /// Those of `read`. [`Error::Failed`] if the replica has stopped, or if the read has outlasted
@@ -60,8 +62,8 @@ impl Reader {
             .await
     }
 
-    /// Runs a short read of the library's own between two batches, on the connection for writes. That one has loaded the schema
-    /// already, and no rule of the user restricts it.
+    /// Runs a short read of the library's own between two batches, on the connection for writes.
+    /// That one has loaded the schema already, and no rule of the user restricts it.
     pub(crate) async fn inspect<T, F>(&self, read: F) -> Result<T, Error>
     where
         T: Send + 'static,
@@ -88,7 +90,8 @@ impl Reader {
         result.unwrap_or_else(|| Err(Error::Failed("the runtime is shutting down".into())))
     }
 
-    /// As [`Reader::read`], on the current thread. Do not call it within a different read, which may have the last connection.
+    /// As [`Reader::read`], on the current thread. Do not call it within a different read, which
+    /// may have the last connection.
     ///
     /// # Errors
     /// As [`Reader::read`].

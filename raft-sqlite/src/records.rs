@@ -58,7 +58,8 @@ pub(crate) fn write(sql: &Connection, records: Records) -> Result<(), Error> {
     Ok(())
 }
 
-/// Sets `last_insert_rowid()` to 0 and `changes()` to 1, as the end of each batch does when it writes the record 0.
+/// Sets `last_insert_rowid()` to 0 and `changes()` to 1, as the end of each batch does when it
+/// writes the record 0.
 pub(crate) fn reset_counters(sql: &Connection) -> Result<(), Error> {
     if sql.last_insert_rowid() != 0 || sql.changes() != 1 {
         cached(

@@ -24,7 +24,8 @@ use crate::reader::{Reader, Reporter};
 /// The state of a [`Group`] that is a SQLite database with commands of type `C`.
 pub type Sqlite<C> = OnDisk<Database<C>, Reader>;
 
-/// The handle for a service with one database. Its file is `states/0/sqlite.db` in the data directory.
+/// The handle for a service with one database. Its file is `states/0/sqlite.db` in the data
+/// directory.
 pub fn group<C: Command>(options: Options) -> Group<Sqlite<C>> {
     let engine = Engine::new(engine(), || 0).with_warnings(options.migrations.doubts());
     let status = engine.clone();
@@ -37,8 +38,9 @@ pub fn group<C: Command>(options: Options) -> Group<Sqlite<C>> {
     group.with_engine(engine)
 }
 
-/// The handle for a service with a database for each group. The file of group N is `states/N/sqlite.db` in the data directory.
-/// Only the databases in use are open: see [`Options::open_files_max`].
+/// The handle for a service with a database for each group. The file of group N is
+/// `states/N/sqlite.db` in the data directory. Only the databases in use are open: see
+/// [`Options::open_files_max`].
 pub fn groups<C: Command>(options: Options) -> Groups<Sqlite<C>> {
     let options = Arc::new(options);
     let limits = Arc::clone(&options);
@@ -58,7 +60,8 @@ pub fn groups<C: Command>(options: Options) -> Groups<Sqlite<C>> {
     groups.with_engine(engine)
 }
 
-/// The name and version of this program's SQLite, for `AdminOptions::engine`. [`group`] and [`groups`] report it by themselves.
+/// The name and version of this program's SQLite, for `AdminOptions::engine`. [`group`] and
+/// [`groups`] report it by themselves.
 pub fn engine() -> String {
     format!("SQLite {}", rusqlite::version())
 }
@@ -81,13 +84,15 @@ fn in_service<C: Command>(
 
 /// Reads with SQL through a [`Group`].
 pub trait Query {
-    /// Calls `read` as [`Reader::read`] does. The read is linearizable. If it finds corruption, the replica is repaired.
+    /// Calls `read` as [`Reader::read`] does. The read is linearizable. If it finds corruption, the
+    /// replica is repaired.
     ///
-    /// The database first gets its missing [migrations](crate::Migrations), which takes a quorum and up to 10 s more.
+    /// The database first gets its missing [migrations](crate::Migrations), which takes a quorum
+    /// and up to 10 s more.
     ///
     /// # Errors
-    /// Those of [`Group::read`]. A [`Problem`] with the status 400 if `read` is rejected, and 503 if a migration or
-    /// this node has failed.
+    /// Those of [`Group::read`]. A [`Problem`] with the status 400 if `read` is rejected, and 503
+    /// if a migration or this node has failed.
     fn query<T, F>(&self, read: F) -> impl Future<Output = Result<T, Problem>> + Send
     where
         T: Send + 'static,
@@ -116,7 +121,8 @@ impl<C: Command> Query for Group<Sqlite<C>> {
         T: Send + 'static,
         F: FnOnce(&mut Connection) -> Result<T, Error> + Send + 'static,
     {
-        // Before the reader, so that corruption is never blamed on a replica that was repaired meanwhile.
+        // Before the reader, so that corruption is never blamed on a replica that was repaired
+        // meanwhile.
         let node = self.node().await?;
         let reader = self.read_with(mode, |reader, _| reader.clone()).await?;
 

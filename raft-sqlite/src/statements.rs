@@ -7,8 +7,8 @@ use rusqlite::{CachedStatement, Connection, OptionalExtension as _};
 
 use crate::error::Error;
 
-/// A cached statement of the library. The authorizer does not see a cached statement again, so its text has a secret comment,
-/// which keeps a client's SQL from finding it in the cache.
+/// A cached statement of the library. The authorizer does not see a cached statement again, so its
+/// text has a secret comment, which keeps a client's SQL from finding it in the cache.
 pub(crate) fn cached<'a>(
     sql: &'a Connection,
     statement: &str,
@@ -20,7 +20,8 @@ pub(crate) fn cached<'a>(
 
 /// SQLite's message if it could not compile the latest statement. Otherwise a general one.
 pub(crate) fn last_error(sql: &mut Connection) -> String {
-    // rusqlite has no safe call for this. But for an unknown database, this one does nothing, and fails with the connection's last message.
+    // rusqlite has no safe call for this. But for an unknown database, this one does nothing, and
+    // fails with the connection's last message.
     let error = sql.deserialize_bytes(c"_raft_none", &[]).err();
     error.map(|error| error.to_string()).unwrap_or_default()
 }

@@ -32,8 +32,8 @@ pub(crate) struct Database {
     _lock: DirectoryLock,
 }
 
-/// Writes the tables of a new database with these stable records in them. The file is complete when the
-/// opened value is dropped.
+/// Writes the tables of a new database with these stable records in them. The file is complete when
+/// the opened value is dropped.
 pub(crate) fn create(
     place: &str,
     backend: impl StorageBackend,
@@ -59,7 +59,8 @@ pub(crate) fn create(
 }
 
 impl Database {
-    /// Opens and verifies a database. `watermark` gets the number of commits and opens the watermark.
+    /// Opens and verifies a database. `watermark` gets the number of commits and opens the
+    /// watermark.
     pub(crate) fn open(
         place: String,
         backend: impl StorageBackend,
@@ -144,8 +145,8 @@ impl Database {
     }
 }
 
-/// Opens an existing database and verifies all of it. Returns the number of commits and the bounds of the
-/// log of [`LONE_KEY`] too.
+/// Opens an existing database and verifies all of it. Returns the number of commits and the bounds
+/// of the log of [`LONE_KEY`] too.
 pub(crate) fn open_checked(
     place: &str,
     backend: impl StorageBackend,
@@ -158,7 +159,8 @@ pub(crate) fn open_checked(
         let store = tables::record(&transaction, place, records::STORE)?;
         let commits = layout.decode(place, &store)?.1;
         let bounds = tables::bounds(&transaction, place, LONE_KEY)?;
-        // A host checks each log when it opens its group, so that an error concerns only that group.
+        // A host checks each log when it opens its group, so that an error concerns only that
+        // group.
         if layout == Layout::Lone {
             let count = tables::count_all(&transaction)?;
             tables::cross_check(&transaction, place, LONE_KEY, bounds, count)?;
@@ -210,7 +212,8 @@ impl KeyedDatabase for Database {
     }
 
     fn shrink(&self, _entry_bytes: u64, free_bytes: u64) -> Result<bool, StoreError> {
-        // Pages move to free places within the file, so only the commits of the compaction need room.
+        // Pages move to free places within the file, so only the commits of the compaction need
+        // room.
         const NEEDED_BYTES: u64 = 2 << 20;
         if free_bytes < NEEDED_BYTES {
             return Ok(false);

@@ -102,7 +102,8 @@ fn translate(error: redb::Error, place: &str, operation: &'static str) -> StoreE
     }
 }
 
-/// redb reports a file of another format as invalid data, and a truncated file as an unexpected end.
+/// redb reports a file of another format as invalid data, and a truncated file as an unexpected
+/// end.
 fn is_damage(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -1,7 +1,7 @@
 //! Coalesces the writes of adjacent pages.
 //!
-//! redb writes each page with a system call of its own, and in no particular order. The pages of appended entries are mostly
-//! adjacent, and a file system takes one large write much faster.
+//! redb writes each page with a system call of its own, and in no particular order. The pages of
+//! appended entries are mostly adjacent, and a file system takes one large write much faster.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -53,7 +53,8 @@ impl GatheredWrites {
             .is_some_and(|(start, place)| start + place.len() as u64 > offset)
     }
 
-    /// Passes all writes to the medium. After an error they still wait, so no later sync succeeds without them.
+    /// Passes all writes to the medium. After an error they still wait, so no later sync succeeds
+    /// without them.
     pub(crate) fn flush(&mut self, medium: &dyn StorageBackend) -> io::Result<()> {
         let mut writes = self.writes.iter().peekable();
         while let Some((&start, _)) = writes.peek().copied() {

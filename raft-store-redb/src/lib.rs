@@ -32,10 +32,10 @@
 //! | | `log/GROUP` | the last purged link and the last link |
 //! | | `stable/GROUP` | all stable records |
 //!
-//! The values of `records` have checksums, see [`raft_core::store::records`], and so has the record of each
-//! entry. So every read notices a value that was altered, or stored under a different key. All three records
-//! exist from the creation of the database on, so a missing one is corruption and never "not yet set". Keys
-//! contain the group, which is 0 for a lone node.
+//! The values of `records` have checksums, see [`raft_core::store::records`], and so has the record
+//! of each entry. So every read notices a value that was altered, or stored under a different key.
+//! All three records exist from the creation of the database on, so a missing one is corruption and
+//! never "not yet set". Keys contain the group, which is 0 for a lone node.
 //!
 //! The log store buffers its writes in memory until `sync`, which is one transaction with one
 //! `fdatasync` (redb's one-phase commit), which removes ranges, inserts entries, and records the
@@ -44,8 +44,9 @@
 //!
 //! # Many groups
 //!
-//! [`open_host`] keeps all groups of a host in one database, which then has version 2. A commit of the host is one
-//! transaction, and opening a group needs no file or fsync. A commit that purges entries also fsyncs the watermark.
+//! [`open_host`] keeps all groups of a host in one database, which then has version 2. A commit of
+//! the host is one transaction, and opening a group needs no file or fsync. A commit that purges
+//! entries also fsyncs the watermark.
 //!
 //! | place | difference from a lone node |
 //! |---|---|
@@ -55,9 +56,10 @@
 //! | `snapshots/<key mod 256>/<key>/` | a group's snapshots, from its first one on. Those of key 0 are in `snapshots/` |
 //! | `rebuilding/` | exists while [`open_host_or_rebuild`] replaces the files |
 //!
-//! Corruption is detected as for a lone node. If it is found while the database opens, [`open_host_or_rebuild`] keeps
-//! each group whose entries are intact, and whose records are in pages that match their checksums. If it is
-//! found later, it stops the replica that reads it. After a crash the database is verified twice, first without writing.
+//! Corruption is detected as for a lone node. If it is found while the database opens,
+//! [`open_host_or_rebuild`] keeps each group whose entries are intact, and whose records are in
+//! pages that match their checksums. If it is found later, it stops the replica that reads it.
+//! After a crash the database is verified twice, first without writing.
 //!
 //! # After a crash
 //!
@@ -71,10 +73,10 @@
 //!
 //! # Reading without writing
 //!
-//! [`open_read_only`] opens the files for reading only. Like every opening it verifies all pages, undoes a
-//! commit that a crash cut off, and compares the database with the watermark. It keeps redb's writes in
-//! memory. So it shows what a start would find, also after a crash, and not a byte of the directory
-//! changes.
+//! [`open_read_only`] opens the files for reading only. Like every opening it verifies all pages,
+//! undoes a commit that a crash cut off, and compares the database with the watermark. It keeps
+//! redb's writes in memory. So it shows what a start would find, also after a crash, and not a byte
+//! of the directory changes.
 //!
 //! # Corruption
 //!
@@ -86,10 +88,11 @@
 //! - every opening verifies the whole file (about a second per GiB);
 //! - a page that is read again later is compared with a checksum kept in memory;
 //! - every record is verified on every read;
-//! - redb never reads a file that has failed its verification, so a rebuild also works with `panic = "abort"`;
+//! - redb never reads a file that has failed its verification, so a rebuild also works with
+//!   `panic = "abort"`;
 //! - a database with fewer commits than its watermark is corrupt;
-//! - a directory with a watermark or a snapshot but without a database is corrupt, and never gets a new
-//!   log.
+//! - a directory with a watermark or a snapshot but without a database is corrupt, and never gets a
+//!   new log.
 //!
 //! Corrupt stores do not open, and are left as they are. [`rebuild`] moves them aside and creates
 //! new stores, which record that the node has lost its state. A node that is started on them gets
@@ -97,20 +100,20 @@
 //! it finds corruption. The source of [`raft_core::store::Rebuild`] lists the steps, and what a
 //! crash between them leaves.
 //!
-//! One gap remains. After a power failure, the watermark on the disk may not count the newest commits yet.
-//! If the disk has lost them although it had synced them, the loss is not noticed.
+//! One gap remains. After a power failure, the watermark on the disk may not count the newest
+//! commits yet. If the disk has lost them although it had synced them, the loss is not noticed.
 //!
-//! The store assumes that the medium keeps what it has synced, and that writing a sector of one slot does
-//! not corrupt the other slot. redb overwrites its header in place, so it needs a disk that writes a sector completely or
-//! not at all.
+//! The store assumes that the medium keeps what it has synced, and that writing a sector of one
+//! slot does not corrupt the other slot. redb overwrites its header in place, so it needs a disk
+//! that writes a sector completely or not at all.
 //!
 //! # Disk and memory
 //!
-//! Purged entries leave free pages, which later commits use again; the file does not shrink by itself. Its
-//! size is that of the largest log so far, plus the pages that a commit in progress needs. A test appends
-//! and purges 4 MiB at a time, and the file stays below 12 MiB indefinitely. [`compact`] gives free space back,
-//! and so does a host while its disk is full.
-//! The store takes memory for the cache, and 8 bytes for each page of the file.
+//! Purged entries leave free pages, which later commits use again; the file does not shrink by
+//! itself. Its size is that of the largest log so far, plus the pages that a commit in progress
+//! needs. A test appends and purges 4 MiB at a time, and the file stays below 12 MiB indefinitely.
+//! [`compact`] gives free space back, and so does a host while its disk is full. The store takes
+//! memory for the cache, and 8 bytes for each page of the file.
 //!
 //! Write amplification is 1.8 if the entries have 1 KiB and each commit has 64 of them. For a
 //! single entry of 128 bytes it is 170, because every commit writes several pages of 4 KiB. An

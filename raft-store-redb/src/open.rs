@@ -33,8 +33,8 @@ use crate::tables;
 /// Verifies the whole database, which takes about a second per GiB.
 ///
 /// # Errors
-/// [`StoreError::InUse`] if another process has the directory open, [`StoreError::Damaged`] if a file in it
-/// has changed or is missing, [`StoreError::Io`].
+/// [`StoreError::InUse`] if another process has the directory open, [`StoreError::Damaged`] if a
+/// file in it has changed or is missing, [`StoreError::Io`].
 pub fn open(directory: impl AsRef<Path>) -> Result<Stores, StoreError> {
     open_with(directory, &RedbConfig::default())
 }
@@ -47,8 +47,9 @@ pub fn open_with(directory: impl AsRef<Path>, config: &RedbConfig) -> Result<Sto
     Redb(config).open_stores(directory.as_ref())
 }
 
-/// Opens the store of a [`Host`](raft_core::host::Host) in `directory`; creates it if it is new. All groups share one
-/// database, and a commit is one transaction with one fsync. See [Many groups](crate#many-groups).
+/// Opens the store of a [`Host`](raft_core::host::Host) in `directory`; creates it if it is new.
+/// All groups share one database, and a commit is one transaction with one fsync. See [Many
+/// groups](crate#many-groups).
 ///
 /// Adopts the directory of a lone node. From the host's first commit on, [`open`] rejects it.
 ///
@@ -59,8 +60,8 @@ pub fn open_with(directory: impl AsRef<Path>, config: &RedbConfig) -> Result<Sto
 /// ```
 ///
 /// # Errors
-/// As [`open`]. [`StoreError::Moved`] or [`StoreError::Unfinished`] for a lone node's stores whose data was moved away, or
-/// did not arrive completely.
+/// As [`open`]. [`StoreError::Moved`] or [`StoreError::Unfinished`] for a lone node's stores whose
+/// data was moved away, or did not arrive completely.
 pub fn open_host(
     directory: impl AsRef<Path>,
     config: &RedbConfig,
@@ -70,17 +71,18 @@ pub fn open_host(
 
 /// As [`open_host`], and rebuilds a corrupt database instead of failing.
 ///
-/// Intact groups keep all their data. Each group that may have lost a vote or an entry gets an empty log and a new
-/// incarnation, and is repaired from its other members; without them it stays unavailable. The corrupt files move to
-/// `damaged-N` in the directory. The rebuild needs disk space for a copy of the intact logs, and memory for the largest of
-/// them. After a crash, the next opening completes it.
+/// Intact groups keep all their data. Each group that may have lost a vote or an entry gets an
+/// empty log and a new incarnation, and is repaired from its other members; without them it stays
+/// unavailable. The corrupt files move to `damaged-N` in the directory. The rebuild needs disk
+/// space for a copy of the intact logs, and memory for the largest of them. After a crash, the next
+/// opening completes it.
 ///
 /// Corruption that a replica finds later, such as in its snapshot, affects only that replica: the
 /// host [replaces](HostStore::may_repair) it.
 ///
 /// # Errors
-/// As [`open_host`], and [`StoreError::KeepsFailing`] if the directory was rebuilt three times. The corrupt directory of a
-/// lone node is not adopted, and stays [`StoreError::Damaged`].
+/// As [`open_host`], and [`StoreError::KeepsFailing`] if the directory was rebuilt three times. The
+/// corrupt directory of a lone node is not adopted, and stays [`StoreError::Damaged`].
 #[doc(alias = "repair")]
 pub fn open_host_or_rebuild(
     directory: impl AsRef<Path>,
@@ -95,8 +97,8 @@ pub fn open_host_or_rebuild(
 /// Verifies the whole database, and shows what the node would find when it starts.
 ///
 /// # Errors
-/// [`StoreError::InUse`] if a node has the directory open, [`StoreError::Damaged`] if a file in it has
-/// changed or is missing, [`StoreError::Io`], also if there is no database.
+/// [`StoreError::InUse`] if a node has the directory open, [`StoreError::Damaged`] if a file in it
+/// has changed or is missing, [`StoreError::Io`], also if there is no database.
 pub fn open_read_only(
     directory: impl AsRef<Path>,
     config: &RedbConfig,
@@ -141,9 +143,10 @@ pub fn open_host_read_only(
     read_only_host(database, &paths.snapshots, ())
 }
 
-/// As [`open_host_read_only`], but a corrupt database is not an error: [`ReadOnlyHostStore::damage`] reports it. The groups that
-/// [`open_host_or_rebuild`] would keep can be opened, and [`Remains::read_group`](raft_core::recover::Remains::read_group)
-/// reads what is left of the others.
+/// As [`open_host_read_only`], but a corrupt database is not an error:
+/// [`ReadOnlyHostStore::damage`] reports it. The groups that [`open_host_or_rebuild`] would keep
+/// can be opened, and [`Remains::read_group`](raft_core::recover::Remains::read_group) reads what
+/// is left of the others.
 ///
 /// # Errors
 /// As [`open_host_read_only`], except [`StoreError::Damaged`].
@@ -159,8 +162,9 @@ pub fn salvage_host(
 
 raft_storage_common::rebuild_functions!(RedbConfig, Redb);
 
-/// Shrinks the database of a lone node or a host in `directory`, which must not be open. redb uses the space of purged entries
-/// again, but does not give it back by itself. Returns whether the file became smaller.
+/// Shrinks the database of a lone node or a host in `directory`, which must not be open. redb uses
+/// the space of purged entries again, but does not give it back by itself. Returns whether the file
+/// became smaller.
 ///
 /// # Errors
 /// As [`open`].
@@ -228,7 +232,8 @@ impl Format for Redb<'_> {
         database::create(&path.display().to_string(), backend, self.0, stable)
     }
 
-    /// redb may panic on a page that it has not verified, so it reads only a file that is intact as a whole.
+    /// redb may panic on a page that it has not verified, so it reads only a file that is intact as
+    /// a whole.
     fn salvage(&self, paths: &Paths) -> Result<StableRecords, StoreError> {
         let place = paths.place();
         let overlay = overlay(paths)?;

@@ -8,9 +8,9 @@ use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use parking_lot::{Mutex, MutexGuard};
 use redb::StorageBackend;
 
-/// Keeps redb's writes in memory. redb has to write to a database while it opens it, and the file must
-/// not change. There is little to write, because nothing is committed: a mark that the database is
-/// open, and after a crash the pages that redb rebuilds.
+/// Keeps redb's writes in memory. redb has to write to a database while it opens it, and the file
+/// must not change. There is little to write, because nothing is committed: a mark that the
+/// database is open, and after a crash the pages that redb rebuilds.
 #[derive(Debug)]
 pub(crate) struct Overlay(Mutex<Image>);
 

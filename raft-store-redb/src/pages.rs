@@ -90,7 +90,8 @@ impl Pages {
         self.table_in(self.tables(0), name, key_bytes)
     }
 
-    /// As [`Self::table`], in the commit before the newest, for keys of any size. Its pages may have been used again.
+    /// As [`Self::table`], in the commit before the newest, for keys of any size. Its pages may
+    /// have been used again.
     pub(crate) fn table_before(&self, name: &str) -> Result<Option<Pointer>, StoreError> {
         self.table_in(self.tables(1), name, None)
     }
@@ -148,7 +149,8 @@ impl Pages {
         Ok(())
     }
 
-    /// The root of the tree of tables, `age` commits before the newest. If a slot is corrupt, the other one may not be the newest.
+    /// The root of the tree of tables, `age` commits before the newest. If a slot is corrupt, the
+    /// other one may not be the newest.
     fn tables(&self, age: usize) -> Option<Pointer> {
         let slots = self
             .header
@@ -170,7 +172,8 @@ impl Pages {
         })
     }
 
-    /// The offset and the size of a page. Its number has 20 bits of index, 20 of region, and the order in the top 5.
+    /// The offset and the size of a page. Its number has 20 bits of index, 20 of region, and the
+    /// order in the top 5.
     fn locate(&self, page: u64) -> Option<(u64, u64)> {
         const MASK: u64 = (1 << 20) - 1;
         let header_pages = u64::from(u32::from_le_bytes(field(&self.header, 16)?));

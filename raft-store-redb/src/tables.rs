@@ -1,4 +1,5 @@
-//! The tables, their keys, and the reads and writes within a transaction. The crate's documentation describes the layout.
+//! The tables, their keys, and the reads and writes within a transaction. The crate's documentation
+//! describes the layout.
 
 use std::ops::{Bound, Range, RangeInclusive};
 
@@ -142,8 +143,8 @@ pub(crate) fn count(transaction: &ReadTransaction, key: GroupId) -> Result<u64, 
     stored.try_fold(0, |count, entry| Ok(entry.map(|_| count + 1)?))
 }
 
-/// Checks that a log, of which the table has `count` entries, is exactly that between the bounds. Only the first and the
-/// last entry are read here; the node reads the others when it starts.
+/// Checks that a log, of which the table has `count` entries, is exactly that between the bounds.
+/// Only the first and the last entry are read here; the node reads the others when it starts.
 pub(crate) fn cross_check(
     transaction: &ReadTransaction,
     place: &str,
@@ -209,7 +210,8 @@ fn write_entries(
     let mut new = unsynced.entries().peekable();
     let mut record = Vec::new();
     while new.peek().is_some() {
-        // All are after the log's last entry. The cursor fills pages one after the other, without a search for each entry.
+        // All are after the log's last entry. The cursor fills pages one after the other, without a
+        // search for each entry.
         let mut end = entries.upper_bound_mut(Bound::Included(*whole_log(key).end()))?;
         let follows_large =
             (end.peek_prev()?).is_some_and(|(_, last)| last.value().len() > PAGE_BYTES);
@@ -221,7 +223,8 @@ fn write_entries(
         }
         end.close()?;
 
-        // The cursor copies large records, and writes the page before it again. An insert leaves a large record where it is.
+        // The cursor copies large records, and writes the page before it again. An insert leaves a
+        // large record where it is.
         if let Some(entry) = new.next() {
             record.clear();
             entry.encode_into(&mut record);

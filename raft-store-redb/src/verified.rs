@@ -13,10 +13,10 @@ use crate::gathered::GatheredWrites;
 
 /// Keeps a checksum of each block that was read or written, and compares it with later reads.
 ///
-/// redb verifies its pages while it opens a database, and trusts them from then on. If a page were altered
-/// later, redb could panic, even twice, which ends the process, or copy the page with a new checksum into
-/// the next commit. The opening reads every page in use through this type, so all of them have a checksum
-/// from then on. This costs 8 bytes of memory for each block: 2 MiB per GiB.
+/// redb verifies its pages while it opens a database, and trusts them from then on. If a page were
+/// altered later, redb could panic, even twice, which ends the process, or copy the page with a new
+/// checksum into the next commit. The opening reads every page in use through this type, so all of
+/// them have a checksum from then on. This costs 8 bytes of memory for each block: 2 MiB per GiB.
 #[derive(Debug)]
 pub(crate) struct Verified<B> {
     medium: B,
@@ -26,8 +26,8 @@ pub(crate) struct Verified<B> {
     checksums: RwLock<Vec<Option<u32>>>,
 }
 
-/// The size of redb's pages. redb reads and writes them as a whole and aligned. It writes only its header
-/// in parts, and reads the header only while opening.
+/// The size of redb's pages. redb reads and writes them as a whole and aligned. It writes only its
+/// header in parts, and reads the header only while opening.
 const BLOCK: usize = 4096;
 
 impl<B: StorageBackend> Verified<B> {
@@ -47,8 +47,8 @@ impl<B: StorageBackend> Verified<B> {
         self.ahead.change(|| gathered.flush(&self.medium))
     }
 
-    /// Compares the data that were read with the known checksums. Returns whether a block has no checksum
-    /// yet.
+    /// Compares the data that were read with the known checksums. Returns whether a block has no
+    /// checksum yet.
     fn check(&self, first: usize, data: &[u8]) -> io::Result<bool> {
         let checksums = self.checksums.read();
         let mut unknown = false;

@@ -18,21 +18,21 @@ const TABLE_FORMAT: i32 = 7;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RocksdbConfig {
-    /// The largest amount of memory for data that is not in a table file yet. When the buffer is full, it
-    /// is written to one. Default: 64 MiB. If a node takes a snapshot every few minutes, most of its
-    /// entries are then purged while they are in the buffer, and are written only once, to the write-ahead
-    /// log.
+    /// The largest amount of memory for data that is not in a table file yet. When the buffer is
+    /// full, it is written to one. Default: 64 MiB. If a node takes a snapshot every few minutes,
+    /// most of its entries are then purged while they are in the buffer, and are written only once,
+    /// to the write-ahead log.
     pub write_buffer: ByteSize,
-    /// The largest amount of memory for blocks of table files, including their indexes. Default: 32 MiB.
-    /// That holds the indexes of a log of some 20 GiB and the entries that slow followers need at the
-    /// moment. Recent entries are in the node's own cache.
+    /// The largest amount of memory for blocks of table files, including their indexes. Default:
+    /// 32 MiB. That holds the indexes of a log of some 20 GiB and the entries that slow followers
+    /// need at the moment. Recent entries are in the node's own cache.
     pub block_cache: ByteSize,
-    /// The largest size of the write-ahead log. Every opening reads it. It is released when the write
-    /// buffer is written out, which this limit enforces. Default: 128 MiB, twice the write buffer, which is
-    /// read in about a second.
+    /// The largest size of the write-ahead log. Every opening reads it. It is released when the
+    /// write buffer is written out, which this limit enforces. Default: 128 MiB, twice the write
+    /// buffer, which is read in about a second.
     pub write_ahead_log: ByteSize,
-    /// The number of table files that stay open. Default: 256. A log that is purged regularly has fewer,
-    /// and systems allow a process far more.
+    /// The number of table files that stay open. Default: 256. A log that is purged regularly has
+    /// fewer, and systems allow a process far more.
     pub open_files: u16,
 }
 
@@ -56,8 +56,8 @@ impl RocksdbConfig {
         options.set_track_and_verify_wals_in_manifest(true);
         // No broken record is replayed: `verified` has cut off the torn end.
         options.set_wal_recovery_mode(DBRecoveryMode::AbsoluteConsistency);
-        // Both column families are written to table files together. Otherwise the rare writes of one would
-        // keep the write-ahead log of the other.
+        // Both column families are written to table files together. Otherwise the rare writes of
+        // one would keep the write-ahead log of the other.
         options.set_atomic_flush(true);
         options.set_db_write_buffer_size(self.write_buffer.in_memory());
         options.set_max_total_wal_size(self.write_ahead_log.0);
@@ -66,11 +66,13 @@ impl RocksdbConfig {
         options.set_max_file_opening_threads(1);
         // One to write out the buffer and one to merge tables. The node has other threads too.
         options.set_max_background_jobs(2);
-        // Writes table files back as they grow, and not all at once, which would delay the next sync.
+        // Writes table files back as they grow, and not all at once, which would delay the next
+        // sync.
         options.set_bytes_per_sync(1 << 20);
         options.set_manifest_preallocation_size(64 << 10);
         options.set_max_manifest_file_size(4 << 20);
-        // In a file of its own, RocksDB would also list all options at each opening, whatever the level.
+        // In a file of its own, RocksDB would also list all options at each opening, whatever the
+        // level.
         options.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Warn, log_event));
         options.set_log_level(LogLevel::Warn);
         options.set_stats_dump_period_sec(0);
@@ -110,7 +112,8 @@ impl RocksdbConfig {
     }
 }
 
-/// Passes RocksDB's errors and warnings to the program's log. The warnings include routine events, such as a short delay of writes.
+/// Passes RocksDB's errors and warnings to the program's log. The warnings include routine events,
+/// such as a short delay of writes.
 fn log_event(level: LogLevel, text: &str) {
     match level {
         LogLevel::Error | LogLevel::Fatal => tracing::error!("RocksDB: {}", text.trim_end()),

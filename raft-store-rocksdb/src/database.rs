@@ -46,8 +46,8 @@ pub(crate) struct Database {
     _lock: DirectoryLock,
 }
 
-/// Writes the column families and records of a new database into the directory `path`, with these stable
-/// records in them.
+/// Writes the column families and records of a new database into the directory `path`, with these
+/// stable records in them.
 pub(crate) fn create(
     path: &Path,
     config: &RocksdbConfig,
@@ -80,7 +80,8 @@ pub(crate) fn create(
 }
 
 impl Database {
-    /// Opens and verifies a database. `watermark` gets the number of commits and opens the watermark.
+    /// Opens and verifies a database. `watermark` gets the number of commits and opens the
+    /// watermark.
     pub(crate) fn open(
         path: &Path,
         config: &RocksdbConfig,
@@ -97,7 +98,8 @@ impl Database {
             let store = record(&transaction, &place, records::STORE)?;
             let commits = layout.decode(&place, &store)?.1;
             let bounds = bounds(&transaction, &place, LONE_KEY)?;
-            // A host checks each log when it opens its group, so that an error concerns only that group.
+            // A host checks each log when it opens its group, so that an error concerns only that
+            // group.
             if layout == Layout::Lone {
                 cross_check(&transaction, &place, LONE_KEY, bounds)?;
             }

@@ -42,7 +42,8 @@ impl AccessError {
     }
 }
 
-/// Runs an access to the database. `place` is its directory, and `operation` names the access in errors.
+/// Runs an access to the database. `place` is its directory, and `operation` names the access in
+/// errors.
 pub(crate) fn guarded<T>(
     place: &str,
     operation: &'static str,
@@ -51,7 +52,8 @@ pub(crate) fn guarded<T>(
     access().map_err(|failure| failure.into_store_error(place, operation))
 }
 
-/// RocksDB distinguishes errors only partly by their kinds. The rest is in the text, which names the file.
+/// RocksDB distinguishes errors only partly by their kinds. The rest is in the text, which names
+/// the file.
 ///
 /// Corruption starts a repair, which discards the node's data. So an error counts as corruption
 /// only if it is about the contents of the files.
@@ -60,7 +62,8 @@ fn translate(error: &rocksdb::Error, place: &str, operation: &'static str) -> St
     let text: &str = error.as_ref();
     let says = |words: &str| text.contains(words);
 
-    // RocksDB reports each failure to open a table file as corruption, and quotes the system's error in that.
+    // RocksDB reports each failure to open a table file as corruption, and quotes the system's
+    // error in that.
     let kind = if says("IO error: ") {
         Kind::IOError
     } else {
@@ -96,8 +99,9 @@ fn translate(error: &rocksdb::Error, place: &str, operation: &'static str) -> St
     }
 }
 
-/// The words with which RocksDB reports a database without the file `CURRENT`, or without a column family. It also says the first
-/// if it may not look for that file, but [`verify`](crate::verified::verify) has failed by then.
+/// The words with which RocksDB reports a database without the file `CURRENT`, or without a column
+/// family. It also says the first if it may not look for that file, but
+/// [`verify`](crate::verified::verify) has failed by then.
 const MISSING_PARTS: [&str; 2] = ["(create_if_missing is false)", "Column family not found"];
 
 /// The words with which RocksDB reports a failed read.

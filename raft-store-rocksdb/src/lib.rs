@@ -33,10 +33,10 @@
 //! | | `log/GROUP` | the last purged link and the last link |
 //! | | `stable/GROUP` | all stable records |
 //!
-//! The values of `records` have checksums, see [`raft_core::store::records`], and so has the record of each
-//! entry. So every read notices a value that was altered, or stored under a different key. All three records
-//! exist from the creation of the database on, so a missing one is corruption and never "not yet set". Keys
-//! contain the group, which is 0 for a lone node.
+//! The values of `records` have checksums, see [`raft_core::store::records`], and so has the record
+//! of each entry. So every read notices a value that was altered, or stored under a different key.
+//! All three records exist from the creation of the database on, so a missing one is corruption and
+//! never "not yet set". Keys contain the group, which is 0 for a lone node.
 //!
 //! The log store buffers its writes in memory until `sync`, which is one atomic batch with one
 //! `fdatasync` of the write-ahead log: the range tombstones, the new entries, the log's bounds and
@@ -45,8 +45,9 @@
 //!
 //! # Many groups
 //!
-//! [`open_host`] keeps all groups of a host in one database, which then has version 2. A commit of the host is one
-//! transaction, and opening a group needs no file or fsync. A commit that purges entries also fsyncs the watermark.
+//! [`open_host`] keeps all groups of a host in one database, which then has version 2. A commit of
+//! the host is one transaction, and opening a group needs no file or fsync. A commit that purges
+//! entries also fsyncs the watermark.
 //!
 //! | place | difference from a lone node |
 //! |---|---|
@@ -56,8 +57,8 @@
 //! | `snapshots/<key mod 256>/<key>/` | a group's snapshots, from its first one on. Those of key 0 are in `snapshots/` |
 //! | `rebuilding/` | exists while [`open_host_or_rebuild`] replaces the files |
 //!
-//! Corruption is detected as for a lone node. If it is found while the database opens, it concerns all groups. If it is
-//! found later, it stops the replica that reads it.
+//! Corruption is detected as for a lone node. If it is found while the database opens, it concerns
+//! all groups. If it is found later, it stops the replica that reads it.
 //!
 //! # After a crash
 //!
@@ -72,10 +73,10 @@
 //!
 //! # Corruption
 //!
-//! RocksDB verifies the checksum of every block of its tables on every read, including those for its own
-//! merges. When it is opened, it verifies the size of each table, the manifest and the list of
-//! write-ahead logs. But none of its modes of replay can distinguish a torn end of the write-ahead log from
-//! a flipped bit in it.
+//! RocksDB verifies the checksum of every block of its tables on every read, including those for
+//! its own merges. When it is opened, it verifies the size of each table, the manifest and the list
+//! of write-ahead logs. But none of its modes of replay can distinguish a torn end of the
+//! write-ahead log from a flipped bit in it.
 //!
 //! | corruption to a write-ahead log of 300 commits | `AbsoluteConsistency` | `TolerateCorruptedTailRecords` | `PointInTime` | this store |
 //! |---|---|---|---|---|
@@ -86,35 +87,36 @@
 //! | a bit in the middle is flipped | rejected | rejected | 149 | corruption |
 //! | a bit of a length is flipped | rejected | 255 | 255 | corruption |
 //!
-//! The numbers are the commits that are left. The first three cases are left by a power failure, and the
-//! database must open. The others would lose acknowledged commits, and it must not. So the store uses the
-//! strictest mode and adds its own checks:
+//! The numbers are the commits that are left. The first three cases are left by a power failure,
+//! and the database must open. The others would lose acknowledged commits, and it must not. So the
+//! store uses the strictest mode and adds its own checks:
 //!
 //! - before every opening, it reads the write-ahead log and the manifest. Each record is synced
-//!   before the next is written, so a broken record with an intact one after it was acknowledged: that is
-//!   corruption. A broken end was torn by a crash; it is cut off and kept in `torn`;
-//! - a database with fewer commits than its watermark is corrupt. This reveals a broken record at the very
-//!   end, a missing write-ahead log, and a manifest whose end is missing;
+//!   before the next is written, so a broken record with an intact one after it was acknowledged:
+//!   that is corruption. A broken end was torn by a crash; it is cut off and kept in `torn`;
+//! - a database with fewer commits than its watermark is corrupt. This reveals a broken record at
+//!   the very end, a missing write-ahead log, and a manifest whose end is missing;
 //! - every record is verified on every read, and RocksDB's own checks are always on;
-//! - a directory with a watermark or a snapshot but without a database is corrupt, and never gets a new
-//!   log.
+//! - a directory with a watermark or a snapshot but without a database is corrupt, and never gets a
+//!   new log.
 //!
-//! An error of the system, such as a denied permission or too many open files, is not corruption, although RocksDB may call it so.
-//! The exceptions are a missing file, and a read that the disk fails.
+//! An error of the system, such as a denied permission or too many open files, is not corruption,
+//! although RocksDB may call it so. The exceptions are a missing file, and a read that the disk
+//! fails.
 //!
-//! One gap remains. After a power failure, the watermark on the disk may not count the newest commits yet.
-//! If the disk has lost them although it had synced them, the loss is not noticed. A flipped bit is
-//! overlooked only in the very last commit.
+//! One gap remains. After a power failure, the watermark on the disk may not count the newest
+//! commits yet. If the disk has lost them although it had synced them, the loss is not noticed. A
+//! flipped bit is overlooked only in the very last commit.
 //!
 //! RocksDB writes several records to its manifest with one sync. If the power fails at that moment,
-//! the disk may keep a later record and lose an earlier one. The store reports this as corruption, because it
-//! looks the same. No data is lost, and the node repairs itself as after any corruption. After any other loss
-//! of power the database opens. The conformance suite tests a power failure and a failure at every system
-//! call (see `raft_conformance::disk`).
+//! the disk may keep a later record and lose an earlier one. The store reports this as corruption,
+//! because it looks the same. No data is lost, and the node repairs itself as after any corruption.
+//! After any other loss of power the database opens. The conformance suite tests a power failure
+//! and a failure at every system call (see `raft_conformance::disk`).
 //!
-//! The store assumes that the medium keeps what it has synced, and that writing a sector of one slot of the
-//! watermark does not corrupt the other slot. RocksDB appends within a sector that holds earlier commits, so it needs a disk
-//! that writes a sector completely or not at all.
+//! The store assumes that the medium keeps what it has synced, and that writing a sector of one
+//! slot of the watermark does not corrupt the other slot. RocksDB appends within a sector that
+//! holds earlier commits, so it needs a disk that writes a sector completely or not at all.
 //!
 //! On macOS every sync is an `F_FULLFSYNC`, which also flushes the drive's cache. The crate
 //! `raft-rocksdb-fullfsync` arranges that.
@@ -136,8 +138,8 @@
 //! | no file `LOG` | RocksDB's errors go to `tracing`, and its warnings too, at the level `info` |
 //! | iterators with bounds on both sides | a read skips removed entries |
 //!
-//! The bytes that are written for 100 bytes of entries, if the entries have 1 KiB and each commit has 64 of
-//! them:
+//! The bytes that are written for 100 bytes of entries, if the entries have 1 KiB and each commit
+//! has 64 of them:
 //!
 //! | the write buffer | the log | written |
 //! |---|---|---|
@@ -145,8 +147,8 @@
 //! | 4 MiB | 256 to 512 KiB | 132: the write-ahead log, and the entries that were not purged yet when a buffer was full |
 //! | 2 MiB | 8 to 16 MiB | 310: the write-ahead log, a table for each buffer, and some merges; it would be 395 if purged tables were not dropped |
 //!
-//! `cargo test -p raft-test-backends --test rocksdb --features rocksdb written:: -- --nocapture` measures the last two again, and fails
-//! above 150 and 350.
+//! `cargo test -p raft-test-backends --test rocksdb --features rocksdb written:: -- --nocapture`
+//! measures the last two again, and fails above 150 and 350.
 //!
 //! Purged entries take disk space until their table is dropped or merged. A test appends and purges
 //! 4 MiB at a time with a buffer of 1 MiB, and the directory stays below 16 MiB indefinitely.
@@ -154,11 +156,13 @@
 //!
 //! # The end of the process
 //!
-//! Close RocksDB before the process ends. Its C++ library destroys its locks at exit, and a thread that
-//! closes a database after that aborts the process (`pthread lock: Invalid argument`, SIGABRT). No data is
-//! lost, but the exit code is wrong. So wait for [`Node::shutdown`](raft_core::node::Node::shutdown), or
-//! for [`Node::stopped`](raft_core::node::Node::stopped), before `main` returns: both resolve when the
-//! stores are closed. Dropping the last handle is not enough, because nothing waits for the threads then.
+//! Close RocksDB before the process ends. Its C++ library destroys its locks at exit, and a thread
+//! that closes a database after that aborts the process (`pthread lock: Invalid argument`,
+//! SIGABRT). No data is lost, but the exit code is wrong. So wait for
+//! [`Node::shutdown`](raft_core::node::Node::shutdown), or for
+//! [`Node::stopped`](raft_core::node::Node::stopped), before `main` returns: both resolve when the
+//! stores are closed. Dropping the last handle is not enough, because nothing waits for the threads
+//! then.
 
 mod config;
 mod database;

@@ -27,8 +27,8 @@ use crate::verified::TORN;
 /// Reads the write-ahead log, which takes about a second at its largest size of 128 MiB.
 ///
 /// # Errors
-/// [`StoreError::InUse`] if another process has the directory open, [`StoreError::Damaged`] if a file in it
-/// has changed or is missing, [`StoreError::Io`].
+/// [`StoreError::InUse`] if another process has the directory open, [`StoreError::Damaged`] if a
+/// file in it has changed or is missing, [`StoreError::Io`].
 pub fn open(directory: impl AsRef<Path>) -> Result<Stores, StoreError> {
     open_with(directory, &RocksdbConfig::default())
 }
@@ -44,8 +44,9 @@ pub fn open_with(
     Rocksdb(config).open_stores(directory.as_ref())
 }
 
-/// Opens the store of a [`Host`](raft_core::host::Host) in `directory`; creates it if it is new. All groups share one
-/// database, and a commit is one transaction with one fsync. See [Many groups](crate#many-groups).
+/// Opens the store of a [`Host`](raft_core::host::Host) in `directory`; creates it if it is new.
+/// All groups share one database, and a commit is one transaction with one fsync. See [Many
+/// groups](crate#many-groups).
 ///
 /// Adopts the directory of a lone node. From the host's first commit on, [`open`] rejects it.
 ///
@@ -56,8 +57,8 @@ pub fn open_with(
 /// ```
 ///
 /// # Errors
-/// As [`open`]. [`StoreError::Moved`] or [`StoreError::Unfinished`] for a lone node's stores whose data was moved away, or
-/// did not arrive completely.
+/// As [`open`]. [`StoreError::Moved`] or [`StoreError::Unfinished`] for a lone node's stores whose
+/// data was moved away, or did not arrive completely.
 pub fn open_host(
     directory: impl AsRef<Path>,
     config: &RocksdbConfig,
@@ -67,16 +68,17 @@ pub fn open_host(
 
 /// As [`open_host`], and rebuilds a corrupt database instead of failing.
 ///
-/// The database and all snapshots move to `damaged-N` in the directory. **Every** group gets an empty log and a new
-/// incarnation, and is repaired from its other members; without them it stays unavailable. RocksDB does not tell which groups a
-/// corrupt commit has changed. After a crash, the next opening completes the rebuild.
+/// The database and all snapshots move to `damaged-N` in the directory. **Every** group gets an
+/// empty log and a new incarnation, and is repaired from its other members; without them it stays
+/// unavailable. RocksDB does not tell which groups a corrupt commit has changed. After a crash, the
+/// next opening completes the rebuild.
 ///
 /// Corruption that a replica finds later, such as in its snapshot, affects only that replica: the
 /// host [replaces](HostStore::may_repair) it.
 ///
 /// # Errors
-/// As [`open_host`], and [`StoreError::KeepsFailing`] if the directory was rebuilt three times. The corrupt directory of a
-/// lone node is not adopted, and stays [`StoreError::Damaged`].
+/// As [`open_host`], and [`StoreError::KeepsFailing`] if the directory was rebuilt three times. The
+/// corrupt directory of a lone node is not adopted, and stays [`StoreError::Damaged`].
 #[doc(alias = "repair")]
 pub fn open_host_or_rebuild(
     directory: impl AsRef<Path>,
@@ -88,14 +90,15 @@ pub fn open_host_or_rebuild(
 /// Opens the stores in `directory` for reading. The node must be stopped, and cannot start until
 /// the value is dropped. Several readers may open the stores at once.
 ///
-/// RocksDB writes to a database whenever it opens one, and after a crash the torn end has to be cut off
-/// first. So this function copies the database into a temporary directory and opens the copy, which shows
-/// what a start would find. Table files never change, so they are linked instead of copied if the file
-/// system can do that.
+/// RocksDB writes to a database whenever it opens one, and after a crash the torn end has to be cut
+/// off first. So this function copies the database into a temporary directory and opens the copy,
+/// which shows what a start would find. Table files never change, so they are linked instead of
+/// copied if the file system can do that.
 ///
 /// # Errors
-/// [`StoreError::InUse`] if a node has the directory open, [`StoreError::Damaged`] if a file in it has
-/// changed or is missing, [`StoreError::Io`], also if there is no database or no room for the copy.
+/// [`StoreError::InUse`] if a node has the directory open, [`StoreError::Damaged`] if a file in it
+/// has changed or is missing, [`StoreError::Io`], also if there is no database or no room for the
+/// copy.
 pub fn open_read_only(
     directory: impl AsRef<Path>,
     config: &RocksdbConfig,
@@ -130,9 +133,10 @@ pub fn open_host_read_only(
     host.map_err(|error| named(error, &copy, directory))
 }
 
-/// As [`open_host_read_only`], but a corrupt database is not an error: [`ReadOnlyHostStore::damage`] reports it. The groups that
-/// [`open_host_or_rebuild`] would keep can be opened, and [`Remains::read_group`](raft_core::recover::Remains::read_group)
-/// reads what is left of the others.
+/// As [`open_host_read_only`], but a corrupt database is not an error:
+/// [`ReadOnlyHostStore::damage`] reports it. The groups that [`open_host_or_rebuild`] would keep
+/// can be opened, and [`Remains::read_group`](raft_core::recover::Remains::read_group) reads what
+/// is left of the others.
 ///
 /// # Errors
 /// As [`open_host_read_only`], except [`StoreError::Damaged`].
@@ -157,8 +161,9 @@ raft_storage_common::rebuild_functions!(RocksdbConfig, Rocksdb);
 pub fn compact(directory: impl AsRef<Path>, config: &RocksdbConfig) -> Result<bool, StoreError> {
     let directory = directory.as_ref();
     let main = Paths::new::<Rocksdb<'_>>(directory).main;
-    // Measured while the database is closed, because RocksDB begins to merge and delete files when it opens.
-    // The opening reports a directory that cannot be read, or creates one that is missing.
+    // Measured while the database is closed, because RocksDB begins to merge and delete files when
+    // it opens. The opening reports a directory that cannot be read, or creates one that is
+    // missing.
     let before = stored_bytes(&main).unwrap_or(0);
     Rocksdb(config).open_database(directory)?.compact()?;
     let after = stored_bytes(&main).map_err(StoreError::io(main.to_string_lossy(), "measure"))?;

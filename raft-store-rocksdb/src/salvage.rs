@@ -16,7 +16,8 @@ use crate::error::{AccessError, guarded};
 use crate::transaction::{ReadTransaction, bounds, read_entry, records_in};
 use crate::verified;
 
-/// Broken records in its write-ahead log are left out, and later ones are not: the newest intact record counts.
+/// Broken records in its write-ahead log are left out, and later ones are not: the newest intact
+/// record counts.
 pub(crate) struct CorruptCopy {
     place: String,
     rocks: DB,
@@ -56,7 +57,8 @@ impl CorruptCopy {
         })
     }
 
-    /// No record counts as current, because a commit that was left out may have changed any of them.
+    /// No record counts as current, because a commit that was left out may have changed any of
+    /// them.
     pub(crate) fn salvage(self) -> Result<SalvagedDatabase, StoreError> {
         let records = self.read(|transaction, _| records_in(transaction, ALL_RECORDS))?;
         let mut found = SalvagedDatabase::new(records);

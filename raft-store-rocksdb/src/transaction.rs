@@ -1,4 +1,5 @@
-//! The column families, their keys, and transactions on them. The crate's documentation describes the layout.
+//! The column families, their keys, and transactions on them. The crate's documentation describes
+//! the layout.
 
 use std::ops::Range;
 
@@ -78,8 +79,8 @@ impl<'a> ReadTransaction<'a> {
         Ok(self.rocks.get_pinned_cf_opt(self.entries, key, &read)?)
     }
 
-    /// An iterator over the entries in `range`, before the first one. The bounds keep it from reading the
-    /// removed entries around the range.
+    /// An iterator over the entries in `range`, before the first one. The bounds keep it from
+    /// reading the removed entries around the range.
     fn entries(&self, key: GroupId, range: Range<LogIndex>) -> DBRawIterator<'_> {
         let mut read = self.read_options();
         read.set_iterate_lower_bound(entry_key(key, range.start));
@@ -260,9 +261,9 @@ pub(crate) fn read_range(
     let bounds = bounds(transaction, place, key)?;
     let start = range.start;
     let mut stored = transaction.entries(key, range.clone());
-    // A purge drops whole tables, even those that open snapshots still use, and older versions of their
-    // entries may reappear. The iterator keeps the tables that it has found. So if nothing was purged after
-    // the iterator was opened, it has found all entries.
+    // A purge drops whole tables, even those that open snapshots still use, and older versions of
+    // their entries may reappear. The iterator keeps the tables that it has found. So if nothing
+    // was purged after the iterator was opened, it has found all entries.
     let purged = self::bounds(&transaction.latest(), place, key)?;
     purged.check_not_purged(start)?;
 
@@ -303,8 +304,8 @@ pub(crate) fn family<'a>(
     Ok(found.ok_or_else(|| StoreError::damaged(place, name, &"the column family is missing"))?)
 }
 
-/// Checks that the log begins and ends where its bounds say. The node reads the other entries when it
-/// starts.
+/// Checks that the log begins and ends where its bounds say. The node reads the other entries when
+/// it starts.
 pub(crate) fn cross_check(
     transaction: &ReadTransaction<'_>,
     place: &str,

@@ -28,8 +28,8 @@ use std::path::{Path, PathBuf};
 use raft_core::internal::stores::remove_directory;
 use raft_core::store::{StoreError, create_directory, publish};
 
-/// Checks the list of tables and the write-ahead logs of the database in `directory`, and cuts off torn
-/// ends.
+/// Checks the list of tables and the write-ahead logs of the database in `directory`, and cuts off
+/// torn ends.
 ///
 /// # Errors
 /// [`StoreError::Damaged`] if an intact record follows a broken one, [`StoreError::Io`].
@@ -89,8 +89,9 @@ fn cut_off(database: &Path, ends: &[Broken]) -> Result<(), StoreError> {
 /// The directory beside the database that keeps the ends that were last cut off.
 pub(crate) const TORN: &str = "torn";
 
-/// Removes all broken records from the write-ahead logs of a corrupt database, of which this must be a
-/// copy. In every mode of replay, RocksDB skips the rest of the block in which it finds a broken record.
+/// Removes all broken records from the write-ahead logs of a corrupt database, of which this must
+/// be a copy. In every mode of replay, RocksDB skips the rest of the block in which it finds a
+/// broken record.
 ///
 /// # Errors
 /// [`StoreError::Io`].
@@ -295,7 +296,8 @@ impl<'a> Iterator for Fragments<'a> {
         let rest = self.block.get(at..)?;
         if rest.len() < HEADER {
             self.at = self.block.len();
-            // If the file ends within a header, it was torn there. In a full block the rest is padding.
+            // If the file ends within a header, it was torn there. In a full block the rest is
+            // padding.
             let is_torn = self.block.len() < BLOCK && !rest.is_empty();
             return is_torn.then_some((at, None));
         }
@@ -328,8 +330,8 @@ impl<'a> Fragment<'a> {
         is_intact.then_some(Self { kind: *kind, data })
     }
 
-    /// Whether this is the empty record that RocksDB writes into each new log. It has a number of eight
-    /// bytes, and a count of zero changes.
+    /// Whether this is the empty record that RocksDB writes into each new log. It has a number of
+    /// eight bytes, and a count of zero changes.
     fn is_empty_batch(&self) -> bool {
         self.kind == WHOLE && self.data.len() == 12 && self.data.ends_with(&[0; 4])
     }

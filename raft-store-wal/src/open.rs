@@ -17,9 +17,9 @@ use crate::state::FIRST_GROUP;
 /// Reads and verifies the whole log.
 ///
 /// # Errors
-/// [`StoreError::InUse`] if another process has the directory open, [`StoreError::Damaged`] if a file in it
-/// has changed or is missing, [`StoreError::Misuse`] for a log that several groups share, which only
-/// [`open_host`](crate::open_host) continues, [`StoreError::Io`].
+/// [`StoreError::InUse`] if another process has the directory open, [`StoreError::Damaged`] if a
+/// file in it has changed or is missing, [`StoreError::Misuse`] for a log that several groups
+/// share, which only [`open_host`](crate::open_host) continues, [`StoreError::Io`].
 pub fn open(directory: impl AsRef<Path>) -> Result<Stores, StoreError> {
     open_with(directory, &WalConfig::default())
 }

@@ -21,8 +21,8 @@ use crate::wal::{check, mark_of};
 /// Verifies the whole log, and shows what the node would find when it starts.
 ///
 /// # Errors
-/// [`StoreError::InUse`] if a node has the directory open, [`StoreError::Damaged`] if a file in it has
-/// changed or is missing, [`StoreError::Io`], also if there is no log.
+/// [`StoreError::InUse`] if a node has the directory open, [`StoreError::Damaged`] if a file in it
+/// has changed or is missing, [`StoreError::Io`], also if there is no log.
 pub fn open_read_only(directory: impl AsRef<Path>) -> Result<ReadOnlyStores, StoreError> {
     open_group_read_only(directory, FIRST_GROUP)
 }
@@ -30,7 +30,8 @@ pub fn open_read_only(directory: impl AsRef<Path>) -> Result<ReadOnlyStores, Sto
 /// As [`open_read_only`], for one group of a log that several lone nodes have shared.
 ///
 /// # Errors
-/// As [`open_read_only`], and [`StoreError::Misuse`] if the group is not in the log. The error names those that are.
+/// As [`open_read_only`], and [`StoreError::Misuse`] if the group is not in the log. The error
+/// names those that are.
 #[doc(hidden)]
 pub fn open_group_read_only(
     directory: impl AsRef<Path>,

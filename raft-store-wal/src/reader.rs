@@ -18,7 +18,8 @@ use crate::format::segment::{self, Head};
 use crate::state::index::Span;
 use crate::state::{GroupLog, split_first_index};
 
-/// Reads frames from segments and keeps the last ones, because the next call usually continues there.
+/// Reads frames from segments and keeps the last ones, because the next call usually continues
+/// there.
 #[derive(Debug)]
 pub(crate) struct SpanReader {
     group: GroupId,
@@ -38,7 +39,8 @@ struct Frames {
     segment: u64,
     offset: u64,
     bytes: Vec<u8>,
-    /// The position in `bytes` of the next frame. It is after their end if the last commit is followed by padding.
+    /// The position in `bytes` of the next frame. It is after their end if the last commit is
+    /// followed by padding.
     next: usize,
     /// The positions in `bytes` of the entries' records, by index.
     records: Vec<(LogIndex, Range<usize>)>,
@@ -61,7 +63,8 @@ pub(crate) fn read_changing(
             Ok(entries) => return Ok(entries),
             Err(error) => error,
         };
-        // If the entries were purged, replaced or written again meanwhile, their file may be gone. That is not corruption.
+        // If the entries were purged, replaced or written again meanwhile, their file may be gone.
+        // That is not corruption.
         let now = latest();
         now.bounds.check_not_purged(range.start)?;
         if now.truncations == log.truncations {
@@ -203,7 +206,8 @@ impl Frames {
             };
             let body_at = at + HEADER_BYTES;
             for (index, Range { start, end }) in entries_in(body, group) {
-                // A record beyond the bounds of its frame must not hide the entry that was appended there.
+                // A record beyond the bounds of its frame must not hide the entry that was appended
+                // there.
                 while self.records.pop_if(|(last, _)| *last >= index).is_some() {}
                 self.records.push((index, body_at + start..body_at + end));
             }
@@ -275,8 +279,8 @@ mod tests {
         state.of(FIRST_GROUP, |group| group.log.clone())
     }
 
-    /// The log may change between any two calls. The result has the entries from before a truncation or
-    /// those from after it, and never a mixture.
+    /// The log may change between any two calls. The result has the entries from before a
+    /// truncation or those from after it, and never a mixture.
     #[test]
     fn a_truncation_while_entries_are_read_is_not_corruption() {
         let (directory, mut stores) = with_a_segment_for_each_commit();

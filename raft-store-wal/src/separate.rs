@@ -21,7 +21,8 @@ use crate::open::open;
 use crate::read_only::open_group_read_only;
 use crate::state::replay::replay;
 
-/// Copies the stores with the number `key` from the shared log in `directory` to `to`, where a lone node can start on them.
+/// Copies the stores with the number `key` from the shared log in `directory` to `to`, where a lone
+/// node can start on them.
 ///
 /// Use this for a log that [`open_host`](crate::open_host) rejects, because its stores belong to
 /// different nodes or clusters, or two belong to the same group. On return the copy is durable and

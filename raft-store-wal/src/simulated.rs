@@ -1,6 +1,7 @@
 //! Lets the simulator (`raft-sim`) decide what becomes of each write to a segment.
 //!
-//! Only that crate of the same version may use this module. Anything in it may change in any release.
+//! Only that crate of the same version may use this module. Anything in it may change in any
+//! release.
 
 use std::cell::RefCell;
 use std::fmt::Debug;
@@ -24,7 +25,8 @@ thread_local! {
 /// Puts the former device back, also after a panic.
 struct Former(Option<Arc<dyn Device>>);
 
-/// Calls `work`. The segments that it opens on this thread are written through `device`, without an fsync or preallocation.
+/// Calls `work`. The segments that it opens on this thread are written through `device`, without an
+/// fsync or preallocation.
 pub fn on_device<T>(device: Arc<dyn Device>, work: impl FnOnce() -> T) -> T {
     let _former = Former(CURRENT.replace(Some(device)));
     work()

@@ -39,11 +39,11 @@ struct Committer {
 /// Entries are copied forward if none was appended for this many segments. Otherwise they would pin
 /// all the segments that votes fill.
 const IDLE_SEGMENTS: u64 = 4;
-/// Entries that do not fit into one segment are written again only if the segments take this many times the space that the
-/// entries need. So the copies add at most a third to the writes.
+/// Entries that do not fit into one segment are written again only if the segments take this many
+/// times the space that the entries need. So the copies add at most a third to the writes.
 const WASTE_FACTOR: u64 = 4;
-/// Commits wait for a copy, so entries that fill more segments than this are not copied. The entries that a node keeps
-/// behind its only snapshot fill fewer by default.
+/// Commits wait for a copy, so entries that fill more segments than this are not copied. The
+/// entries that a node keeps behind its only snapshot fill fewer by default.
 const COPIED_SEGMENTS_MAX: u64 = 5;
 
 impl Wal {
@@ -172,8 +172,8 @@ impl Wal {
         commits.tidy("drop purged segments", || writer.drop_before(first))
     }
 
-    /// Writes the entries of an idle log to the newest segment, if it has room for them. In a wasteful log the segment
-    /// grows for them.
+    /// Writes the entries of an idle log to the newest segment, if it has room for them. In a
+    /// wasteful log the segment grows for them.
     fn write_idle_entries_again(&self, committer: &mut Committer) -> Result<(), StoreError> {
         let newest = committer.writer.newest_segment();
         let log = self.look(|group| group.log.clone());
@@ -219,7 +219,8 @@ impl Wal {
     }
 }
 
-/// Rejects a log with further groups. A lone node would release the segments that hold their entries.
+/// Rejects a log with further groups. A lone node would release the segments that hold their
+/// entries.
 fn reject_shared(place: &str, state: &LoneLogState) -> Result<(), StoreError> {
     if state.groups().all(|(group, _)| group == FIRST_GROUP) {
         return Ok(());
@@ -242,8 +243,8 @@ pub(crate) fn mark_of(found: &Replayed) -> WatermarkRecord {
     }
 }
 
-/// Checks that the first and the last entry of each group are those that its bounds name. A node checks the chain
-/// between them when it starts.
+/// Checks that the first and the last entry of each group are those that its bounds name. A node
+/// checks the chain between them when it starts.
 pub(crate) fn check(directory: &Path, state: &LoneLogState) -> Result<(), StoreError> {
     let place = directory.display().to_string();
     state.groups().try_for_each(|(id, group)| {

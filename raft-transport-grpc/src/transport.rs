@@ -12,8 +12,8 @@ use crate::streams::GrpcStreams;
 
 /// Carries messages between nodes in gRPC calls. See the crate's documentation.
 ///
-/// Clones are handles to the same transport: keep one for [`stats`](Self::stats) and [`reload`](Self::reload), and
-/// give the other to the node. Dropping the last one stops it.
+/// Clones are handles to the same transport: keep one for [`stats`](Self::stats) and
+/// [`reload`](Self::reload), and give the other to the node. Dropping the last one stops it.
 #[derive(Clone, Debug)]
 pub struct GrpcTransport {
     address: SocketAddr,
@@ -22,15 +22,17 @@ pub struct GrpcTransport {
 }
 
 impl GrpcTransport {
-    /// A transport that takes the calls of `service`, which your server serves at `listen` (`host:port`). Behind a proxy,
-    /// set [`advertise`](TransportConfig::advertise) to the proxy's address. Load on that server can cause elections: see
-    /// the [crate's documentation](crate).
+    /// A transport that takes the calls of `service`, which your server serves at `listen`
+    /// (`host:port`). Behind a proxy, set [`advertise`](TransportConfig::advertise) to the proxy's
+    /// address. Load on that server can cause elections: see the [crate's documentation](crate).
     ///
-    /// The node's start fails if the certificate belongs to a different node, or if a different transport is running on `service`.
+    /// The node's start fails if the certificate belongs to a different node, or if a different
+    /// transport is running on `service`.
     ///
     /// # Errors
-    /// `InvalidInput` for an address that cannot be resolved, for settings that contradict each other, and for certificates
-    /// that cannot be used or that a peer would reject; the text names the file.
+    /// `InvalidInput` for an address that cannot be resolved, for settings that contradict each
+    /// other, and for certificates that cannot be used or that a peer would reject; the text names
+    /// the file.
     pub fn mounted(
         service: &RaftService,
         listen: &str,
@@ -46,8 +48,8 @@ impl GrpcTransport {
         Self::new(address, service.clone(), None, config, tls)
     }
 
-    /// Binds a port of its own (`host:port`; port 0 lets the system choose), which takes HTTP/2 without outer TLS. Incoming
-    /// connections wait until the node has started.
+    /// Binds a port of its own (`host:port`; port 0 lets the system choose), which takes HTTP/2
+    /// without outer TLS. Incoming connections wait until the node has started.
     ///
     /// # Errors
     /// As [`Self::mounted`], and the system's error if the address cannot be bound.
@@ -81,9 +83,10 @@ impl GrpcTransport {
         })
     }
 
-    /// Reloads the certificate, key, CAs and revocation lists. New calls use them; open ones are replaced within
-    /// [`renew_within`](TlsConfig::renew_within). If the new files [fail](Credentials::reload), the current ones stay in
-    /// use. This reads files, so call it where blocking is allowed.
+    /// Reloads the certificate, key, CAs and revocation lists. New calls use them; open ones are
+    /// replaced within [`renew_within`](TlsConfig::renew_within). If the new files
+    /// [fail](Credentials::reload), the current ones stay in use. This reads files, so call it
+    /// where blocking is allowed.
     ///
     /// # Errors
     /// [`TlsError`], which is also logged and counted ([`TransportStats::reloads_failed`]).
@@ -101,7 +104,8 @@ impl GrpcTransport {
         self.shared.stats()
     }
 
-    /// Waits until the transport was stopped and its last task has ended. Returns at once if it was never started.
+    /// Waits until the transport was stopped and its last task has ended. Returns at once if it was
+    /// never started.
     pub async fn ended(&self) {
         self.shared.ended().await;
     }

@@ -84,8 +84,8 @@ impl Accepting {
         let renewals = self.credentials.renewals();
         let connection = match self.shake_hands(incoming).await {
             Ok(connection) => Accepted(connection),
-            // Reported as an incoming connection whose stream could not be made, so that it is counted and
-            // logged.
+            // Reported as an incoming connection whose stream could not be made, so that it is
+            // counted and logged.
             Err(error) => {
                 let error = self.credentials.in_terms_of_secret(error);
                 return self.hand_out(from, Err(error)).await;

@@ -24,8 +24,8 @@ struct UntilClosed {
     closes: Arc<AtomicBool>,
 }
 
-/// Closes a connection, and tells the other end at once. A connection that is closed already stays as it
-/// is, but the other end is told if it was not yet.
+/// Closes a connection, and tells the other end at once. A connection that is closed already stays
+/// as it is, but the other end is told if it was not yet.
 pub(crate) fn close(connection: &Connection, (code, reason): (u32, &[u8])) {
     let controller = connection.congestion_state().into_any();
     // Done first, because the stack does not ask for room again after it has held the packet back.

@@ -16,8 +16,8 @@ const GOODBYE: Duration = Duration::from_millis(300);
 /// Ends the tasks of the QUIC stack when it is dropped, and so frees the port.
 struct EndsTasks(Tasks);
 
-/// Closes every connection at once. The returned future waits until the other ends were told, and frees the
-/// port.
+/// Closes every connection at once. The returned future waits until the other ends were told, and
+/// frees the port.
 pub(crate) fn close(endpoint: Endpoint, drivers: Tasks) -> impl Future<Output = ()> + Send {
     // Connections that are still held are closed properly too, when they are dropped.
     let (code, reason) = STOPPED;

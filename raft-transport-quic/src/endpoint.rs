@@ -12,17 +12,19 @@ use socket2::SockRef;
 
 use crate::close_frame::UntilClosedFactory;
 
-/// Room for packets that arrive while the program is busy. Without it, a busy receiver loses packets.
+/// Room for packets that arrive while the program is busy. Without it, a busy receiver loses
+/// packets.
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;
-/// The largest packet that the discovery of a path's MTU tries. Most of the CPU time is spent per packet, and data centres often have
-/// jumbo frames. The stack sends ten packets in one system call, which takes less than 64 KiB.
+/// The largest packet that the discovery of a path's MTU tries. Most of the CPU time is spent per
+/// packet, and data centres often have jumbo frames. The stack sends ten packets in one system
+/// call, which takes less than 64 KiB.
 pub(crate) const PACKET_BYTES_MAX: u16 = 6_500;
-/// The amount of data on one stream that the receiver may not have read yet, and so the most that a round trip moves. Twice
-/// the largest send buffer of TCP on Linux by default. More would risk the connection at a burst of losses: the stack closes it
-/// if a stream has more than 1,024 gaps.
+/// The amount of data on one stream that the receiver may not have read yet, and so the most that a
+/// round trip moves. Twice the largest send buffer of TCP on Linux by default. More would risk the
+/// connection at a burst of losses: the stack closes it if a stream has more than 1,024 gaps.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
-/// The number of streams for messages from one dialer. Twice the number of lanes, because the old streams
-/// end while the new ones begin.
+/// The number of streams for messages from one dialer. Twice the number of lanes, because the old
+/// streams end while the new ones begin.
 const MESSAGE_STREAMS: usize = 4;
 
 /// The settings of all connections.

@@ -10,30 +10,31 @@
 //! ```
 //!
 //! [`raft_transport_stream`] describes the data on the streams, and what happens when they break.
-//! [`raft_transport_stream::tls`] describes certificates: the names of nodes in them, how to issue them,
-//! and how to replace them while nodes run.
+//! [`raft_transport_stream::tls`] describes certificates: the names of nodes in them, how to issue
+//! them, and how to replace them while nodes run.
 //!
 //! **Connections.** A node has one UDP port. It makes one connection to each peer that it has
 //! messages for. The connection has a stream for control messages, one for entries and one for each
 //! snapshot, and urgent data is sent first. If a snapshot is cancelled, its stream is reset, and no
 //! more of it is sent. A lost packet delays only its own stream.
 //!
-//! **Changes of address.** A connection survives a change of its dialer's address or port, for instance
-//! after a router has lost its translation table.
+//! **Changes of address.** A connection survives a change of its dialer's address or port, for
+//! instance after a router has lost its translation table.
 //!
-//! **Closing.** A node that stops, or no longer needs a connection, tells the other end at once, however
-//! much data still waits: the congestion control (Cubic) does not delay this packet.
+//! **Closing.** A node that stops, or no longer needs a connection, tells the other end at once,
+//! however much data still waits: the congestion control (Cubic) does not delay this packet.
 //!
-//! **Restarts.** If a node was killed and started again, it answers packets of old connections with a
-//! reset, and its peers dial again at once. They recognise the reset as long as the node's private key is
-//! the same. The loss of a machine is noticed by silence ([`idle_timeout`](TransportConfig::idle_timeout)).
-//! This takes longer than with TCP, where the machine's system may still answer.
+//! **Restarts.** If a node was killed and started again, it answers packets of old connections with
+//! a reset, and its peers dial again at once. They recognise the reset as long as the node's
+//! private key is the same. The loss of a machine is noticed by silence
+//! ([`idle_timeout`](TransportConfig::idle_timeout)). This takes longer than with TCP, where the
+//! machine's system may still answer.
 //!
-//! **Floods.** While many handshakes are in progress, a dialer has to prove first that it is reached at its
-//! address (Retry). The numbers of handshakes, connections and streams are limited.
+//! **Floods.** While many handshakes are in progress, a dialer has to prove first that it is
+//! reached at its address (Retry). The numbers of handshakes, connections and streams are limited.
 //!
-//! **Memory.** A stream has at most 8 MiB in flight, which each end may hold. So a round trip moves at most that much of a
-//! snapshot, and the snapshots of a node take at most that times
+//! **Memory.** A stream has at most 8 MiB in flight, which each end may hold. So a round trip moves
+//! at most that much of a snapshot, and the snapshots of a node take at most that times
 //! [`snapshot_streams_max`](TransportConfig::snapshot_streams_max) in each direction.
 //!
 //! **Costs.** Without jumbo frames, QUIC takes two to three times the processor time of TLS over

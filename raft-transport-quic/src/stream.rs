@@ -12,8 +12,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::close_frame;
 use crate::errors::{GIVEN_UP, UNUSED, explain};
 
-/// Both directions of a stream. If it is dropped before it was shut down, the stream is reset, and no more
-/// of its data is sent.
+/// Both directions of a stream. If it is dropped before it was shut down, the stream is reset, and
+/// no more of its data is sent.
 #[derive(Debug)]
 pub(crate) struct QuicStream {
     send: SendStream,

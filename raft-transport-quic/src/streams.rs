@@ -59,7 +59,8 @@ struct Running {
     runtime: Handle,
 }
 
-/// The largest number of incoming streams that wait to be accepted. Further ones wait in their connections.
+/// The largest number of incoming streams that wait to be accepted. Further ones wait in their
+/// connections.
 const CALLERS_AHEAD: usize = 16;
 
 impl QuicStreams {
@@ -134,8 +135,8 @@ impl QuicStreams {
     }
 }
 
-/// Allows a few more connections than streams. A dialer over the limit is told the reason on a stream of
-/// such a connection.
+/// Allows a few more connections than streams. A dialer over the limit is told the reason on a
+/// stream of such a connection.
 fn with_room_to_be_told(config: &TransportConfig) -> TransportConfig {
     const ROOM: usize = 16;
     let mut config = config.clone();

@@ -22,13 +22,13 @@ pub struct QuicTransport {
 
 impl QuicTransport {
     /// Binds the UDP address to listen at (`host:port`; port 0 lets the system choose). Incoming
-    /// connections wait until the node has started. The start fails if the certificate belongs to another
-    /// node.
+    /// connections wait until the node has started. The start fails if the certificate belongs to
+    /// another node.
     ///
     /// # Errors
-    /// `InvalidInput` for settings that contradict each other, and for certificates that cannot be used or
-    /// that a peer would reject; the text names the file. The system's error if the address cannot be bound; the text names the
-    /// address.
+    /// `InvalidInput` for settings that contradict each other, and for certificates that cannot be
+    /// used or that a peer would reject; the text names the file. The system's error if the address
+    /// cannot be bound; the text names the address.
     pub fn bind(listen: &str, config: TransportConfig, tls: TlsConfig) -> io::Result<Self> {
         let credentials = Credentials::load(tls)?;
         credentials.verify()?;
@@ -40,9 +40,10 @@ impl QuicTransport {
         })
     }
 
-    /// Reloads the certificate, key, CAs and revocation lists. New connections use them; open
-    /// ones are replaced within [`renew_within`](TlsConfig::renew_within). If the new files
-    /// [fail](Credentials::reload), the current ones stay in use. This reads files, so call it where blocking is allowed.
+    /// Reloads the certificate, key, CAs and revocation lists. New connections use them; open ones
+    /// are replaced within [`renew_within`](TlsConfig::renew_within). If the new files
+    /// [fail](Credentials::reload), the current ones stay in use. This reads files, so call it
+    /// where blocking is allowed.
     ///
     /// # Errors
     /// [`TlsError`], which is also logged and counted ([`TransportStats::reloads_failed`]).
@@ -60,8 +61,8 @@ impl QuicTransport {
         self.shared.stats()
     }
 
-    /// Waits until the transport was stopped, its last task has ended, and its port is free. Returns at
-    /// once if it was never started.
+    /// Waits until the transport was stopped, its last task has ended, and its port is free.
+    /// Returns at once if it was never started.
     pub async fn ended(&self) {
         self.shared.ended().await;
     }

@@ -40,7 +40,8 @@ pub(crate) struct HandshakeFailed {
     pub(crate) text: String,
 }
 
-/// The inner error of an [`io::Error`] if the other end has closed the connection because it has stopped.
+/// The inner error of an [`io::Error`] if the other end has closed the connection because it has
+/// stopped.
 #[derive(Debug)]
 pub struct PeerStopped;
 
@@ -110,8 +111,8 @@ impl fmt::Display for HandshakeFailed {
 impl Error for HandshakeFailed {}
 
 impl PeerStopped {
-    /// An error for a stream whose other end has said that it stops. [`Streams`](crate::Streams) return it
-    /// if the network itself can tell so.
+    /// An error for a stream whose other end has said that it stops. [`Streams`](crate::Streams)
+    /// return it if the network itself can tell so.
     pub fn error() -> io::Error {
         io::Error::new(io::ErrorKind::ConnectionAborted, Self)
     }

@@ -4,8 +4,8 @@ use raft_core::address::AddressForm;
 use raft_core::units::{ByteSize, HumanDuration};
 use serde::{Deserialize, Serialize};
 
-/// The settings of a transport, whatever carries its streams. Every field has a default; unknown names are
-/// rejected. Durations are written as `150ms` or `2s`, sizes as `64MiB`.
+/// The settings of a transport, whatever carries its streams. Every field has a default; unknown
+/// names are rejected. Durations are written as `150ms` or `2s`, sizes as `64MiB`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -18,18 +18,18 @@ pub struct TransportConfig {
     /// Default empty: the address in the membership is used. A peer that lacks that address, or
     /// cannot reach this node there, uses the address that this node appears to listen at.
     pub advertise: String,
-    /// The timeout for making a connection, including the handshake of the network (TLS). Default 2 s:
-    /// longer than the kernel waits before it retransmits a lost SYN.
+    /// The timeout for making a connection, including the handshake of the network (TLS). Default
+    /// 2 s: longer than the kernel waits before it retransmits a lost SYN.
     pub connect_timeout: HumanDuration,
     /// The timeout for each step of an incoming connection: the network's handshake, the hello, and
     /// the offer that begins a snapshot. Default 5 s.
     pub handshake_timeout: HumanDuration,
-    /// The initial backoff after a failed connection attempt. It doubles up to [`backoff_max`](Self::backoff_max). Each
-    /// delay has random jitter, so that a restarted node is not dialed by all others at once.
-    /// Default 20 ms.
+    /// The initial backoff after a failed connection attempt. It doubles up to
+    /// [`backoff_max`](Self::backoff_max). Each delay has random jitter, so that a restarted node
+    /// is not dialed by all others at once. Default 20 ms.
     pub backoff_min: HumanDuration,
-    /// The maximum backoff after a failed connection attempt. Default 500 ms: about an election timeout, so that a node
-    /// that comes back is heard soon.
+    /// The maximum backoff after a failed connection attempt. Default 500 ms: about an election
+    /// timeout, so that a node that comes back is heard soon.
     pub backoff_max: HumanDuration,
     /// The time after which a silent peer is dialed again, if there are messages for it. So after a
     /// network failure nothing waits for the kernel to retransmit. If the old connection is
@@ -38,32 +38,34 @@ pub struct TransportConfig {
     pub answer_timeout: HumanDuration,
     /// The interval between keepalives on an idle connection. Default 10 s.
     pub keepalive: HumanDuration,
-    /// A connection on which nothing was received for this long is closed. Default 30 s, at least twice
-    /// `keepalive`.
+    /// A connection on which nothing was received for this long is closed. Default 30 s, at least
+    /// twice `keepalive`.
     pub idle_timeout: HumanDuration,
     /// A connection is closed if its other end accepts no data for this long. Default 10 s.
     pub write_timeout: HumanDuration,
-    /// The largest frame of entries that is sent or accepted. Default 64 MiB, below 4 GiB. It must exceed
-    /// the node's `entry_bytes_max` and `append_bytes_max`, or such entries cannot be replicated.
+    /// The largest frame of entries that is sent or accepted. Default 64 MiB, below 4 GiB. It must
+    /// exceed the node's `entry_bytes_max` and `append_bytes_max`, or such entries cannot be
+    /// replicated.
     pub frame_max: ByteSize,
-    /// The largest number of messages that wait for one peer on one lane. Default 4,096. Further ones are
-    /// dropped. A host allows 64 times as many, because all its groups share the lane.
+    /// The largest number of messages that wait for one peer on one lane. Default 4,096. Further
+    /// ones are dropped. A host allows 64 times as many, because all its groups share the lane.
     pub queue_messages_max: usize,
-    /// The largest size of messages that wait for one peer on one lane. Default 32 MiB. A larger message
-    /// waits alone. A host allows 4 times as much.
+    /// The largest size of messages that wait for one peer on one lane. Default 32 MiB. A larger
+    /// message waits alone. A host allows 4 times as much.
     pub queue_max: ByteSize,
-    /// The size of the chunks in which snapshots are sent. Default 256 KiB, at most 16 MiB: large enough to
-    /// be cheap, and small enough not to delay heartbeats on the same thread.
+    /// The size of the chunks in which snapshots are sent. Default 256 KiB, at most 16 MiB: large
+    /// enough to be cheap, and small enough not to delay heartbeats on the same thread.
     pub snapshot_chunk: ByteSize,
-    /// The rate limit for snapshots, in bytes per second, to all receivers together. At least 1
-    /// KiB. Default none: as fast as the network permits. Heartbeats and entries have streams of their own
-    /// and do not count, but they share the network. Set this if snapshots would fill it.
+    /// The rate limit for snapshots, in bytes per second, to all receivers together. At least
+    /// 1 KiB. Default none: as fast as the network permits. Heartbeats and entries have streams of
+    /// their own and do not count, but they share the network. Set this if snapshots would fill it.
     pub snapshot_rate: Option<ByteSize>,
-    /// The largest number of snapshots that are sent at the same time, and also of those that are received.
-    /// Default 8. Further ones wait at the sender, and are rejected by the receiver and tried again.
+    /// The largest number of snapshots that are sent at the same time, and also of those that are
+    /// received. Default 8. Further ones wait at the sender, and are rejected by the receiver and
+    /// tried again.
     pub snapshot_streams_max: usize,
-    /// The largest number of incoming streams. Default 256: several for each member of the largest groups.
-    /// Further ones are refused.
+    /// The largest number of incoming streams. Default 256: several for each member of the largest
+    /// groups. Further ones are refused.
     pub inbound_connections_max: usize,
     /// The largest number of incoming streams from one IP address. Default 128: half of all, so
     /// that one machine that dials in a loop leaves room for the others. Further ones are refused.
@@ -176,8 +178,8 @@ impl TransportConfig {
         }
     }
 
-    /// The size of the chunks of snapshots. With a low rate they are small enough for several per second,
-    /// so that the receiver never takes a slow stream for a dead one.
+    /// The size of the chunks of snapshots. With a low rate they are small enough for several per
+    /// second, so that the receiver never takes a slow stream for a dead one.
     pub(crate) fn paced_chunk_bytes(&self, bytes_per_second: Option<u64>) -> u32 {
         let slow = (bytes_per_second.unwrap_or(u64::MAX) / 8).max(SNAPSHOT_RATE_MIN.0 / 8);
         let bytes = slow.min(self.snapshot_chunk.0);

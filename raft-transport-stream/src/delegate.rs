@@ -1,8 +1,8 @@
 //! A macro with which the TCP, QUIC and gRPC transports forward every `Transport` method to their
 //! [`StreamTransport`](crate::StreamTransport).
 
-/// Implements `Transport` for a type whose field `shared` is a `StreamTransport`, and whose addresses are `host:port`.
-/// For the transports of this workspace.
+/// Implements `Transport` for a type whose field `shared` is a `StreamTransport`, and whose
+/// addresses are `host:port`. For the transports of this workspace.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! delegate_transport {

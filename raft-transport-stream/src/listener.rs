@@ -44,8 +44,8 @@ pub(crate) struct IncomingStreams {
 
 /// Further connections over the limit are closed without a reason.
 const WAITING_ROOM: usize = 16;
-/// The pause after the system has refused to accept a connection, most likely because it has no file
-/// descriptor left.
+/// The pause after the system has refused to accept a connection, most likely because it has no
+/// file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// If one read brings this many frames, more are probably waiting.
 const BACKLOG_FRAMES: usize = 32;
@@ -160,7 +160,8 @@ impl IncomingStreams {
             }
             let replaced = self.register(&link, &hello);
             let first = tokio::select! {
-                // Checked first, so that no message of the older connection is read after one of the newer.
+                // Checked first, so that no message of the older connection is read after one of
+                // the newer.
                 biased;
                 _ = replaced => Err(LinkError::Replaced),
                 ended = self.listen(&mut link, &hello) => ended,
@@ -168,7 +169,8 @@ impl IncomingStreams {
             let Some(first) = first? else {
                 return Ok(());
             };
-            // From here on it serves all groups, so a connection for the group in its hello does not replace it.
+            // From here on it serves all groups, so a connection for the group in its hello does
+            // not replace it.
             tokio::select! {
                 ended = snapshot::receive_whole(context, &mut link, hello.from.node, first) => ended,
                 () = due => Err(LinkError::Refused(renewed())),
@@ -186,7 +188,8 @@ impl IncomingStreams {
         }
     }
 
-    /// Makes this the newest connection of its peer and lane. The result resolves when it no longer is.
+    /// Makes this the newest connection of its peer and lane. The result resolves when it no longer
+    /// is.
     fn register(&self, link: &Connection<'_>, hello: &Hello) -> oneshot::Receiver<()> {
         let (newest, replaced) = oneshot::channel();
         let is_of_group = !link.joins_hosts || hello.lane == Lane::Snapshot;
@@ -224,7 +227,8 @@ impl IncomingStreams {
         Ok(hello)
     }
 
-    /// Serves a lane until it ends, or until its first frame is a whole snapshot, which is returned.
+    /// Serves a lane until it ends, or until its first frame is a whole snapshot, which is
+    /// returned.
     async fn listen(
         &self,
         link: &mut Connection<'_>,
@@ -390,8 +394,8 @@ impl IncomingStreams {
         Ok(())
     }
 
-    /// Checks that a message comes from the peer that has introduced itself, is for this node, and uses its
-    /// own lane.
+    /// Checks that a message comes from the peer that has introduced itself, is for this node, and
+    /// uses its own lane.
     fn check_route(&self, message: &Message, hello: &Hello) -> Result<(), LinkError> {
         let local = self.context.local;
         if (message.from, message.to) != (hello.from.node, local.node) {
@@ -413,8 +417,8 @@ impl IncomingStreams {
             matches!(error, LinkError::Io(error) if HandshakeFailed::within(error).is_some());
         let refused = error.refusal().is_some()
             || (matches!(error, LinkError::RefusedByPeer(_)) && !error.is_stop());
-        // The context logs a different recovery epoch once, and the node logs a duplicate. A host lacks a group while it
-        // starts and after a removal, and the dialer logs that.
+        // The context logs a different recovery epoch once, and the node logs a duplicate. A host
+        // lacks a group while it starts and after a removal, and the dialer logs that.
         let is_expected = error.refusal().is_some_and(|refusal| match refusal.reason {
             RefusalReason::DuplicateNode => true,
             RefusalReason::WrongGroup => self.context.is_host,

@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use crate::auth_failure::{AuthFailure, HandshakeFailed};
 use raft_core::wire::{Refusal, RefusalReason};
 
-/// The metrics of a [`crate::StreamTransport`]: counters since its creation, and gauges of open connections.
+/// The metrics of a [`crate::StreamTransport`]: counters since its creation, and gauges of open
+/// connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TransportStats {
@@ -49,7 +50,8 @@ pub struct TransportStats {
     pub snapshots_sent: u64,
     /// Snapshots that were received, and are durable.
     pub snapshots_received: u64,
-    /// Snapshots, sent or received, whose transfer resumed after the bytes that the receiver had kept.
+    /// Snapshots, sent or received, whose transfer resumed after the bytes that the receiver had
+    /// kept.
     pub snapshots_resumed: u64,
     /// Frames and messages that a newer version has added, and that this one has ignored.
     pub unknown: u64,

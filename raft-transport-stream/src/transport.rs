@@ -59,7 +59,8 @@ struct Running {
     queues: BTreeMap<(NodeId, Lane), Arc<Queue>>,
     /// The lanes of a host.
     routes: Routes,
-    /// Whether [`Transport::set_members`] was called. A wrapper that is older than that method does not forward it.
+    /// Whether [`Transport::set_members`] was called. A wrapper that is older than that method does
+    /// not forward it.
     knows_members: bool,
 }
 
@@ -87,8 +88,8 @@ impl StreamTransport {
         stats
     }
 
-    /// Waits until the transport was stopped, its last task has ended, and its address is free. Returns at
-    /// once if it was never started.
+    /// Waits until the transport was stopped, its last task has ended, and its address is free.
+    /// Returns at once if it was never started.
     pub async fn ended(&self) {
         let tasks = match &*self.state() {
             Lifecycle::New | Lifecycle::Stopped(None) => return,
@@ -315,7 +316,8 @@ impl Running {
         }
     }
 
-    /// Calls `put` with the queue for `to` on this lane, and the address of that node. `None` if no address is known.
+    /// Calls `put` with the queue for `to` on this lane, and the address of that node. `None` if no
+    /// address is known.
     fn with_queue<T>(
         &mut self,
         (to, group): (&Peer, Option<GroupId>),

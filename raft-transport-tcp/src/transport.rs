@@ -27,14 +27,15 @@ pub struct TcpTransport {
 }
 
 impl TcpTransport {
-    /// Binds the address to listen at (`host:port`; port 0 lets the system choose). Connections use mutual
-    /// TLS: they are encrypted, and both ends prove their identity. Incoming connections wait until the
-    /// node has started. The start fails if the certificate belongs to a different node.
+    /// Binds the address to listen at (`host:port`; port 0 lets the system choose). Connections use
+    /// mutual TLS: they are encrypted, and both ends prove their identity. Incoming connections
+    /// wait until the node has started. The start fails if the certificate belongs to a different
+    /// node.
     ///
     /// # Errors
-    /// `InvalidInput` for settings that contradict each other, and for certificates that cannot be used or
-    /// that a peer would reject; the text names the file. The system's error if the address cannot be bound; the text names the
-    /// address.
+    /// `InvalidInput` for settings that contradict each other, and for certificates that cannot be
+    /// used or that a peer would reject; the text names the file. The system's error if the address
+    /// cannot be bound; the text names the address.
     #[cfg(feature = "tls")]
     pub fn bind(listen: &str, config: TransportConfig, tls: TlsConfig) -> io::Result<Self> {
         let credentials = Credentials::load(tls)?;
@@ -49,9 +50,10 @@ impl TcpTransport {
         })
     }
 
-    /// Reloads the certificate, key, CAs and revocation lists. New connections use them; open
-    /// ones are replaced within [`renew_within`](TlsConfig::renew_within). If the new files
-    /// [fail](Credentials::reload), the current ones stay in use. This reads files, so call it where blocking is allowed.
+    /// Reloads the certificate, key, CAs and revocation lists. New connections use them; open ones
+    /// are replaced within [`renew_within`](TlsConfig::renew_within). If the new files
+    /// [fail](Credentials::reload), the current ones stay in use. This reads files, so call it
+    /// where blocking is allowed.
     ///
     /// # Errors
     /// [`TlsError`], which is also logged and counted ([`TransportStats::reloads_failed`]).
@@ -61,13 +63,13 @@ impl TcpTransport {
         credentials.reload()
     }
 
-    /// Binds the address to listen at (`host:port`; port 0 lets the system choose). Connections are not
-    /// encrypted, and peers do not prove their identity. Incoming connections wait until the node has
-    /// started.
+    /// Binds the address to listen at (`host:port`; port 0 lets the system choose). Connections are
+    /// not encrypted, and peers do not prove their identity. Incoming connections wait until the
+    /// node has started.
     ///
     /// # Errors
-    /// `InvalidInput` for settings that contradict each other. The system's error if the address cannot be
-    /// bound; the text names the address.
+    /// `InvalidInput` for settings that contradict each other. The system's error if the address
+    /// cannot be bound; the text names the address.
     pub fn bind_plaintext(listen: &str, config: TransportConfig) -> io::Result<Self> {
         let streams = PlainStreams::bind(listen, &config)?;
         Ok(Self {
@@ -88,8 +90,8 @@ impl TcpTransport {
         self.shared.stats()
     }
 
-    /// Waits until the transport was stopped and its last task has ended. Returns at once if it was never
-    /// started.
+    /// Waits until the transport was stopped and its last task has ended. Returns at once if it was
+    /// never started.
     pub async fn ended(&self) {
         self.shared.ended().await;
     }

@@ -43,7 +43,8 @@ const JOINED_BYTES: usize = 16 << 10;
 /// The longest wait for that size. A handler that keeps its chunks may still have to act on each.
 const JOIN_WITHIN: Duration = Duration::from_millis(250);
 
-/// Answers a request. Its body counts against `buffers`, and fails if it pauses for longer than `idle_timeout`.
+/// Answers a request. Its body counts against `buffers`, and fails if it pauses for longer than
+/// `idle_timeout`.
 pub(crate) async fn respond<B>(
     mut router: Router,
     request: Request<B>,
@@ -168,7 +169,8 @@ impl Stream for Metered {
         while let Some(parts) = &mut self.parts {
             match parts.poll_next_unpin(context) {
                 Poll::Ready(Some(Ok(part))) => {
-                    // The part is copied, because even one byte would keep a whole read buffer in memory.
+                    // The part is copied, because even one byte would keep a whole read buffer in
+                    // memory.
                     self.joined.extend_from_slice(&part);
                     if self.joined.len() >= JOINED_BYTES || !self.buffers.is_beyond_allowance() {
                         return Poll::Ready(Some(self.pass_on()));
@@ -201,8 +203,8 @@ impl Stream for Metered {
 }
 
 impl Drop for Metered {
-    /// Discards the rest of a rejected body for a while. If the connection were closed, a client that is still sending
-    /// would get a broken pipe instead of the response.
+    /// Discards the rest of a rejected body for a while. If the connection were closed, a client
+    /// that is still sending would get a broken pipe instead of the response.
     fn drop(&mut self) {
         if let Some(mut parts) = self
             .parts

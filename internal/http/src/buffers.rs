@@ -53,7 +53,8 @@ struct Held {
     account: Arc<Account>,
 }
 
-/// The bytes that each request may hold outside the budget, so that slow clients cannot block small requests.
+/// The bytes that each request may hold outside the budget, so that slow clients cannot block small
+/// requests.
 pub(crate) const ALLOWANCE_BYTES: usize = 64 << 10;
 /// The cost of a buffer besides its content. It matters for a body that arrives byte by byte.
 const OVERHEAD_BYTES: usize = 128;
@@ -72,8 +73,8 @@ impl Budget {
 }
 
 impl Buffers {
-    /// Counts `bytes` against the budget until the last clone of the result is dropped. A request may exceed the
-    /// budget while no other request uses it.
+    /// Counts `bytes` against the budget until the last clone of the result is dropped. A request
+    /// may exceed the budget while no other request uses it.
     ///
     /// # Errors
     /// A [`Problem`] with status 429 that names the limit.
@@ -87,20 +88,23 @@ impl Buffers {
         Ok(Bytes::from_owner(Held { bytes, account }))
     }
 
-    /// Whether the request holds more than its allowance, as a handler that collects its body soon does.
+    /// Whether the request holds more than its allowance, as a handler that collects its body soon
+    /// does.
     pub(crate) fn is_beyond_allowance(&self) -> bool {
         let account = self.0.as_ref();
         account.is_some_and(|account| account.usage.lock().counted() > 0)
     }
 
-    /// Assumes that the handler copies the buffers that it holds now, and counts them until [`Self::release_body`].
+    /// Assumes that the handler copies the buffers that it holds now, and counts them until
+    /// [`Self::release_body`].
     pub(crate) fn retain_body(&self) {
         if let Some(account) = &self.0 {
             account.shrink(|usage| usage.copied = usage.held);
         }
     }
 
-    /// Counts a buffer of the handler with this many bytes of the body, in place of its previous one.
+    /// Counts a buffer of the handler with this many bytes of the body, in place of its previous
+    /// one.
     #[cfg(feature = "http2")]
     pub(crate) fn count_copy(&self, bytes: usize) -> Result<(), Problem> {
         match &self.0 {

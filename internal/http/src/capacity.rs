@@ -184,10 +184,12 @@ impl Capacity {
         }
     }
 
-    /// Counts a further request of an HTTP/2 connection. `None` unless half of the reserve stays free for new connections.
+    /// Counts a further request of an HTTP/2 connection. `None` unless half of the reserve stays
+    /// free for new connections.
     #[cfg(feature = "http2")]
     pub(crate) fn enter_stream(self: &Arc<Self>, caller: Caller) -> Option<ConnectionSlot> {
-        // A client that has reached its limit of streams queues the further ones itself, where the server cannot reject them.
+        // A client that has reached its limit of streams queues the further ones itself, where the
+        // server cannot reject them.
         if matches!(caller, Caller::Client)
             && self.is_nearly_full_of_requests()
             && self.overload.is_current()
@@ -547,7 +549,8 @@ mod tests {
         assert!(capacity.is_slot_wanted());
     }
 
-    /// Lets the connections become idle, the last one first. Each ends with its number when it must make room, but keeps its slot.
+    /// Lets the connections become idle, the last one first. Each ends with its number when it must
+    /// make room, but keeps its slot.
     async fn become_idle(slots: Vec<ConnectionSlot>) -> JoinSet<(usize, ConnectionSlot)> {
         let mut idle = JoinSet::new();
         for (number, slot) in slots.into_iter().enumerate().rev() {

@@ -28,7 +28,8 @@ use super::socket::{Socket, WriteLimit};
 use super::unhandled;
 
 impl ServerState {
-    /// Serves the whole connection on the application's runtime, so that its requests need no change of thread.
+    /// Serves the whole connection on the application's runtime, so that its requests need no
+    /// change of thread.
     pub(crate) async fn serve_http1(
         self: Arc<Self>,
         stream: Box<dyn Socket>,
@@ -83,7 +84,8 @@ impl ServerState {
 
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
-            // Hyper's own buffers are outside `buffer_bytes_max`, and grow to 400 KiB each by default.
+            // Hyper's own buffers are outside `buffer_bytes_max`, and grow to 400 KiB each by
+            // default.
             .max_buf_size(128 << 10)
             .header_read_timeout(limits.idle_timeout.0)
             .serve_connection(TokioIo::new(stream), service)

@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct HttpLimits {
-    /// The maximum number of open connections. Default 1000. For each further client, the connection that has been idle for
-    /// longest is closed. If none is idle, the client waits in a reserve of 32 further connections, and gets status 503
-    /// if that overflows. Health probes, other nodes and requests below `/raft` are served within the reserve.
+    /// The maximum number of open connections. Default 1000. For each further client, the
+    /// connection that has been idle for longest is closed. If none is idle, the client waits in a
+    /// reserve of 32 further connections, and gets status 503 if that overflows. Health probes,
+    /// other nodes and requests below `/raft` are served within the reserve.
     ///
     /// Each concurrent request of an HTTP/2 connection beyond its first counts as a connection.
     pub connections_max: usize,
@@ -23,8 +24,9 @@ pub struct HttpLimits {
     /// The time after which an idle connection is closed. The headers of the next request must be
     /// complete by then. It is also the longest pause within a request body. Default 60 s.
     pub idle_timeout: HumanDuration,
-    /// The time after which a connection is closed if its client does not read the response. Default 30 s. On Linux, a longer
-    /// time also keeps the connection of a machine that has vanished for that long.
+    /// The time after which a connection is closed if its client does not read the response.
+    /// Default 30 s. On Linux, a longer time also keeps the connection of a machine that has
+    /// vanished for that long.
     pub unread_timeout: HumanDuration,
     /// The time that requests have to finish when the server stops. Default 5 s.
     pub stop_timeout: HumanDuration,

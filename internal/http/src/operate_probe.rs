@@ -50,13 +50,15 @@ impl Probed {
     /// certificate.
     pub async fn as_anybody(client: &HttpClient, api: &str) -> Self {
         let mut request = Request::new(Body::empty());
-        // With a token, the server does not take this for an older node, and so does not probe in return.
+        // With a token, the server does not take this for an older node, and so does not probe in
+        // return.
         let invalid = HeaderValue::from_static("Bearer -");
         request.headers_mut().insert(AUTHORIZATION, invalid);
         Self::of(client, api, request).await
     }
 
-    /// Every release checks the permission for `POST /nodes`, and then rejects a request without JSON.
+    /// Every release checks the permission for `POST /nodes`, and then rejects a request without
+    /// JSON.
     async fn of(client: &HttpClient, api: &str, mut request: Request) -> Self {
         let Ok(url) = format!("{}/nodes", api.trim_end_matches('/')).parse() else {
             return Self::Silent;
@@ -84,7 +86,8 @@ impl Probed {
 /// Whether the connection from `client` to `server` comes from a node of a release up to 0.1.8,
 /// whose admin API has one of these URLs.
 ///
-/// The process that listens at a node's URL may be a proxy. So it counts only if that URL grants the operate permission to anybody.
+/// The process that listens at a node's URL may be a proxy. So it counts only if that URL grants
+/// the operate permission to anybody.
 pub async fn is_from_older_node(
     plain: &HttpClient,
     client: SocketAddr,

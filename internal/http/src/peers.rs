@@ -16,8 +16,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// The route of a server on which other nodes call the transport. No limit or middleware applies to it, and its calls outlast the
-/// server's stop, because the node still runs then.
+/// The route of a server on which other nodes call the transport. No limit or middleware applies to
+/// it, and its calls outlast the server's stop, because the node still runs then.
 #[derive(Clone, Default)]
 pub struct PeerRoute {
     mount: Arc<Mutex<Option<Mount>>>,
@@ -25,7 +25,8 @@ pub struct PeerRoute {
     was_mounted: Arc<AtomicBool>,
 }
 
-/// Keeps a transport on its route. When this is dropped, a server that has stopped closes the connections of the peers.
+/// Keeps a transport on its route. When this is dropped, a server that has stopped closes the
+/// connections of the peers.
 #[derive(Debug)]
 pub struct Mounted(PeerRoute);
 
@@ -135,7 +136,8 @@ impl Drop for Mounted {
 }
 
 impl PeerProof {
-    /// Takes the connection out of `connections_max`, and keeps it open until the result is dropped.
+    /// Takes the connection out of `connections_max`, and keeps it open until the result is
+    /// dropped.
     pub fn confirm(self) -> impl Send + 'static {
         self.0.send_modify(|calls| *calls += 1);
         ProvenCall(self.0)

@@ -47,7 +47,8 @@ impl PortRuntime {
 }
 
 impl Drop for PortRuntime {
-    /// Waits until the port can be bound again. That is brief, because no code of the application runs on these threads.
+    /// Waits until the port can be bound again. That is brief, because no code of the application
+    /// runs on these threads.
     fn drop(&mut self) {
         // Tokio does not let a task wait for a runtime.
         thread::scope(|scope| {

@@ -8,8 +8,9 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use raft_base::Problem;
 
-/// Evaluates `If-Match` and `If-None-Match` for routes whose resources always exist and have no `ETag`. No tag matches
-/// such a resource, and `*` does. Without this, a request with a false condition would be carried out.
+/// Evaluates `If-Match` and `If-None-Match` for routes whose resources always exist and have no
+/// `ETag`. No tag matches such a resource, and `*` does. Without this, a request with a false
+/// condition would be carried out.
 ///
 /// # Panics
 /// If `routes` has no route.

@@ -30,13 +30,15 @@ impl Retry {
     /// The longest time for retries.
     pub const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-    /// Retries for `timeout` from now on, or for less if the current request [prefers](Retry::as_preferred) that.
+    /// Retries for `timeout` from now on, or for less if the current request
+    /// [prefers](Retry::as_preferred) that.
     pub fn within(timeout: Duration) -> Self {
         let until = Self::end_by(Instant::now() + timeout.min(Self::TIMEOUT_MAX));
         Self { until }
     }
 
-    /// The end of the retries of a call with this deadline. It is earlier if the current request prefers that.
+    /// The end of the retries of a call with this deadline. It is earlier if the current request
+    /// prefers that.
     #[doc(hidden)]
     pub fn end_by(deadline: Instant) -> Instant {
         let preferred = PREFERRED.try_with(|preferred| preferred.until);
@@ -57,8 +59,9 @@ impl Retry {
         has_time
     }
 
-    /// A middleware that lets a client shorten all retries of its request with `Prefer: wait=SECONDS` (RFC 7240). It
-    /// does not reach the tasks that a handler spawns, or a streamed response.
+    /// A middleware that lets a client shorten all retries of its request with
+    /// `Prefer: wait=SECONDS` (RFC 7240). It does not reach the tasks that a handler spawns, or a
+    /// streamed response.
     pub async fn as_preferred(request: Request, next: Next) -> Response {
         Self::scope(Self::preferred_by(request.headers()), next.run(request)).await
     }

@@ -51,18 +51,19 @@ enum Next {
 
 /// The first byte of a TLS record that begins a handshake.
 const HANDSHAKE: u8 = 22;
-/// The pause after the system has refused to accept a connection, most likely because it has no file
-/// descriptor left.
+/// The pause after the system has refused to accept a connection, most likely because it has no
+/// file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// The connections that can wait to be accepted. Tokio's 128 are too few for a pool that connects at once: the system drops the
-/// further attempts, and their clients repeat them only after a second. A longer queue would only make probes wait in an overload.
+/// The connections that can wait to be accepted. Tokio's 128 are too few for a pool that connects
+/// at once: the system drops the further attempts, and their clients repeat them only after a
+/// second. A longer queue would only make probes wait in an overload.
 const BACKLOG: u16 = 1024;
 /// The time for the frames by which clients and peers learn that their calls have ended.
 const LAST_FRAMES_WITHIN: Duration = Duration::from_millis(250);
 
 impl HttpServer {
-    /// Serves plain HTTP on this listener, with the default limits. The listener gets a backlog of 1,024 connections, as far as the
-    /// system allows.
+    /// Serves plain HTTP on this listener, with the default limits. The listener gets a backlog of
+    /// 1,024 connections, as far as the system allows.
     pub fn new(listener: TcpListener) -> Self {
         // If this fails, the listener keeps its backlog.
         let _ = SockRef::from(&listener).listen(BACKLOG.into());
@@ -86,8 +87,9 @@ impl HttpServer {
         self
     }
 
-    /// Serves HTTPS and plain HTTP on the one port, as each client chooses. With a [secret](super::TlsConfig::from_secret_file),
-    /// the nodes and `raftctl` then use mTLS, while the application's clients need no change.
+    /// Serves HTTPS and plain HTTP on the one port, as each client chooses. With a
+    /// [secret](super::TlsConfig::from_secret_file), the nodes and `raftctl` then use mTLS, while
+    /// the application's clients need no change.
     #[must_use]
     pub fn tls_or_plain_text(mut self, credentials: Arc<Credentials>) -> Self {
         self.tls = Some(ServerTls {
@@ -119,8 +121,9 @@ impl HttpServer {
         self
     }
 
-    /// Serves until `stop` is ready, and closes the port. Running requests then have the [`HttpLimits::stop_timeout`] to finish. If
-    /// the future is dropped, all connections are closed at once.
+    /// Serves until `stop` is ready, and closes the port. Running requests then have the
+    /// [`HttpLimits::stop_timeout`] to finish. If the future is dropped, all connections are closed
+    /// at once.
     pub async fn serve(mut self, router: Router, stop: impl Future<Output = ()>) {
         let port = self.start_port_runtime();
         let tls = self.tls.as_ref().map(|tls| Arc::clone(&tls.credentials));
@@ -177,7 +180,8 @@ async fn follow_files(tls: Option<Arc<Credentials>>) {
     }
 }
 
-/// Serves until the sender of `stop` is dropped, and lets the running requests finish. Returns the connections that are left.
+/// Serves until the sender of `stop` is dropped, and lets the running requests finish. Returns the
+/// connections that are left.
 async fn listen(
     listener: TcpListener,
     offer: TokenOffer,

@@ -171,9 +171,11 @@ impl ServerState {
     }
 }
 
-/// An empty map with room for the extensions of the server, of axum and of the guard. A new one would grow twice in each request.
+/// An empty map with room for the extensions of the server, of axum and of the guard. A new one
+/// would grow twice in each request.
 fn roomy_extensions() -> Extensions {
-    // It has no `with_capacity`, but it keeps the room that it once needed, and so do its clones. The eighth type makes room for 14.
+    // It has no `with_capacity`, but it keeps the room that it once needed, and so do its clones.
+    // The eighth type makes room for 14.
     let mut extensions = Extensions::new();
     extensions.insert([(); 1]);
     extensions.insert([(); 2]);

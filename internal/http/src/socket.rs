@@ -56,7 +56,8 @@ impl Socket for tokio::io::DuplexStream {
 /// Sets `TCP_NODELAY`, and timeouts that soon end the connection to a vanished machine. By default
 /// the kernel waits for a quarter of an hour.
 ///
-/// Linux has one timeout for a machine that is gone and for one that does not read, so a longer `unread_timeout` holds for both.
+/// Linux has one timeout for a machine that is gone and for one that does not read, so a longer
+/// `unread_timeout` holds for both.
 #[cfg_attr(
     not(target_os = "linux"),
     expect(unused_variables, reason = "only Linux has TCP_USER_TIMEOUT")

@@ -21,7 +21,8 @@ use super::limits::HttpLimits;
 #[derive(Clone, Debug, Default)]
 pub struct Streams {
     server: Option<Arc<Server>>,
-    /// Set for a gRPC call, which counts once, although its two bodies and its handler each begin a stream.
+    /// Set for a gRPC call, which counts once, although its two bodies and its handler each begin a
+    /// stream.
     of_call: Option<Arc<Mutex<Weak<StreamPermit>>>>,
 }
 
@@ -93,8 +94,8 @@ impl Streams {
         counts.unwrap_or_default()
     }
 
-    /// Begins a stream. Streams may use three quarters of the server's connections. The others remain for requests
-    /// that end, such as those of operators and of health checks.
+    /// Begins a stream. Streams may use three quarters of the server's connections. The others
+    /// remain for requests that end, such as those of operators and of health checks.
     ///
     /// # Errors
     /// [`TooManyStreams`].

@@ -8,8 +8,8 @@ use std::task::{Context, Poll};
 use futures_util::future::{BoxFuture, Fuse, FusedFuture as _, FutureExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A stream whose reads and writes fail once a future is ready. The check is in the stream, so that it also covers a
-/// connection that a handler has upgraded.
+/// A stream whose reads and writes fail once a future is ready. The check is in the stream, so that
+/// it also covers a connection that a handler has upgraded.
 pub(crate) struct WhileTrusted<S> {
     stream: S,
     distrusted: Fuse<BoxFuture<'static, ()>>,

@@ -49,7 +49,8 @@ fn freezes<'a>(client: &'a HttpClient, url: &'a str) -> BoxFuture<'a, ()> {
 /// Becomes ready when a node should no longer be waited for.
 pub type Silence = BoxFuture<'static, ()>;
 
-/// Waits until `host` is among the `links_down`, and its admin API at `url` then fails to answer `within` this time.
+/// Waits until `host` is among the `links_down`, and its admin API at `url` then fails to answer
+/// `within` this time.
 ///
 /// A refused connection does not count as silence: the node may be finishing its last requests, and
 /// otherwise they fail by themselves.

@@ -85,8 +85,8 @@ impl Commit<'_> {
     }
 }
 
-/// An open database with entries by key and index, and [`records`] by name. As an [`Engine`] it serves
-/// [`LONE_KEY`].
+/// An open database with entries by key and index, and [`records`] by name. As an [`Engine`] it
+/// serves [`LONE_KEY`].
 #[expect(
     clippy::missing_errors_doc,
     reason = "the errors are those of `LogStore`"
@@ -124,7 +124,8 @@ pub trait KeyedDatabase: fmt::Debug + Send + Sync + 'static {
         Ok(true)
     }
 
-    /// Makes one transaction durable, and raises the watermark. After an error, every later one fails.
+    /// Makes one transaction durable, and raises the watermark. After an error, every later one
+    /// fails.
     fn write(&self, operation: &'static str, commit: &Commit<'_>) -> Result<(), StoreError>;
 }
 

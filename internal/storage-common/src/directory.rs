@@ -36,7 +36,8 @@ pub trait Format: Sized {
     /// The other names that a rebuild moves aside.
     const COMPANIONS: &'static [&'static str] = &[WATERMARK];
 
-    /// Creates an empty log with these stable records at `path`, where an earlier attempt may have left files.
+    /// Creates an empty log with these stable records at `path`, where an earlier attempt may have
+    /// left files.
     ///
     /// # Errors
     /// [`StoreError::Io`].
@@ -48,7 +49,8 @@ pub trait Format: Sized {
     /// [`StoreError`] if they are unreadable.
     fn salvage(&self, paths: &Paths) -> Result<StableRecords, StoreError>;
 
-    /// Whether groups other than group zero were opened in the directory, even if the log is unreadable.
+    /// Whether groups other than group zero were opened in the directory, even if the log is
+    /// unreadable.
     ///
     /// # Errors
     /// [`StoreError::Io`].
@@ -65,10 +67,12 @@ pub trait Format: Sized {
         reject_any_other_store(directory, Self::NAME)
     }
 
-    /// Locks the directory, completes an interrupted rebuild, and creates the store if the directory is new.
+    /// Locks the directory, completes an interrupted rebuild, and creates the store if the
+    /// directory is new.
     ///
     /// # Errors
-    /// [`StoreError::InUse`], [`StoreError::Damaged`] if the store is missing from a used directory, [`StoreError::Io`].
+    /// [`StoreError::InUse`], [`StoreError::Damaged`] if the store is missing from a used
+    /// directory, [`StoreError::Io`].
     fn prepare(&self, directory: &Path) -> Result<(Paths, DirectoryLock), StoreError> {
         Self::reject_other_store(directory)?;
         create_directory(directory)?;
@@ -132,7 +136,8 @@ impl Paths {
     /// Opens the watermark of a store with this many commits, and creates it for a new store.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] if the watermark is corrupt, or missing from a used store; [`StoreError::Io`].
+    /// [`StoreError::Damaged`] if the watermark is corrupt, or missing from a used store;
+    /// [`StoreError::Io`].
     pub fn open_watermark(
         &self,
         commits: u64,
@@ -222,7 +227,8 @@ pub fn share_with_readers(directory: &Path) -> Result<DirectoryLock, StoreError>
     }
 }
 
-/// Rejects a directory of [`DirectoryPerGroup`]. A new store in it would hide the groups that are there.
+/// Rejects a directory of [`DirectoryPerGroup`]. A new store in it would hide the groups that are
+/// there.
 ///
 /// # Errors
 /// [`StoreError::Misuse`], [`StoreError::Io`].
@@ -258,7 +264,8 @@ pub fn mark_as_host(directory: &Path) -> Result<(), StoreError> {
     }
 }
 
-/// Creates the store under a temporary name, because a crash meanwhile could leave files that never open.
+/// Creates the store under a temporary name, because a crash meanwhile could leave files that never
+/// open.
 fn create_atomically<F: Format>(
     format: &F,
     paths: &Paths,
@@ -270,8 +277,8 @@ fn create_atomically<F: Format>(
     publish_folder(&temporary, &paths.main)
 }
 
-/// Fails if a store was used in the directory before. With an empty log, the node would vote and acknowledge as if it had
-/// never promised anything.
+/// Fails if a store was used in the directory before. With an empty log, the node would vote and
+/// acknowledge as if it had never promised anything.
 fn reject_if_used<F: Format>(directory: &Path, paths: &Paths) -> Result<(), StoreError> {
     let trace = if exists(&paths.watermark)? {
         "its watermark (`floor`)"

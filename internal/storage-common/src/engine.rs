@@ -42,8 +42,9 @@ pub trait Engine: fmt::Debug + Send + Sync + Sized + 'static {
     /// The bounds of the log and the stable records.
     fn load(&self) -> Result<(LogBounds, StableRecords), StoreError>;
 
-    /// Makes the changes of the log and of the stable records durable, atomically and with one fsync. At least one of them
-    /// is given. `operation` names the commit in errors. After an error, every later commit fails.
+    /// Makes the changes of the log and of the stable records durable, atomically and with one
+    /// fsync. At least one of them is given. `operation` names the commit in errors. After an
+    /// error, every later commit fails.
     fn commit(
         &self,
         operation: &'static str,
@@ -80,7 +81,8 @@ pub trait Engine: fmt::Debug + Send + Sync + Sized + 'static {
         Ok(true)
     }
 
-    /// As [`LogStore::reader`]. The default calls [`Self::read`], and holds nothing between two reads.
+    /// As [`LogStore::reader`]. The default calls [`Self::read`], and holds nothing between two
+    /// reads.
     fn reader(self: &Arc<Self>) -> Box<dyn LogReader> {
         Box::new(Reader(Arc::downgrade(self)))
     }
@@ -119,7 +121,8 @@ pub(crate) fn stores_in<E: Engine>(
     })
 }
 
-/// The space that a compaction may use. It is only advice, so a failure to measure it stops nothing.
+/// The space that a compaction may use. It is only advice, so a failure to measure it stops
+/// nothing.
 pub(crate) fn usable_bytes(directory: &Path) -> u64 {
     // The database may be on a disk of its own.
     let names = names_in(directory).unwrap_or_default();

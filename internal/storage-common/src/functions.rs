@@ -1,9 +1,9 @@
 //! A macro for the public functions that every store crate has, so that their code and docs exist
 //! once.
 
-/// Defines `open_or_rebuild` and `rebuild` beside a store's `open_with`. `$format` makes the store's
-/// [`Format`](crate::Format) from its settings, and doc comments add to the errors of `rebuild`. `Path`, `StoreError` and
-/// `Stores` must be in scope.
+/// Defines `open_or_rebuild` and `rebuild` beside a store's `open_with`. `$format` makes the
+/// store's [`Format`](crate::Format) from its settings, and doc comments add to the errors of
+/// `rebuild`. `Path`, `StoreError` and `Stores` must be in scope.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! rebuild_functions {
@@ -23,8 +23,8 @@ macro_rules! rebuild_functions {
             }
         }
 
-        /// Replaces the stores in `directory` by new ones, for `reason`, and opens them. Use this if the stores
-        /// were found corrupt, here or by their node, or if their disk was lost.
+        /// Replaces the stores in `directory` by new ones, for `reason`, and opens them. Use this
+        /// if the stores were found corrupt, here or by their node, or if their disk was lost.
         ///
         /// The old files are moved into `damaged-1` (then `-2`, `-3`), and none is deleted. The new
         /// stores are empty, apart from intact snapshots, and record that the node has lost its
@@ -39,9 +39,9 @@ macro_rules! rebuild_functions {
         /// completes it.
         ///
         /// # Errors
-        /// [`StoreError::Moved`] or [`StoreError::Unfinished`] for stores whose data was moved away, or did not
-        /// arrive completely; [`StoreError::KeepsFailing`] for a directory that was rebuilt three times already;
-        /// [`StoreError::InUse`], [`StoreError::Io`].
+        /// [`StoreError::Moved`] or [`StoreError::Unfinished`] for stores whose data was moved
+        /// away, or did not arrive completely; [`StoreError::KeepsFailing`] for a directory that
+        /// was rebuilt three times already; [`StoreError::InUse`], [`StoreError::Io`].
         $(#[$more])*
         #[doc(alias = "repair")]
         pub fn rebuild(

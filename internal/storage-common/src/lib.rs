@@ -1,12 +1,14 @@
-//! The code that `raft-store-wal`, `raft-store-redb`, `raft-store-rocksdb` and the `KeyValueStore` of `raft-backends` share.
+//! The code that `raft-store-wal`, `raft-store-redb`, `raft-store-rocksdb` and the `KeyValueStore`
+//! of `raft-backends` share.
 //!
 //! A store implements up to three traits. With `Format` it creates and salvages its files, and
 //! this crate opens and rebuilds its data directory. With `Engine` it commits and reads, and this
 //! crate supplies the log store and the stable store. `DatabaseFormat` combines both for a
 //! `KeyedDatabase`, and adds the store of a host.
 //!
-//! Only those crates of the same version may use this one. Anything in it may change in any release. To write a store
-//! of your own, use the `KeyValueEngine` of `raft-backends`, or [`raft_core::store`].
+//! Only those crates of the same version may use this one. Anything in it may change in any
+//! release. To write a store of your own, use the `KeyValueEngine` of `raft-backends`, or
+//! [`raft_core::store`].
 
 mod database;
 mod directory;

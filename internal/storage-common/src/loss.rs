@@ -42,8 +42,8 @@ impl Loss {
         }
     }
 
-    /// The newest intact catalog record of a group, for tools. `found` is the one that was read, and `has_data` tells
-    /// whether anything is left of the group's log or stable records.
+    /// The newest intact catalog record of a group, for tools. `found` is the one that was read,
+    /// and `has_data` tells whether anything is left of the group's log or stable records.
     pub fn last_record(self, group: GroupId, found: Option<&[u8]>, has_data: bool) -> Bytes {
         // Data after a tombstone belongs to a new replica.
         let is_replaced = |record| self != Self::Nothing && has_data && is_tombstone(group, record);
@@ -51,7 +51,8 @@ impl Loss {
         Bytes::copy_from_slice(found.unwrap_or(LOST_RECORD))
     }
 
-    /// The record with which a group continues after a rebuild. `last` is its [`Loss::last_record`].
+    /// The record with which a group continues after a rebuild. `last` is its
+    /// [`Loss::last_record`].
     pub fn rebuilt_record(self, group: GroupId, last: &[u8]) -> &[u8] {
         match self == Self::Extensive && !is_tombstone(group, last) {
             true => LOST_RECORD,
@@ -81,7 +82,8 @@ pub fn is_tombstone(group: GroupId, record: &[u8]) -> bool {
     StoredGroup::decode(group, record).is_ok_and(|stored| stored.state != StoredState::Replica)
 }
 
-/// Copies the watermark of `directory` to `aside`, if there is one. It tells tools whether the end of the corrupt log is lost.
+/// Copies the watermark of `directory` to `aside`, if there is one. It tells tools whether the end
+/// of the corrupt log is lost.
 ///
 /// # Errors
 /// [`StoreError::Io`].

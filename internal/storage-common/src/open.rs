@@ -36,7 +36,8 @@ pub trait DatabaseFormat: Format {
         layout: Layout,
     ) -> Result<Self::Database, StoreError>;
 
-    /// Reads the records that are still readable in a corrupt database, without changing it. By default there are none.
+    /// Reads the records that are still readable in a corrupt database, without changing it. By
+    /// default there are none.
     ///
     /// # Errors
     /// [`StoreError`] if they are unreadable.
@@ -68,8 +69,8 @@ pub trait DatabaseFormat: Format {
         Ok(read_corrupt(self, directory)?.into_read_only(error, lock))
     }
 
-    /// Opens the stores of a lone node, and creates them if the directory is new. On a full disk it uses the directory's
-    /// reserved space.
+    /// Opens the stores of a lone node, and creates them if the directory is new. On a full disk it
+    /// uses the directory's reserved space.
     ///
     /// # Errors
     /// Those of [`Format::prepare`] and [`Self::open`].
@@ -93,7 +94,8 @@ pub trait DatabaseFormat: Format {
     /// As [`Self::open_stores`], for a host.
     ///
     /// # Errors
-    /// As [`Self::open_stores`], and those of a lone node's [`MigrationMarker`](raft_core::store::MigrationMarker).
+    /// As [`Self::open_stores`], and those of a lone node's
+    /// [`MigrationMarker`](raft_core::store::MigrationMarker).
     fn open_host(&self, directory: &Path) -> Result<HostDatabase<Self::Database>, StoreError> {
         with_reserve(directory, WriteSize::Small, || {
             let (database, paths) = open_shared(self, directory)?;

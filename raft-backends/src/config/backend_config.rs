@@ -35,18 +35,21 @@ pub struct BackendConfig {
     /// The store of the node's log, votes and snapshots. Default `"wal"`. The nodes of a group may
     /// use different stores.
     ///
-    /// Has no meaning while a registered store is chosen: see [`Self::store_name`] and [`Self::set_store`].
+    /// Has no meaning while a registered store is chosen: see [`Self::store_name`] and
+    /// [`Self::set_store`].
     pub store: StoreKind,
     /// The directory of the store. Created if it is missing. A relative path starts at the working
     /// directory of the process.
     pub directory: PathBuf,
     /// The transport of messages between the nodes, the same on all of them. Default `"tls"`.
     ///
-    /// Has no meaning while `"grpc"` or a registered transport is chosen: see [`Self::transport_name`] and [`Self::set_transport`].
+    /// Has no meaning while `"grpc"` or a registered transport is chosen: see
+    /// [`Self::transport_name`] and [`Self::set_transport`].
     pub transport: TransportKind,
     /// The address where the node listens for the other nodes.
     pub listen: Address,
-    /// The cluster's secret, or the node's certificate and the CAs that it trusts. Required by `"tls"`, `"quic"` and `"grpc"`.
+    /// The cluster's secret, or the node's certificate and the CAs that it trusts. Required by
+    /// `"tls"`, `"quic"` and `"grpc"`.
     pub tls: Option<TlsSection>,
     /// The settings of the protocol.
     pub tuning: Config,
@@ -54,8 +57,8 @@ pub struct BackendConfig {
     pub host: HostLimits,
     /// The settings of the transport. They apply to every kind.
     pub network: TransportConfig,
-    /// The settings of the store `"redb"`. This section and the next two may be present even if another
-    /// store is chosen.
+    /// The settings of the store `"redb"`. This section and the next two may be present even if
+    /// another store is chosen.
     pub redb: RedbSection,
     /// The settings of the store `"wal"`.
     pub wal: WalSection,
@@ -170,8 +173,8 @@ impl BackendConfig {
         self.store_config().open()
     }
 
-    /// Opens the store of a [`Host`](raft_core::host::Host), and creates it if the directory is empty. To repair corrupt
-    /// groups, use [`StoreConfig::open_or_rebuild_host`].
+    /// Opens the store of a [`Host`](raft_core::host::Host), and creates it if the directory is
+    /// empty. To repair corrupt groups, use [`StoreConfig::open_or_rebuild_host`].
     ///
     /// # Errors
     /// As [`Self::open_stores`].
@@ -187,7 +190,8 @@ impl BackendConfig {
         self.open_transport(self.transport_provider()?.as_ref())
     }
 
-    /// Whether the chosen transport is the built-in `grpc`, which can share the port of the program's own server.
+    /// Whether the chosen transport is the built-in `grpc`, which can share the port of the
+    /// program's own server.
     pub fn can_mount_transport(&self) -> bool {
         let name = self.transport_name();
         name == TransportName::GRPC && registry::transport(name.as_str()).is_none()
@@ -198,7 +202,8 @@ impl BackendConfig {
     /// same service can be used for the next one.
     ///
     /// # Errors
-    /// [`BindError`] if a [different transport](Self::can_mount_transport) is chosen, or a certificate cannot be used.
+    /// [`BindError`] if a [different transport](Self::can_mount_transport) is chosen, or a
+    /// certificate cannot be used.
     #[cfg(feature = "grpc")]
     pub fn mount_transport(
         &self,
@@ -243,8 +248,8 @@ impl BackendConfig {
         Ok(transport)
     }
 
-    /// The node's certificate, for other servers of the same program, such as one for HTTPS. `None` if there is no
-    /// section `tls`.
+    /// The node's certificate, for other servers of the same program, such as one for HTTPS. `None`
+    /// if there is no section `tls`.
     ///
     /// # Errors
     /// [`TlsError`] names the file that cannot be used.

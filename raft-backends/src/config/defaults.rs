@@ -59,7 +59,8 @@ impl GivenKeys {
             }
         }
 
-        // `entry_bytes_max` does not follow a lower `frame_max`, because the log may have larger entries.
+        // `entry_bytes_max` does not follow a lower `frame_max`, because the log may have larger
+        // entries.
         if is_omitted("frame_max")
             && let Ok(needed) = u32::try_from(tuning.message_bytes_max())
         {

@@ -1,4 +1,5 @@
-//! Reads and writes a [`BackendConfig`]. The registered backends add sections at run time, so serde cannot derive this.
+//! Reads and writes a [`BackendConfig`]. The registered backends add sections at run time, so serde
+//! cannot derive this.
 
 use std::collections::BTreeSet;
 use std::fmt;

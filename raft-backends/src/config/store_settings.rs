@@ -14,10 +14,11 @@ use crate::sections::{RedbSection, RocksdbSection, WalSection};
 use crate::settings::Settings;
 use crate::store::StoreConfig;
 
-/// The stores' part of a [`BackendConfig`](crate::BackendConfig). Only for the crates of this workspace.
+/// The stores' part of a [`BackendConfig`](crate::BackendConfig). Only for the crates of this
+/// workspace.
 ///
-/// The values of the other keys are not read, because a tool may lack the node's transport. An unknown key is rejected, because it
-/// may be a misspelt section.
+/// The values of the other keys are not read, because a tool may lack the node's transport. An
+/// unknown key is rejected, because it may be a misspelt section.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StoreSettings {
     redb: RedbSection,

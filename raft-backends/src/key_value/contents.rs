@@ -7,10 +7,11 @@
 //! | `n`, number | the name of a record, counted from zero, because an engine cannot list its keys |
 //! | `head` | the version of this layout, the number of records, and the sum of their checksums, with a checksum |
 //!
-//! Numbers have 8 bytes. They are big-endian in keys, and little-endian in values. Records are never removed.
+//! Numbers have 8 bytes. They are big-endian in keys, and little-endian in values. Records are
+//! never removed.
 //!
-//! An outdated record passes its own checksum, but does not match the head's sum. So an engine cannot silently fall back to an
-//! older vote, or keep only a part of a commit.
+//! An outdated record passes its own checksum, but does not match the head's sum. So an engine
+//! cannot silently fall back to an older vote, or keep only a part of a commit.
 
 use std::io::{self, ErrorKind};
 use std::ops::Range;
@@ -201,7 +202,8 @@ impl<E: KeyValueEngine> Contents<E> {
             changes.puts.push((record_key(name), sealed.clone()));
         }
 
-        // The head is the first put and the count of commits the last, so the sum exposes an engine that stops between them.
+        // The head is the first put and the count of commits the last, so the sum exposes an engine
+        // that stops between them.
         let head = [VERSION, count, sum].map(u64::to_le_bytes).concat();
         let head = seal_record(HEAD, head);
         changes.puts.insert(0, (HEAD.into(), head));

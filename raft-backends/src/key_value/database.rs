@@ -20,7 +20,8 @@ pub(super) struct Database<E> {
     place: String,
     layout: Layout,
     contents: Mutex<Contents<E>>,
-    /// Held by the thread that gets `contents` next. A mutex is not fair, so a busy log would starve its readers.
+    /// Held by the thread that gets `contents` next. A mutex is not fair, so a busy log would
+    /// starve its readers.
     next: Mutex<()>,
     commits: Mutex<SyncCounter>,
     /// Dropped after the engine.
@@ -39,7 +40,8 @@ impl<E: KeyValueEngine> Database<E> {
         let (_, commits) = layout.decode(&place, contents.record(records::STORE)?)?;
         let bounds = contents.bounds(LONE_KEY)?;
 
-        // A host checks each log when it opens its group, so that an error concerns only that group.
+        // A host checks each log when it opens its group, so that an error concerns only that
+        // group.
         if layout == Layout::Lone {
             check_log(&contents, &place, LONE_KEY, bounds)?;
         }

@@ -9,7 +9,8 @@ use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::LogBounds;
 use raft_storage_common::Commit;
 
-/// The net effect of a commit on one log. A host may stage a log many times, and replace an entry that it has staged.
+/// The net effect of a commit on one log. A host may stage a log many times, and replace an entry
+/// that it has staged.
 #[derive(Default)]
 pub(super) struct LogChange<'a> {
     /// The bounds after the commit.
@@ -54,7 +55,8 @@ impl<'a> LogChange<'a> {
             })
     }
 
-    /// The `stored` entries that are outside the new bounds. A replaced entry needs no deletion, because its put overwrites it.
+    /// The `stored` entries that are outside the new bounds. A replaced entry needs no deletion,
+    /// because its put overwrites it.
     pub(super) fn removals(
         &self,
         stored: LogBounds,

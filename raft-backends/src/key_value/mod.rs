@@ -1,7 +1,7 @@
 //! A complete store on any key-value engine.
 //!
-//! `raft-storage-common` supplies the lock, the watermark, the failure latch and the group commit, as it does for redb and
-//! RocksDB. This folder only maps its commits to keys and values.
+//! `raft-storage-common` supplies the lock, the watermark, the failure latch and the group commit,
+//! as it does for redb and RocksDB. This folder only maps its commits to keys and values.
 
 mod contents;
 mod database;

@@ -11,11 +11,12 @@ use super::engine::KeyValueEngine;
 use super::folder::Folder;
 use crate::provider::StoreProvider;
 
-/// The store on the engine `E`: a log and stable records for a lone node, and one database with group commit for a host.
-/// Snapshots are files beside the database.
+/// The store on the engine `E`: a log and stable records for a lone node, and one database with
+/// group commit for a host. Snapshots are files beside the database.
 ///
-/// Pass it to [`register_store`](crate::register_store), which also gives it self-repair and the offline commands. Its section
-/// of the configuration is deserialized as the engine's [settings](KeyValueEngine::Settings).
+/// Pass it to [`register_store`](crate::register_store), which also gives it self-repair and the
+/// offline commands. Its section of the configuration is deserialized as the engine's
+/// [settings](KeyValueEngine::Settings).
 ///
 /// The database is within `raft-engine-NAME` in the data directory. On a host, a corrupt entry
 /// affects one group, and a corrupt vote or catalog record affects all groups. The engine gets one

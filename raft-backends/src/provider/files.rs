@@ -62,7 +62,8 @@ impl StoreFiles {
         Ok(self.data()?.iter().any(|name| self.is_own(name)))
     }
 
-    /// The names of the files and folders that hold the store's data. An empty link or mount point is not among them.
+    /// The names of the files and folders that hold the store's data. An empty link or mount point
+    /// is not among them.
     pub(crate) fn data(&self) -> Result<Vec<String>, StoreError> {
         let mut names = Vec::new();
         for name in names_in(&self.directory)? {

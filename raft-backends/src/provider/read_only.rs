@@ -47,7 +47,8 @@ pub(crate) fn remains(
     let copy = ScratchCopy::of(files)?;
     let open = move || copy.open(&open).map(|stores| copy.keep_for(stores));
 
-    // `Remains::read` knows where the built-in stores keep their files. It assumes nothing about a group of a host.
+    // `Remains::read` knows where the built-in stores keep their files. It assumes nothing about a
+    // group of a host.
     let group = GroupId::default();
     let read = open.clone();
     let host = ReadOnlyHostStore::new(
@@ -123,7 +124,8 @@ impl CopiedHost {
     }
 }
 
-/// The readable parts of a replica: through its stores if they open, and otherwise from its `files`.
+/// The readable parts of a replica: through its stores if they open, and otherwise from its
+/// `files`.
 fn salvage(opened: Result<Stores, StoreError>, files: &StoreFiles) -> Result<Salvage, StoreError> {
     match unless_corrupt(opened.and_then(|stores| read_around_corruption(&stores)))? {
         Some(salvage) => Ok(salvage),
@@ -150,7 +152,8 @@ fn read_around_corruption(stores: &Stores) -> Result<Salvage, StoreError> {
     Ok(salvage)
 }
 
-/// Searches the files for records with valid checksums. It finds those that the store has kept uncompressed and in one piece.
+/// Searches the files for records with valid checksums. It finds those that the store has kept
+/// uncompressed and in one piece.
 fn scan(files: &StoreFiles) -> Result<Salvage, StoreError> {
     let mut paths = Vec::new();
     for name in files.data()? {

@@ -58,8 +58,8 @@ pub(super) fn lone_node(
     finish(files)
 }
 
-/// Rebuilds the store of a host if its catalog or one of its groups does not open. The host itself repairs a replica whose
-/// corruption it finds later, or that has a directory of its own.
+/// Rebuilds the store of a host if its catalog or one of its groups does not open. The host itself
+/// repairs a replica whose corruption it finds later, or that has a directory of its own.
 pub(super) fn host_if_corrupt(
     files: &StoreFiles,
     open: Open<'_, Box<dyn HostStore>>,

@@ -75,7 +75,8 @@ impl ScratchCopy {
         error
     }
 
-    /// Keeps the copy for as long as the snapshots of `stores`, which a recovery uses after it has closed the log.
+    /// Keeps the copy for as long as the snapshots of `stores`, which a recovery uses after it has
+    /// closed the log.
     pub(super) fn keep_for(&self, stores: Stores) -> Stores {
         let snapshots = Arc::new(CopiedSnapshots {
             store: stores.snapshots,

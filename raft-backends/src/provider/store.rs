@@ -12,11 +12,13 @@ use raft_core::store::{
 use super::files::{CATALOG, StoreFiles};
 use super::{read_only, rebuild};
 
-/// Opens one kind of store. [Register](crate::register_store) it, and `store = "NAME"` selects it. The value holds the store's
-/// own settings, which are read from the section of that name. Its type must be [`Clone`].
+/// Opens one kind of store. [Register](crate::register_store) it, and `store = "NAME"` selects it.
+/// The value holds the store's own settings, which are read from the section of that name. Its type
+/// must be [`Clone`].
 ///
-/// [`open`](Self::open) and [`owns`](Self::owns) are enough for lone nodes and hosts, with self-repair, `inspect`, `recover` and
-/// `migrate`. Implement the other methods only to do better than their defaults.
+/// [`open`](Self::open) and [`owns`](Self::owns) are enough for lone nodes and hosts, with
+/// self-repair, `inspect`, `recover` and `migrate`. Implement the other methods only to do better
+/// than their defaults.
 ///
 /// A store must keep all its data in the directory that it is given, and a copy of its files must
 /// open elsewhere. Every call may block. Programs call these methods through a
@@ -31,21 +33,23 @@ use super::{read_only, rebuild};
 /// | `recover` of a store that does not open | Scans the files of a node or a group for entries that are stored uncompressed and in one piece. A database for all groups is not scanned. | |
 /// | `migrate` | Copies and compares through the store's traits. | |
 ///
-/// `raftctl` knows only the built-in stores, so `Service::run` gives your program those commands too. If you have your own command
-/// line, add `raft_admin::WithConfig<OfflineCommand>` to it, or build a second program that registers the store and calls
-/// `raft_admin::Raftctl::main`.
+/// `raftctl` knows only the built-in stores, so `Service::run` gives your program those commands
+/// too. If you have your own command line, add `raft_admin::WithConfig<OfflineCommand>` to it, or
+/// build a second program that registers the store and calls `raft_admin::Raftctl::main`.
 pub trait StoreProvider: CloneProvider + Send + Sync + 'static {
     /// Opens the stores of a lone node, and creates them and the directory if there are none.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] for corrupt data, which starts a repair. Any other error stops the node.
+    /// [`StoreError::Damaged`] for corrupt data, which starts a repair. Any other error stops the
+    /// node.
     fn open(&self, directory: &Path) -> Result<Stores, StoreError>;
 
     /// Whether a file or folder at the top of a data directory belongs to the store. Include its
     /// temporary files. The names `lock`, `floor`, `snapshots` and `reserve` always belong to the
     /// store.
     ///
-    /// A repair sets these files aside, and a migration leaves them behind. All others are the application's.
+    /// A repair sets these files aside, and a migration leaves them behind. All others are the
+    /// application's.
     fn owns(&self, file_name: &str) -> bool;
 
     /// Whether a node finds its data again after a restart. The default is `true`.
@@ -53,13 +57,15 @@ pub trait StoreProvider: CloneProvider + Send + Sync + 'static {
         true
     }
 
-    /// Opens or creates the store of a host. The default is a [`DirectoryPerGroup`], at one fsync for each group that writes.
+    /// Opens or creates the store of a host. The default is a [`DirectoryPerGroup`], at one fsync
+    /// for each group that writes.
     ///
     /// # Errors
     /// As [`Self::open`].
     fn open_host(&self, directory: &Path) -> Result<Box<dyn HostStore>, StoreError> {
         let provider = self.clone_provider();
-        // Without a catalog, `DirectoryPerGroup` would take the application's files for those of a lone node.
+        // Without a catalog, `DirectoryPerGroup` would take the application's files for those of a
+        // lone node.
         if !StoreFiles::of(&provider, directory).has_own_file()? {
             create_directory(&directory.join(CATALOG))?;
         }
@@ -68,8 +74,8 @@ pub trait StoreProvider: CloneProvider + Send + Sync + 'static {
         Ok(Box::new(store))
     }
 
-    /// Moves the corrupt stores of a lone node to `damaged-N`, and opens empty ones that record the loss, with its `reason`.
-    /// The default is safe against a crash at any point.
+    /// Moves the corrupt stores of a lone node to `damaged-N`, and opens empty ones that record the
+    /// loss, with its `reason`. The default is safe against a crash at any point.
     ///
     /// # Errors
     /// As [`Self::open`], and [`StoreError::KeepsFailing`] after three rebuilds.
@@ -79,8 +85,8 @@ pub trait StoreProvider: CloneProvider + Send + Sync + 'static {
         self.open(directory)
     }
 
-    /// As [`Self::open_host`], but first rebuilds a corrupt store. The default keeps the groups that are intact, if the
-    /// catalog can still be read.
+    /// As [`Self::open_host`], but first rebuilds a corrupt store. The default keeps the groups
+    /// that are intact, if the catalog can still be read.
     ///
     /// # Errors
     /// As [`Self::rebuild`].
@@ -90,8 +96,9 @@ pub trait StoreProvider: CloneProvider + Send + Sync + 'static {
         self.open_host(directory)
     }
 
-    /// Opens the stores of a stopped node without changing a byte. The default opens a copy of the store's files in the
-    /// system's [temporary directory](std::env::temp_dir), which needs room for them.
+    /// Opens the stores of a stopped node without changing a byte. The default opens a copy of the
+    /// store's files in the system's [temporary directory](std::env::temp_dir), which needs room
+    /// for them.
     ///
     /// # Errors
     /// As [`Self::open`], and [`StoreError::InUse`] if the node is running.
@@ -100,7 +107,8 @@ pub trait StoreProvider: CloneProvider + Send + Sync + 'static {
         read_only::lone_node(&files, &|directory| self.open(directory))
     }
 
-    /// As [`Self::open_read_only`], for a host. The default reports corruption by [`ReadOnlyHostStore::damage`].
+    /// As [`Self::open_read_only`], for a host. The default reports corruption by
+    /// [`ReadOnlyHostStore::damage`].
     ///
     /// # Errors
     /// As [`Self::open_read_only`].
@@ -109,7 +117,8 @@ pub trait StoreProvider: CloneProvider + Send + Sync + 'static {
         read_only::host(&files, &|directory| self.open_host(directory))
     }
 
-    /// As [`Self::open_host_read_only`], which is the default, but reads as much of a corrupt store as it can.
+    /// As [`Self::open_host_read_only`], which is the default, but reads as much of a corrupt store
+    /// as it can.
     ///
     /// # Errors
     /// As [`Self::open_read_only`].
@@ -118,7 +127,8 @@ pub trait StoreProvider: CloneProvider + Send + Sync + 'static {
     }
 }
 
-/// Lets the default methods keep the provider. With `Clone` as its supertrait, [`StoreProvider`] could not be a trait object.
+/// Lets the default methods keep the provider. With `Clone` as its supertrait, [`StoreProvider`]
+/// could not be a trait object.
 pub trait CloneProvider {
     /// A shared copy.
     fn clone_provider(&self) -> Arc<dyn StoreProvider>;

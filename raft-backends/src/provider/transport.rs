@@ -9,17 +9,20 @@ use raft_transport_stream::TransportConfig;
 use crate::address::Address;
 use crate::sections::TlsSection;
 
-/// Binds one kind of transport. [Register](crate::register_transport) it, and `transport = "NAME"` selects it. The value holds
-/// the transport's own settings, which are read from the section of that name.
+/// Binds one kind of transport. [Register](crate::register_transport) it, and `transport = "NAME"`
+/// selects it. The value holds the transport's own settings, which are read from the section of
+/// that name.
 pub trait TransportProvider: Send + Sync + 'static {
-    /// Begins to listen for the other nodes. Called within a tokio runtime, at each start of a node or host.
+    /// Begins to listen for the other nodes. Called within a tokio runtime, at each start of a node
+    /// or host.
     ///
     /// # Errors
     /// Any reason why the address or a setting cannot be used.
     fn bind(&self, options: &BindOptions<'_>) -> io::Result<Box<dyn Transport>>;
 
-    /// Checks the form of an address in a configuration, without any I/O. The default accepts `HOST:PORT`. An address has 1 to
-    /// 4,096 bytes and no control characters, which the caller has checked.
+    /// Checks the form of an address in a configuration, without any I/O. The default accepts
+    /// `HOST:PORT`. An address has 1 to 4,096 bytes and no control characters, which the caller has
+    /// checked.
     ///
     /// # Errors
     /// A sentence that says what to write instead.
@@ -30,13 +33,14 @@ pub trait TransportProvider: Send + Sync + 'static {
         }
     }
 
-    /// Whether the configuration must have a section `tls`, for [`BindOptions::tls`]. The default is `false`.
+    /// Whether the configuration must have a section `tls`, for [`BindOptions::tls`]. The default
+    /// is `false`.
     fn needs_certificate(&self) -> bool {
         false
     }
 
-    /// Whether outsiders can neither read nor forge messages. If not, a service warns when it starts. By default only a
-    /// transport that needs a certificate is secure.
+    /// Whether outsiders can neither read nor forge messages. If not, a service warns when it
+    /// starts. By default only a transport that needs a certificate is secure.
     fn is_secure(&self) -> bool {
         self.needs_certificate()
     }
@@ -48,7 +52,8 @@ pub trait TransportProvider: Send + Sync + 'static {
 pub struct BindOptions<'a> {
     /// The address to listen on.
     pub listen: &'a str,
-    /// The address at which the other nodes reach this one. Empty if the configuration does not tell.
+    /// The address at which the other nodes reach this one. Empty if the configuration does not
+    /// tell.
     pub advertise: &'a str,
     /// The section `network`. Its own `advertise` is empty unless that has the form `HOST:PORT`.
     pub network: &'a TransportConfig,

@@ -26,8 +26,9 @@ use crate::sections::{RedbSection, RocksdbSection, WalSection};
 use crate::settings::Settings;
 use crate::{built_in, registry};
 
-/// The kind of a node's store, and its directory. For tools that work on the directory of a stopped node; a
-/// node itself opens its stores by [`BackendConfig::open_stores`](crate::BackendConfig::open_stores).
+/// The kind of a node's store, and its directory. For tools that work on the directory of a stopped
+/// node; a node itself opens its stores by
+/// [`BackendConfig::open_stores`](crate::BackendConfig::open_stores).
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct StoreConfig {
@@ -52,7 +53,8 @@ impl StoreConfig {
         Self::named(kind.into(), directory)
     }
 
-    /// As [`Self::new`], for any store. A registered one has the settings that it was registered with.
+    /// As [`Self::new`], for any store. A registered one has the settings that it was registered
+    /// with.
     pub fn named(name: StoreName, directory: impl Into<PathBuf>) -> Self {
         Self {
             kind: name.kind().unwrap_or_default(),
@@ -65,16 +67,19 @@ impl StoreConfig {
         }
     }
 
-    /// The store whose files are in `directory`, with its default settings. `None` if there are none. Works
-    /// without the feature of that store, so that a program can name the missing feature.
+    /// The store whose files are in `directory`, with its default settings. `None` if there are
+    /// none. Works without the feature of that store, so that a program can name the missing
+    /// feature.
     pub fn detect(directory: impl Into<PathBuf>) -> Option<Self> {
         Self::try_detect(directory).ok().flatten()
     }
 
-    /// As [`Self::detect`], but tells a directory without a store from one whose store this program does not know.
+    /// As [`Self::detect`], but tells a directory without a store from one whose store this program
+    /// does not know.
     ///
     /// # Errors
-    /// [`OpenError::NotRegistered`], [`OpenError::Unnamed`], and [`OpenError::Store`] if the directory cannot be listed.
+    /// [`OpenError::NotRegistered`], [`OpenError::Unnamed`], and [`OpenError::Store`] if the
+    /// directory cannot be listed.
     pub fn try_detect(directory: impl Into<PathBuf>) -> Result<Option<Self>, OpenError> {
         let directory = directory.into();
         let found = detect::store_in(&directory, None)?;
@@ -92,7 +97,8 @@ impl StoreConfig {
             .map_or(true, |provider| provider.is_durable())
     }
 
-    /// Whether a file or folder at the top of the directory belongs to the store, and not to the application.
+    /// Whether a file or folder at the top of the directory belongs to the store, and not to the
+    /// application.
     pub fn owns(&self, file_name: &str) -> bool {
         let is_data = self.provider().is_ok_and(|provider| match self.registered {
             Some(_) => StoreFiles::of(&provider, &self.directory).is_data(file_name),
@@ -101,8 +107,8 @@ impl StoreConfig {
         is_data || is_common(file_name) || is_bookkeeping(file_name)
     }
 
-    /// Opens the store, and creates it if the directory is empty. A store in memory is new each time, and
-    /// uses no directory.
+    /// Opens the store, and creates it if the directory is empty. A store in memory is new each
+    /// time, and uses no directory.
     ///
     /// # Errors
     /// [`OpenError`].
@@ -159,9 +165,9 @@ impl StoreConfig {
         })
     }
 
-    /// Opens the store of a [`Host`](raft_core::host::Host), and creates it if the directory is empty. A built-in
-    /// store adopts the directory of a lone node, which can then no longer open it. A store in memory is new each time, and uses no
-    /// directory.
+    /// Opens the store of a [`Host`](raft_core::host::Host), and creates it if the directory is
+    /// empty. A built-in store adopts the directory of a lone node, which can then no longer open
+    /// it. A store in memory is new each time, and uses no directory.
     ///
     /// # Errors
     /// [`OpenError`].
@@ -169,12 +175,13 @@ impl StoreConfig {
         self.host(false)
     }
 
-    /// As [`Self::open_host`], but rebuilds a corrupt store, and keeps its files in `damaged-1` (then `-2`, `-3`) of the
-    /// directory. Each group that has lost data gets it from its other members. Only for a host whose groups all have a
-    /// quorum without it.
+    /// As [`Self::open_host`], but rebuilds a corrupt store, and keeps its files in `damaged-1`
+    /// (then `-2`, `-3`) of the directory. Each group that has lost data gets it from its other
+    /// members. Only for a host whose groups all have a quorum without it.
     ///
     /// # Errors
-    /// [`OpenError`], also if the store was rebuilt three times already, or is that of a corrupt lone node.
+    /// [`OpenError`], also if the store was rebuilt three times already, or is that of a corrupt
+    /// lone node.
     pub fn open_or_rebuild_host(&self) -> Result<Box<dyn HostStore>, OpenError> {
         self.host(true)
     }
@@ -221,8 +228,8 @@ impl StoreConfig {
         self.with_provider(|provider, directory| provider.open_read_only(directory))
     }
 
-    /// As [`Self::open_read_only`], for one group of a log that several groups share. Only [`StoreKind::Wal`] has such
-    /// logs; other stores hold the group zero.
+    /// As [`Self::open_read_only`], for one group of a log that several groups share. Only
+    /// [`StoreKind::Wal`] has such logs; other stores hold the group zero.
     ///
     /// # Errors
     /// As [`Self::open_read_only`], and if the group is not there.
@@ -293,8 +300,9 @@ impl StoreConfig {
         self.with_provider(|provider, directory| provider.open_host_read_only(directory))
     }
 
-    /// As [`Self::open_host_read_only`], for a host that may be running. Any call on the result may fail for that reason. `None` unless
-    /// the directory has the write-ahead log of a host, which is the only store that keeps snapshots outside of their own files.
+    /// As [`Self::open_host_read_only`], for a host that may be running. Any call on the result may
+    /// fail for that reason. `None` unless the directory has the write-ahead log of a host, which
+    /// is the only store that keeps snapshots outside of their own files.
     #[doc(hidden)]
     pub fn peek_at_host(&self) -> Option<Result<ReadOnlyHostStore, StoreError>> {
         #[cfg(feature = "wal")]
@@ -304,8 +312,9 @@ impl StoreConfig {
         None
     }
 
-    /// As [`Self::open_host_read_only`], but corruption is never an error: [`ReadOnlyHostStore::damage`] reports it, and
-    /// [`Remains::read_group`] reads what is left of a group.
+    /// As [`Self::open_host_read_only`], but corruption is never an error:
+    /// [`ReadOnlyHostStore::damage`] reports it, and [`Remains::read_group`] reads what is left of
+    /// a group.
     ///
     /// # Errors
     /// [`OpenError`], also if the host is running.
@@ -338,7 +347,8 @@ impl StoreConfig {
             .map_err(|source| OpenError::of(&self.directory, source))
     }
 
-    /// Checks that the directory does not hold a different store, as every opening does. Takes no lock, and writes nothing.
+    /// Checks that the directory does not hold a different store, as every opening does. Takes no
+    /// lock, and writes nothing.
     ///
     /// # Errors
     /// [`OpenError`], which names the store that is there.
@@ -374,7 +384,8 @@ impl StoreConfig {
     }
 }
 
-/// Also rejects a directory that a migration has retired or not finished. A store need not know about either.
+/// Also rejects a directory that a migration has retired or not finished. A store need not know
+/// about either.
 fn check_not_in_use(directory: &Path) -> Result<(), StoreError> {
     share_host_directory(directory).map(drop)
 }

@@ -18,7 +18,8 @@ use crate::names::StoreName;
 use crate::provider::files::{GROUPS, StoreFiles, WATERMARK, content_of, names_in};
 use crate::registry::UNNAMED;
 
-/// The store in `directory`. If there is no record and several stores own its files, `expected` is preferred.
+/// The store in `directory`. If there is no record and several stores own its files, `expected` is
+/// preferred.
 pub(super) fn store_in(
     directory: &Path,
     expected: Option<StoreName>,
@@ -58,7 +59,8 @@ pub(super) fn store_in(
         return Ok(wrapper.or_else(|| kinds.find(|name| name.as_str() == built_in)));
     }
 
-    // A program may have opened its store by itself, with no record or with that of an unnamed store.
+    // A program may have opened its store by itself, with no record or with that of an unnamed
+    // store.
     let is_used = record.is_some() || has_engine || has_foreign_store(directory).map_err(failed)?;
     // A copy of a store may lack the lock. Only the built-in stores have a format file.
     let is_copy = directory.join(WATERMARK).exists()

@@ -19,8 +19,8 @@ pub enum OpenError {
         /// The store's error.
         source: StoreError,
     },
-    /// The directory holds a different kind of store. A second store beside it would not know the node's votes
-    /// and acknowledgements, and could contradict them.
+    /// The directory holds a different kind of store. A second store beside it would not know the
+    /// node's votes and acknowledgements, and could contradict them.
     #[error(
         "{} holds a {found} store: write store = \"{found}\", or move the data first \
          (`raftctl migrate`) and set `directory` to its new place",
@@ -79,7 +79,8 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// Whether stored data is corrupt, so that [`StoreConfig::rebuild`](crate::StoreConfig::rebuild) may help.
+    /// Whether stored data is corrupt, so that
+    /// [`StoreConfig::rebuild`](crate::StoreConfig::rebuild) may help.
     #[doc(alias = "is_corruption")]
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Store { source, .. } if source.is_damage())

@@ -12,7 +12,8 @@ use raft_core::store::{
     create_directory,
 };
 
-/// Keeps the directory locked for as long as `stores` are open. By that lock the offline commands know that a node is running.
+/// Keeps the directory locked for as long as `stores` are open. By that lock the offline commands
+/// know that a node is running.
 pub(super) fn lock_for(stores: Stores, directory: &Path) -> Result<Stores, StoreError> {
     let Some(lock) = lock_unless_held(directory)? else {
         return Ok(stores);

@@ -1,7 +1,8 @@
 //! Records which registered store a data directory belongs to: the empty file `raft-store-NAME`, or
 //! `raft-store-NAME.host` for a host.
 //!
-//! A file's name needs no checksum, and a crash cannot leave half of it. The record is durable before the node starts.
+//! A file's name needs no checksum, and a crash cannot leave half of it. The record is durable
+//! before the node starts.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! A store on a key-value engine keeps its promises to the engine, and trusts the engine no further than it must.
+//! A store on a key-value engine keeps its promises to the engine, and trusts the engine no further
+//! than it must.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,5 @@
-//! The integration tests of `raft-backends`. They are one program, because each program is compiled and linked separately.
+//! The integration tests of `raft-backends`. They are one program, because each program is compiled
+//! and linked separately.
 
 mod configuration;
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! A data directory opens only with its own store, and a store with one database for all groups gets the defaults.
+//! A data directory opens only with its own store, and a store with one database for all groups
+//! gets the defaults.
 #![cfg(all(feature = "wal", feature = "redb"))]
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 

@@ -144,7 +144,8 @@ fn a_name_must_be_free_and_plain() {
     }
 }
 
-/// Programs have registered this name before it was built in. No other test may use it, because the registry is global.
+/// Programs have registered this name before it was built in. No other test may use it, because the
+/// registry is global.
 #[test]
 fn grpc_is_built_in_until_a_program_registers_its_own() {
     let text = "transport = 'grpc'\nlisten = '127.0.0.1:7001'\ndirectory = 'missing'";

@@ -96,8 +96,8 @@ impl Changes {
             ..LIMITS
         };
         match execute_once(sender, command.clone(), limits, now, left()).await {
-            // The time came from an earlier leader or from a server that does not lead, or the table of named
-            // requests is full.
+            // The time came from an earlier leader or from a server that does not lead, or the
+            // table of named requests is full.
             Err(
                 SessionError::Expired {
                     outcome: Outcome::NeverApplied,

@@ -85,13 +85,14 @@ impl Client {
         self.changes.make(change, within).await
     }
 
-    /// The newest term in which a leader has acknowledged one of this client's changes; zero before that.
+    /// The newest term in which a leader has acknowledged one of this client's changes; zero before
+    /// that.
     pub fn acknowledged_term(&self) -> u64 {
         self.changes.term()
     }
 
-    /// Ends the client's session, which its second change has opened. If a client is dropped instead, its
-    /// session expires some time later.
+    /// Ends the client's session, which its second change has opened. If a client is dropped
+    /// instead, its session expires some time later.
     pub async fn close(&self, within: Duration) {
         self.changes.close(within).await;
     }

@@ -13,12 +13,12 @@ pub enum CallError {
     /// The server did not get the request, so nothing was done.
     #[error("{0}")]
     NotSent(String),
-    /// The connection broke, or time ran out, before the answer came. The server may have carried the
-    /// request out.
+    /// The connection broke, or time ran out, before the answer came. The server may have carried
+    /// the request out.
     #[error("no answer from {0}")]
     NoAnswer(String),
-    /// The server belongs to the cluster as it was before a recovery. Whatever it has acknowledged, nothing
-    /// was done in the current cluster.
+    /// The server belongs to the cluster as it was before a recovery. Whatever it has acknowledged,
+    /// nothing was done in the current cluster.
     #[error(
         "{url} is of recovery epoch {epoch}, the cluster of epoch {latest}: its response is ignored. \
          Stop that server, and see `kv status`"

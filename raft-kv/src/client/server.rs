@@ -78,8 +78,8 @@ impl Server {
         &self.url
     }
 
-    /// Asks once. Waits until `deadline`, but not longer than one attempt may take. An answer from a server
-    /// of an earlier recovery epoch is an error.
+    /// Asks once. Waits until `deadline`, but not longer than one attempt may take. An answer from
+    /// a server of an earlier recovery epoch is an error.
     pub(super) async fn ask(&self, call: Call<'_>, deadline: Instant) -> Result<Answer, CallError> {
         let (status, headers, body) = self.send(call, deadline).await?;
         self.current_epoch(&headers)?;
@@ -181,8 +181,8 @@ impl Server {
         deadline: Instant,
         answer: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
-        // If the time is over, the connection is closed. After a failure of the network, the system would delay
-        // the next requests on it.
+        // If the time is over, the connection is closed. After a failure of the network, the system
+        // would delay the next requests on it.
         let within = deadline.min(Instant::now() + ATTEMPT_WITHIN);
         timeout_at(within, answer)
             .await

@@ -133,7 +133,8 @@ impl Servers {
             found = found.filter(|(of, _)| *of >= epoch);
 
             let leads = report.role == RoleName::Leader.as_str();
-            // Of several leaders of one epoch the first is used. If it no longer leads, the search goes on.
+            // Of several leaders of one epoch the first is used. If it no longer leads, the search
+            // goes on.
             let has_leader = matches!(&found, Some((_, best)) if best.until.is_none());
             if !is_latest || has_leader || report.leader.is_none() {
                 continue;

@@ -13,7 +13,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::sender::Sender;
 
-/// The first command opens the session, as does the first one after a long pause, in which the session has expired.
+/// The first command opens the session, as does the first one after a long pause, in which the
+/// session has expired.
 #[derive(Debug)]
 pub(super) struct LazySession {
     sender: Sender,
@@ -53,7 +54,8 @@ impl LazySession {
         }
     }
 
-    /// Ends the session, if it is open and no command is in progress. Otherwise it expires some time later.
+    /// Ends the session, if it is open and no command is in progress. Otherwise it expires some
+    /// time later.
     pub(super) async fn close(&self, within: Duration) {
         let session = self.open.lock().await.take();
         if let Some(session) = session.and_then(Arc::into_inner) {

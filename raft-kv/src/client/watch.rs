@@ -25,7 +25,8 @@ pub(crate) struct Watch {
     prefix: String,
     /// The entry through which all changes were received.
     after: u64,
-    /// The recovery epoch of the first server. After a recovery, the same index may name a different entry.
+    /// The recovery epoch of the first server. After a recovery, the same index may name a
+    /// different entry.
     epoch: Option<u64>,
     /// The number of servers that have failed, which selects the current one.
     failures: usize,
@@ -59,7 +60,8 @@ impl Watch {
     pub(crate) async fn next(&mut self, within: Duration) -> Result<Made, ClientError> {
         let servers = Arc::clone(&self.servers);
         let servers = servers.all();
-        // Since the last line: when the first server failed, how many did, and the reasons of those that rejected.
+        // Since the last line: when the first server failed, how many did, and the reasons of those
+        // that rejected.
         let (mut since, mut failed, mut rejected) = (None, 0, Vec::new());
         loop {
             let server = servers.get(self.failures % servers.len().max(1));
@@ -85,7 +87,8 @@ impl Watch {
         }
     }
 
-    /// The next line from this server. `None` if it is silent, as servers without progress lines are.
+    /// The next line from this server. `None` if it is silent, as servers without progress lines
+    /// are.
     async fn line(&mut self, server: &Server) -> Result<Option<Made>, CallError> {
         let lines = match &mut self.open {
             Some(lines) => lines,

@@ -23,8 +23,8 @@ use self::steps::Demo;
 
 /// Runs the demonstration.
 ///
-/// All servers are ended with it, unless `--keep` was given and it succeeded. The data is removed, unless
-/// the user has named a directory or the demonstration failed.
+/// All servers are ended with it, unless `--keep` was given and it succeeded. The data is removed,
+/// unless the user has named a directory or the demonstration failed.
 ///
 /// # Errors
 /// [`Failure`] describes the problem, and names the directory with the data and the servers' logs.

@@ -30,7 +30,8 @@ pub(super) struct KilledLeader {
 }
 
 impl Report<'_> {
-    /// Checks that all nodes have the same state, with every entry in it, and that the outage was measured.
+    /// Checks that all nodes have the same state, with every entry in it, and that the outage was
+    /// measured.
     pub(super) fn verdict(&self) -> Result<(), Failure> {
         let entries = self.input.entries();
         if let Some(short) = self.digests.iter().find(|node| node.keys != entries) {

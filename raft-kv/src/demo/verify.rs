@@ -9,7 +9,8 @@ use raft_admin::failure::{Failure, OrFail};
 use super::input::Input;
 use crate::client::Client;
 
-/// Reads all keys of the node at `url`, linearizably. Fails if one is missing, or differs from what was written.
+/// Reads all keys of the node at `url`, linearizably. Fails if one is missing, or differs from what
+/// was written.
 pub(super) async fn verify(
     input: &Input,
     client: &Client,

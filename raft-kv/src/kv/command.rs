@@ -38,8 +38,8 @@ pub enum Condition {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command(pub Vec<Change>);
 
-/// The machine's response: the effect of a command, and its entry. A session returns the same response to
-/// every repetition.
+/// The machine's response: the effect of a command, and its entry. A session returns the same
+/// response to every repetition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Done {
     /// The entry.
@@ -58,7 +58,8 @@ pub enum Effect {
     },
     /// A condition was not met. Nothing changed.
     ConditionFailed {
-        /// The position of the change with the condition. The guards of a batch are counted after all its changes.
+        /// The position of the change with the condition. The guards of a batch are counted after
+        /// all its changes.
         change: u32,
         /// The entry that was the last to change its key. `None` if the key does not exist.
         changed_by: Option<u64>,
@@ -122,8 +123,8 @@ impl Condition {
 }
 
 impl Command {
-    /// Encodes the command: the format (1 byte), the length of the heads (4, little-endian), the changes
-    /// without their values, and all values.
+    /// Encodes the command: the format (1 byte), the length of the heads (4, little-endian), the
+    /// changes without their values, and all values.
     ///
     /// # Errors
     /// [`CommandError`] if a key or a value is too long, or if there are too many changes.
@@ -150,13 +151,14 @@ impl Command {
         Ok(bytes.freeze())
     }
 
-    /// Whether the bytes have the format of [`Command::encode`]. Earlier formats may not be proposed.
+    /// Whether the bytes have the format of [`Command::encode`]. Earlier formats may not be
+    /// proposed.
     pub fn is_known(bytes: &[u8]) -> bool {
         bytes.first() == Some(&FORMAT)
     }
 
-    /// Decodes a command. The values are copied, because a slice would keep the whole received message in
-    /// memory.
+    /// Decodes a command. The values are copied, because a slice would keep the whole received
+    /// message in memory.
     ///
     /// # Errors
     /// [`CommandError`] for anything else.
@@ -195,7 +197,8 @@ impl Command {
         }
     }
 
-    /// Decodes what follows the `kind`: the key's length (2 bytes, little-endian), the key, and the value.
+    /// Decodes what follows the `kind`: the key's length (2 bytes, little-endian), the key, and the
+    /// value.
     fn decode_first_format(kind: u8, mut bytes: &[u8]) -> Result<Self, CommandError> {
         let length = bytes.try_get_u16_le().map_err(|_| CommandError)?;
         let (key, value) = bytes.split_at_checked(length.into()).ok_or(CommandError)?;

@@ -26,7 +26,8 @@ pub(super) struct History {
 /// What a watcher gets from one read of the history.
 #[derive(Debug)]
 pub(crate) struct News {
-    /// The next commands that may concern the watcher, with their indices and without their guards. Empty if there are none.
+    /// The next commands that may concern the watcher, with their indices and without their guards.
+    /// Empty if there are none.
     pub(crate) commands: Vec<(u64, Bytes)>,
     /// Whether so many commands have passed that the watcher must send a progress line.
     pub(crate) is_progress_due: bool,
@@ -47,7 +48,8 @@ const BYTES_MAX: usize = 16 << 20;
 pub(crate) const PART_BYTES: usize = 16 << 10;
 
 impl History {
-    /// Adds a command. Its bytes are copied, because a slice would keep a whole received message in memory.
+    /// Adds a command. Its bytes are copied, because a slice would keep a whole received message in
+    /// memory.
     pub(super) fn add(&mut self, index: u64, command: &[u8]) {
         self.watchers.note_command(index, command);
         self.bytes += command.len();
@@ -119,7 +121,8 @@ impl History {
         }
     }
 
-    /// The first commands after the entry `asked`, at most through the entry `through`, with their indices.
+    /// The first commands after the entry `asked`, at most through the entry `through`, with their
+    /// indices.
     fn between(&self, asked: u64, through: u64) -> Result<Vec<(u64, Bytes)>, HistoryGone> {
         self.check_known(asked)?;
         let first = self.commands.partition_point(|(index, _)| *index <= asked);

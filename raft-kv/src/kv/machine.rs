@@ -15,10 +15,11 @@ use super::shared_state::SharedState;
 use super::state::KvState;
 use super::transaction::{VERSION, version_of};
 
-/// Applies commands to a [`SharedState`]. Wrap it in [`Sessions`](raft_core::sessions::Sessions), as the
-/// server does, so that clients may repeat unanswered commands.
+/// Applies commands to a [`SharedState`]. Wrap it in [`Sessions`](raft_core::sessions::Sessions),
+/// as the server does, so that clients may repeat unanswered commands.
 ///
-/// It reports that it may block, because a reader may hold the lock, and that must not delay heartbeats.
+/// It reports that it may block, because a reader may hold the lock, and that must not delay
+/// heartbeats.
 #[derive(Debug, Default)]
 pub struct KvMachine {
     state: SharedState,

@@ -17,7 +17,8 @@ use xxhash_rust::xxh3::Xxh3;
 use super::command::{Command, Condition, Effect};
 use super::transaction::{Transaction, without_guards};
 
-/// The state of a replica after some entry. A clone takes constant time, because it shares all that does not change.
+/// The state of a replica after some entry. A clone takes constant time, because it shares all that
+/// does not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KvState {
     entries: Map<Arc<str>, Stored, CHUNK_KEYS>,
@@ -29,7 +30,8 @@ pub struct KvState {
 pub struct Stored {
     /// The value.
     pub value: Bytes,
-    /// The index of the entry that was the last to change the key; 1 if a command or a snapshot in the first format has set it.
+    /// The index of the entry that was the last to change the key; 1 if a command or a snapshot in
+    /// the first format has set it.
     pub changed_by: u64,
 }
 
@@ -117,8 +119,8 @@ impl KvState {
         self.applied
     }
 
-    /// XXH3 (128 bits) over every key and value in order, including their lengths. States with equal
-    /// content have equal digests, however they were reached.
+    /// XXH3 (128 bits) over every key and value in order, including their lengths. States with
+    /// equal content have equal digests, however they were reached.
     pub fn digest(&self) -> u128 {
         let mut hash = Xxh3::new();
         for (key, Stored { value, .. }) in &self.entries {
@@ -137,8 +139,8 @@ impl KvState {
         Ok(())
     }
 
-    /// Writes the content: magic, number of keys (8 bytes), then for each key the index of its last change (8),
-    /// and the key and its value, each after its length (4). Numbers are little-endian.
+    /// Writes the content: magic, number of keys (8 bytes), then for each key the index of its last
+    /// change (8), and the key and its value, each after its length (4). Numbers are little-endian.
     ///
     /// # Errors
     /// Those of the writer.
@@ -211,8 +213,8 @@ fn read_number(from: &mut dyn Read) -> io::Result<u64> {
     Ok(u64::from_le_bytes(number))
 }
 
-/// Reads a length and as many bytes. Memory is allocated only for data that exist, whatever the length
-/// says.
+/// Reads a length and as many bytes. Memory is allocated only for data that exist, whatever the
+/// length says.
 fn read_part(from: &mut dyn Read) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
     from.read_exact(&mut length)?;

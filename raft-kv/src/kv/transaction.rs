@@ -30,8 +30,8 @@ pub(crate) enum Test {
 
 /// The version of a command with guards. That of a plain [`Command`] is 0.
 const GUARDS_VERSION: u16 = 1;
-/// The latest command version. No command has it, so it never prevents a rollback. It tells a server of 0.1.8 that this one
-/// recognises a write whose `Idempotency-Key` has no reservation.
+/// The latest command version. No command has it, so it never prevents a rollback. It tells a
+/// server of 0.1.8 that this one recognises a write whose `Idempotency-Key` has no reservation.
 pub(super) const VERSION: u16 = 2;
 /// The first byte of a command with guards. Those of [`Command`] are lower.
 const FORMAT: u8 = 4;
@@ -57,8 +57,8 @@ impl Test {
 }
 
 impl Transaction {
-    /// A change of one key that must pass these tests. It needs command version 1 only if the change's own
-    /// condition cannot express them.
+    /// A change of one key that must pass these tests. It needs command version 1 only if the
+    /// change's own condition cannot express them.
     pub(crate) fn of_key(mut change: Change, mut tests: Vec<Test>) -> Self {
         if let [test] = tests.as_slice()
             && let Some(condition) = test.as_condition()
@@ -76,14 +76,16 @@ impl Transaction {
         }
     }
 
-    /// The keys of the changes, and then those of the guards. A failed condition names its position here.
+    /// The keys of the changes, and then those of the guards. A failed condition names its position
+    /// here.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
         let changed = self.command.0.iter().map(|change| change.key.as_str());
         changed.chain(self.guards.iter().map(|guard| guard.key.as_str()))
     }
 
-    /// Encodes the format (1 byte), the length of the guards (4, little-endian), the guards, and the command. Without
-    /// guards it encodes the command alone, which members of every version can apply.
+    /// Encodes the format (1 byte), the length of the guards (4, little-endian), the guards, and
+    /// the command. Without guards it encodes the command alone, which members of every version can
+    /// apply.
     pub(crate) fn encode(&self) -> Result<Bytes, CommandError> {
         let command = self.command.encode()?;
         if self.guards.is_empty() {

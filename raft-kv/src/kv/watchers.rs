@@ -45,12 +45,13 @@ pub(crate) struct Passed {
 #[derive(Debug, Default)]
 struct Prefix {
     inboxes: BTreeMap<u64, Inbox>,
-    /// The last entry that has changed a key with this prefix. The watchers need not hear of its other keys.
+    /// The last entry that has changed a key with this prefix. The watchers need not hear of its
+    /// other keys.
     last_match: Option<u64>,
 }
 
-/// Progress is due after this many commands, or this many bytes of them. Both are a small part of the history, so that the
-/// client can continue at a different node however busy the cluster is.
+/// Progress is due after this many commands, or this many bytes of them. Both are a small part of
+/// the history, so that the client can continue at a different node however busy the cluster is.
 pub(crate) const PASSED_COMMANDS_MAX: usize = 1000;
 pub(crate) const PASSED_BYTES_MAX: usize = 1 << 20;
 
@@ -111,7 +112,8 @@ impl Watchers {
         }
     }
 
-    /// Tells all watchers that a snapshot has replaced these entries, which may have changed any key.
+    /// Tells all watchers that a snapshot has replaced these entries, which may have changed any
+    /// key.
     pub(super) fn note_gap(&mut self, entries: &RangeInclusive<u64>) {
         for prefix in self.prefixes.values_mut() {
             prefix.last_match = None;
@@ -124,8 +126,8 @@ impl Watchers {
         std::mem::take(&mut self.to_wake)
     }
 
-    /// Visits the key's prefixes from the longest on. The greatest prefix that is not after the key is one of its own, or shows
-    /// how much of the key a shorter one can have.
+    /// Visits the key's prefixes from the longest on. The greatest prefix that is not after the key
+    /// is one of its own, or shows how much of the key a shorter one can have.
     fn note_key(&mut self, index: u64, key: &[u8]) {
         let mut end = Bound::Included(key);
         while let Some((name, prefix)) = self

@@ -11,8 +11,8 @@ pub fn preferred_transport() -> TransportKind {
     TransportKind::all_compiled().next().unwrap_or_default()
 }
 
-/// Creates certificates for this node below `directory`, if its transport needs them. The nodes of one
-/// directory share a CA.
+/// Creates certificates for this node below `directory`, if its transport needs them. The nodes of
+/// one directory share a CA.
 ///
 /// # Errors
 /// [`Failure`] if they cannot be written.

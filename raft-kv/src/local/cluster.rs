@@ -30,8 +30,8 @@ pub struct LocalCluster {
 }
 
 impl LocalCluster {
-    /// Writes the configurations of `count` nodes into `directory`, with free ports. `adjust` may change
-    /// them. Starts nothing. `program` is the `kv` binary.
+    /// Writes the configurations of `count` nodes into `directory`, with free ports. `adjust` may
+    /// change them. Starts nothing. `program` is the `kv` binary.
     ///
     /// # Errors
     /// [`Failure`] if there are no free ports, or the files cannot be written.
@@ -199,8 +199,8 @@ impl LocalCluster {
         ids.into_iter().try_for_each(|id| self.start(id))
     }
 
-    /// Gives a stopped node another address for the other nodes, and returns it. Only the node's own
-    /// configuration is changed.
+    /// Gives a stopped node another address for the other nodes, and returns it. Only the node's
+    /// own configuration is changed.
     ///
     /// # Errors
     /// [`Failure`] if there is no such node or no free port, or the file cannot be written.

@@ -21,9 +21,10 @@ const RESERVATIONS_MAX: usize = 50;
 
 /// Returns `count` free ports of the loopback address.
 ///
-/// A node that is down must find its port free when it comes back. So the ports are below those that the system gives to
-/// outgoing connections, and no other process gets them from this function while the caller runs. That reservation covers
-/// the caller's last 50 blocks of 100 ports. A process gets no port twice until it has used all.
+/// A node that is down must find its port free when it comes back. So the ports are below those
+/// that the system gives to outgoing connections, and no other process gets them from this function
+/// while the caller runs. That reservation covers the caller's last 50 blocks of 100 ports. A
+/// process gets no port twice until it has used all.
 ///
 /// # Errors
 /// [`Failure`] if there are not so many, or if other processes have reserved all 200 blocks.
@@ -40,12 +41,14 @@ struct Allocator {
     /// The next port to try, counted from [`FIRST`].
     offset: u16,
     has_reserved_block: bool,
-    /// A socket on the first port of a block reserves the block. The system releases it however the process ends.
+    /// A socket on the first port of a block reserves the block. The system releases it however the
+    /// process ends.
     reservations: VecDeque<UdpSocket>,
 }
 
 impl Allocator {
-    /// Processes begin at different blocks, because the children of one that has ended may still use its ports.
+    /// Processes begin at different blocks, because the children of one that has ended may still
+    /// use its ports.
     fn new(process_id: u32) -> Self {
         let block = process_id % u32::from(PORTS / BLOCK_PORTS);
         Self {

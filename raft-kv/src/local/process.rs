@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::server::GO_ON;
 
-/// A running server. It is killed when this is dropped. If this process ends in any other way, the server
-/// notices the end of its standard input and stops.
+/// A running server. It is killed when this is dropped. If this process ends in any other way, the
+/// server notices the end of its standard input and stops.
 #[derive(Debug)]
 pub struct NodeProcess {
     child: Option<Child>,

@@ -20,9 +20,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-/// Connects all servers of a cluster to each other. The data to and from one of them, the remote one,
-/// passes a link with these limits; the others are not affected. Only for the transport `"tcp"`, because
-/// the first frame of a connection must tell the dialer.
+/// Connects all servers of a cluster to each other. The data to and from one of them, the remote
+/// one, passes a link with these limits; the others are not affected. Only for the transport
+/// `"tcp"`, because the first frame of a connection must tell the dialer.
 #[derive(Debug)]
 pub struct RemoteServer {
     addresses: BTreeMap<u64, Address>,

@@ -1,8 +1,8 @@
 //! Parses the body of `POST /kv`, a list of changes, with memory in proportion to its size. It
 //! stops keeping entries at the first invalid one.
 //!
-//! serde_json quotes a string of the wrong type whole, with escapes that take up to six times its size. So no long string
-//! may reach a place where a different type is expected.
+//! serde_json quotes a string of the wrong type whole, with escapes that take up to six times its
+//! size. So no long string may reach a place where a different type is expected.
 
 use std::fmt;
 

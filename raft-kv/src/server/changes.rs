@@ -101,7 +101,8 @@ impl Service {
         }
     }
 
-    /// Encodes a command that is within all limits. So a request beyond them never waits for a leader.
+    /// Encodes a command that is within all limits. So a request beyond them never waits for a
+    /// leader.
     fn encode(&self, transaction: &Transaction) -> Result<Bytes, Problem> {
         transaction.keys().try_for_each(batch::check_key)?;
         let command = transaction.encode().map_err(|_| batch::too_many_keys())?;

@@ -4,10 +4,12 @@
 //! group returns the first response to a retry, and rejects a different write under that name. Two
 //! older forms must still be recognized:
 //!
-//! A server of 0.1.8 that has not heard from every peer uses that name for a *reservation*, a command that changes nothing. It then
-//! applies the write under a second name. So a retry that finds a different command under the first name tries that form.
+//! A server of 0.1.8 that has not heard from every peer uses that name for a *reservation*, a
+//! command that changes nothing. It then applies the write under a second name. So a retry that
+//! finds a different command under the first name tries that form.
 //!
-//! A stored write of the first format has only the second name. While the group remembers one, every write takes that form.
+//! A stored write of the first format has only the second name. While the group remembers one,
+//! every write takes that form.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -39,7 +41,8 @@ struct Write<'a> {
     command: Bytes,
 }
 
-/// Returns the response to the first write with this header and these keys. `command` is the encoded transaction.
+/// Returns the response to the first write with this header and these keys. `command` is the
+/// encoded transaction.
 pub(super) async fn execute(
     service: &Service,
     header: &HeaderValue,

@@ -43,7 +43,8 @@ pub(super) async fn get(
     Ok((REVALIDATE, missing).into_response())
 }
 
-/// A response with room for the headers that the handler, the guard and the server add. Otherwise the last one would move them all.
+/// A response with room for the headers that the handler, the guard and the server add. Otherwise
+/// the last one would move them all.
 fn value_response(value: Bytes) -> Response {
     const HEADERS: usize = 7;
     let mut response = Response::new(Body::from(value));
@@ -108,7 +109,8 @@ fn page(state: &KvState, applied: u64, options: &ReadOptions) -> Page {
     Page {
         next: listed.peek().map(|_| last.clone()),
         entries,
-        // The state knows only its last command. A different node's history may begin at a later entry of Raft's own.
+        // The state knows only its last command. A different node's history may begin at a later
+        // entry of Raft's own.
         index: state.applied().index.get().max(applied),
     }
 }
@@ -129,7 +131,8 @@ async fn check_exists(service: &Service, entry: u64) -> Result<(), Problem> {
 }
 
 impl Service {
-    /// Waits until the state may be read in this mode, and returns the index of an entry that it includes.
+    /// Waits until the state may be read in this mode, and returns the index of an entry that it
+    /// includes.
     async fn barrier(&self, mode: ReadMode) -> Result<u64, Problem> {
         Ok(self.replica.read_point(mode).await?.index.get())
     }

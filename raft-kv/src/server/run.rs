@@ -45,8 +45,8 @@ pub(crate) fn runtime() -> raft_service::Service {
     service.sessions(LIMITS).without_request_hashes()
 }
 
-/// Waits until the standard input ends. This happens when the parent process has ended in any way. After
-/// the line [`GO_ON`] it never returns.
+/// Waits until the standard input ends. This happens when the parent process has ended in any way.
+/// After the line [`GO_ON`] it never returns.
 async fn parent_gone() {
     let mut lines = BufReader::new(stdin()).lines();
     while let Ok(Some(line)) = lines.next_line().await {

@@ -110,7 +110,8 @@ impl Server {
     }
 }
 
-/// Asks all nodes for a change, since any may lead, until one reports that it is complete or `is_done`.
+/// Asks all nodes for a change, since any may lead, until one reports that it is complete or
+/// `is_done`.
 async fn change_members(
     nodes: &[&Node],
     change: &MembershipChange,

@@ -37,13 +37,15 @@ pub(super) struct Watcher {
     prefix: String,
 }
 
-/// The lines of large commands that are being sent, by entry and prefix. All watchers share one copy.
+/// The lines of large commands that are being sent, by entry and prefix. All watchers share one
+/// copy.
 #[derive(Default)]
 pub(super) struct SharedLines(Mutex<BTreeMap<(u64, String), Weak<Bytes>>>);
 
 struct SharedLine(Arc<Bytes>);
 
-/// The entries that the node has applied each time a leader confirms it, or the reason why none does.
+/// The entries that the node has applied each time a leader confirms it, or the reason why none
+/// does.
 type Confirmations = BoxStream<'static, Result<u64, Problem>>;
 
 /// The interval of progress lines.
@@ -69,8 +71,8 @@ impl Watcher {
         })
     }
 
-    /// Sends lines for as long as a leader confirms that this node is up to date. A leader soon stops confirming a
-    /// removed node.
+    /// Sends lines for as long as a leader confirms that this node is up to date. A leader soon
+    /// stops confirming a removed node.
     pub(super) fn respond(self, replica: &Replica) -> Response {
         // The stream outlives the handler, and keeps the wait that its client prefers.
         let replica = replica.with_timeout(Retry::within(replica.timeout()).left());
@@ -123,7 +125,8 @@ impl Watcher {
                 continue;
             }
 
-            // The history was read after the confirmation, so it had every change through that entry.
+            // The history was read after the confirmation, so it had every change through that
+            // entry.
             if let Some(applied) = confirmed {
                 self.after = self.after.max(applied);
                 return Ok(self.progress(None));

@@ -1,4 +1,5 @@
-//! The README's first command. `tests/e2e` has the other tests of this program, under its name `kv`.
+//! The README's first command. `tests/e2e` has the other tests of this program, under its name
+//! `kv`.
 
 #[cfg(all(feature = "wal", feature = "tcp"))]
 #[test]

@@ -1,8 +1,10 @@
-//! Checks deferred foreign keys at the end of a command. SQLite would check them at the commit, and fail the whole batch.
+//! Checks deferred foreign keys at the end of a command. SQLite would check them at the commit, and
+//! fail the whole batch.
 //!
-//! A connection counts its unresolved violations, but rusqlite cannot read that counter, and `PRAGMA foreign_key_check` reads
-//! whole tables. However, SQLite looks for the children of a new parent row only while the counter is not zero. So this module
-//! inserts rows into a small table in memory, and asks whether that has caused a scan.
+//! A connection counts its unresolved violations, but rusqlite cannot read that counter, and
+//! `PRAGMA foreign_key_check` reads whole tables. However, SQLite looks for the children of a new
+//! parent row only while the counter is not zero. So this module inserts rows into a small table in
+//! memory, and asks whether that has caused a scan.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::LazyLock;
@@ -12,7 +14,8 @@ use rusqlite::{Connection, StatementStatus};
 use crate::error::Error;
 use crate::statements::cached;
 
-/// The name of the attached database. It is secret, because not every connection has it, so commands must not find it.
+/// The name of the attached database. It is secret, because not every connection has it, so
+/// commands must not find it.
 static PROBE: LazyLock<String> =
     LazyLock::new(|| format!("probe_{:016x}", RandomState::new().hash_one(())));
 

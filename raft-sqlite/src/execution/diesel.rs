@@ -12,7 +12,8 @@ use crate::schema::tables::quote;
 
 const NAME: &str = "diesel_manage_updated_at";
 
-/// The function, while it is registered. It cannot use its connection, so it only collects the names of the tables.
+/// The function, while it is registered. It cannot use its connection, so it only collects the
+/// names of the tables.
 pub(super) struct ManageUpdatedAt {
     tables: Receiver<String>,
 }
@@ -31,7 +32,8 @@ impl ManageUpdatedAt {
         Ok(Self { tables })
     }
 
-    /// Gives each collected table a trigger that sets `updated_at`, unless the update has changed that column itself.
+    /// Gives each collected table a trigger that sets `updated_at`, unless the update has changed
+    /// that column itself.
     pub(super) fn create_triggers(&self, sql: &Connection) -> Result<(), Error> {
         for table in self.tables.try_iter() {
             // A later migration may drop the trigger by the name that it has in Diesel.

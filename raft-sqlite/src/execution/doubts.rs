@@ -13,7 +13,8 @@ use crate::migrations::identity::{Doubt, Verdict};
 use crate::options::Options;
 use crate::schema::facts::{self, Kind};
 
-/// Tries the script on a copy of the schema. `None` if that does not tell either, as for a script that changes only rows.
+/// Tries the script on a copy of the schema. `None` if that does not tell either, as for a script
+/// that changes only rows.
 pub(super) fn resolve(
     sql: &Connection,
     options: &Options,

@@ -13,7 +13,8 @@ use crate::migrations::Script;
 use crate::migrations::schemas::{Difference, Schemas, parts_of};
 use crate::options::Options;
 
-/// A fact which shows that the database does not have exactly the scripts with these `numbers`, such as "lacks the table t".
+/// A fact which shows that the database does not have exactly the scripts with these `numbers`,
+/// such as "lacks the table t".
 pub(super) fn contradiction(
     sql: &Connection,
     options: &Options,
@@ -73,7 +74,8 @@ fn schemas_after<'a>(
     Ok(schemas)
 }
 
-/// The number of leading scripts that may run again, as `CREATE TABLE IF NOT EXISTS` may. They succeed on a read-only connection.
+/// The number of leading scripts that may run again, as `CREATE TABLE IF NOT EXISTS` may. They
+/// succeed on a read-only connection.
 fn count_repeatable(
     sql: &Connection,
     options: &Options,

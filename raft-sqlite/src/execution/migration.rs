@@ -63,7 +63,8 @@ pub(super) fn adopt(runner: &mut Runner, scripts: &[Script]) -> Result<(), Error
     runner.refresh()
 }
 
-/// Applies an entry of stamp format 1. Does nothing if the database has the migration, because several members may propose it.
+/// Applies an entry of stamp format 1. Does nothing if the database has the migration, because
+/// several members may propose it.
 pub(super) fn apply_first_format(runner: &mut Runner, migration: &Migration) -> Result<(), Error> {
     let Migration { moment, script } = migration;
     if history::contains(&runner.sql, script.number)? {

@@ -42,7 +42,8 @@ use crate::options::Options;
 use crate::schema::tables;
 use crate::stamp::{self, FIRST_FORMAT, Migration, Plan, SECOND_FORMAT};
 
-/// A connection that applies commands. Between two batches it is an ordinary connection, and may be replaced by a new one.
+/// A connection that applies commands. Between two batches it is an ordinary connection, and may be
+/// replaced by a new one.
 #[derive(Debug)]
 pub(crate) struct Executor(Runner);
 
@@ -55,7 +56,8 @@ pub(crate) enum Effect {
     MigrationFailed(MigrationFailure),
 }
 
-/// A migration that has failed. With this program, it would fail again on the same data, in the same or an earlier format.
+/// A migration that has failed. With this program, it would fail again on the same data, in the
+/// same or an earlier format.
 #[derive(Clone, Debug)]
 pub(crate) struct MigrationFailure {
     /// Without its SQL.
@@ -63,7 +65,8 @@ pub(crate) struct MigrationFailure {
     /// It names the script.
     pub(crate) reason: Rejection,
     pub(crate) format: u16,
-    /// Whether the proposer had the extensions of this program. Otherwise the failure says nothing about this one.
+    /// Whether the proposer had the extensions of this program. Otherwise the failure says nothing
+    /// about this one.
     pub(crate) had_same_extensions: bool,
 }
 
@@ -73,7 +76,8 @@ impl Executor {
         Runner::new(sql, options, Dialect::Stamped).map(Self)
     }
 
-    /// Applies the batch, and commits it with its records. `connect` opens the same database with a different dialect.
+    /// Applies the batch, and commits it with its records. `connect` opens the same database with a
+    /// different dialect.
     pub(crate) fn apply<C, M>(
         &mut self,
         mut batch: Batch<'_, M>,
@@ -219,7 +223,8 @@ impl Executor {
             return Ok(());
         }
 
-        // SQLite cannot close a file while a second connection has locked it, so the old one goes first.
+        // SQLite cannot close a file while a second connection has locked it, so the old one goes
+        // first.
         self.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
         self.0.sql = Connection::open_in_memory()?;
 

@@ -49,7 +49,8 @@ pub(crate) fn compare<'a>(
     })
 }
 
-/// As many of the missing migrations as fit into `bytes_max`, but at least one. A rejection says why the database cannot be migrated.
+/// As many of the missing migrations as fit into `bytes_max`, but at least one. A rejection says
+/// why the database cannot be migrated.
 pub(crate) fn make(
     sql: &Connection,
     history: &History,
@@ -142,7 +143,8 @@ fn run<'a>(
         }
     }
 
-    // Loading and checking the schema costs far more than a typical script, so that happens only once if all of them succeed.
+    // Loading and checking the schema costs far more than a typical script, so that happens only
+    // once if all of them succeed.
     if plan.migrations.len() > 1 {
         match transaction.run(step(&plan.migrations))? {
             Ok(()) => return Ok(Applied::All),

@@ -39,7 +39,8 @@ pub(crate) struct Runner {
     pub(super) guard: Guard,
     /// The actions of the latest attempt.
     observed: Observed,
-    /// Whether any attempt of the latest transaction has defined a table. A failure may have rolled that table back.
+    /// Whether any attempt of the latest transaction has defined a table. A failure may have rolled
+    /// that table back.
     has_defined_table: bool,
     /// Whether a rejection of the current attempt must end the transaction.
     pub(super) needs_whole_rollback: bool,
@@ -198,7 +199,8 @@ impl Runner {
         Ok(response)
     }
 
-    /// Makes the connection like a new one: without cached statements, and without the state of virtual tables.
+    /// Makes the connection like a new one: without cached statements, and without the state of
+    /// virtual tables.
     pub(super) fn refresh(&mut self) -> Result<(), Error> {
         self.sql.flush_prepared_statement_cache();
         self.loaded_version = None;
@@ -213,15 +215,16 @@ impl Runner {
             .execute_batch("PRAGMA writable_schema = RESET; SELECT 1 FROM _raft WHERE 0")?)
     }
 
-    /// Whether a new connection might accept work that this one rejects. FTS5 keeps its statements, whose steps add up for a
-    /// progress handler. And after a failed `DROP`, the changes of a cached statement look like those of the `DROP`.
+    /// Whether a new connection might accept work that this one rejects. FTS5 keeps its statements,
+    /// whose steps add up for a progress handler. And after a failed `DROP`, the changes of a
+    /// cached statement look like those of the `DROP`.
     pub(super) fn may_reject_wrongly(&self) -> Result<bool, Error> {
         Ok(self.dialect == Dialect::Stamped
             && (self.observed.drops.may_cascade() || tables::has_virtual(&self.sql)?))
     }
 
-    /// Whether an `AUTOINCREMENT` or a full-text index is the only reason besides the disk for the latest attempt to fail with
-    /// `SQLITE_FULL`.
+    /// Whether an `AUTOINCREMENT` or a full-text index is the only reason besides the disk for the
+    /// latest attempt to fail with `SQLITE_FULL`.
     pub(super) fn may_exhaust_numbers(&self) -> Result<bool, Error> {
         let has_quota = pragma(&self.sql, "max_page_count")? < i64::from(i32::MAX);
         Ok(!has_quota
@@ -254,7 +257,8 @@ impl Runner {
         Ok(modules)
     }
 
-    /// FTS5 writes its pending changes at each savepoint. Otherwise its segments would depend on the batch.
+    /// FTS5 writes its pending changes at each savepoint. Otherwise its segments would depend on
+    /// the batch.
     fn flush_full_text(&self) -> Result<(), Error> {
         self.execute("SAVEPOINT _raft")?;
         self.execute("RELEASE _raft")
@@ -326,8 +330,9 @@ impl Runner {
         Ok(())
     }
 
-    /// Returns `false` if the savepoint is gone, because SQLite has rolled back its transaction. A rollback hook cannot tell
-    /// that: with one, rusqlite 0.44 crashes if the connection is closed within a transaction.
+    /// Returns `false` if the savepoint is gone, because SQLite has rolled back its transaction. A
+    /// rollback hook cannot tell that: with one, rusqlite 0.44 crashes if the connection is closed
+    /// within a transaction.
     fn use_savepoint(&self, statement: &str) -> Result<bool, Error> {
         match self.execute(statement) {
             Ok(()) => Ok(true),

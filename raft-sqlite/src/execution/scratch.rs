@@ -26,7 +26,8 @@ impl Scratch {
     }
 
     pub(super) fn with_schema_of(source: &Connection, options: &Options) -> Result<Self, Error> {
-        // A virtual table creates its shadow tables itself. Indexes and triggers need their tables and views.
+        // A virtual table creates its shadow tables itself. Indexes and triggers need their tables
+        // and views.
         const STATEMENTS: &str = "SELECT sql FROM sqlite_schema
             WHERE sql NOT NULL AND name NOT GLOB 'sqlite_*' AND name NOT IN ('_raft', '_raft_migrations')
                 AND name NOT IN (SELECT name FROM pragma_table_list WHERE type = 'shadow')
@@ -48,7 +49,8 @@ impl Scratch {
         Runner::new(sql, options, Dialect::Stamped).map(Self)
     }
 
-    /// Returns whether the script has succeeded. Otherwise it has changed nothing. It may run more than once.
+    /// Returns whether the script has succeeded. Otherwise it has changed nothing. It may run more
+    /// than once.
     pub(super) fn run(&mut self, script: &Script) -> Result<bool, Error> {
         let next = Migration {
             moment: Moment::now()?,

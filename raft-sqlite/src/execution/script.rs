@@ -22,7 +22,8 @@ use crate::statements::{is_among, pragma};
 pub(super) enum KeyPragma {
     /// None, as in stamp format 1.
     Ignored,
-    /// It turns the actions of foreign keys on or off for the statements that change rows. So `DROP TABLE` never cascades.
+    /// It turns the actions of foreign keys on or off for the statements that change rows. So
+    /// `DROP TABLE` never cascades.
     Followed,
 }
 
@@ -32,7 +33,8 @@ enum Role {
         are_on: bool,
     },
     ChangesRows,
-    /// It adds a column without a reference, or an index that is not unique. No foreign key can depend on either.
+    /// It adds a column without a reference, or an index that is not unique. No foreign key can
+    /// depend on either.
     AddsNoKey,
     Other,
 }

@@ -14,7 +14,8 @@ use super::runner::Runner;
 use crate::error::Error;
 use crate::schema::tables;
 
-/// The application's setting, and then the directory of each running migration. Empty while none runs.
+/// The application's setting, and then the directory of each running migration. Empty while none
+/// runs.
 static DIRECTORIES: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 const SETTING: &str = "temp_store_directory";
@@ -27,7 +28,8 @@ pub(crate) fn during<T>(
     runner: &mut Runner,
     work: impl FnOnce(&mut Runner) -> Result<T, Error>,
 ) -> Result<T, Error> {
-    // A new database has nothing to rewrite, and the change of the setting would take a quarter of its first migration.
+    // A new database has nothing to rewrite, and the change of the setting would take a quarter of
+    // its first migration.
     if tables::is_empty(&runner.sql)? {
         return work(runner);
     }
@@ -72,7 +74,8 @@ impl Drop for Listed {
             directories.remove(own);
         }
 
-        // If this fails, the setting keeps this directory. SQLite passes over one that no longer exists.
+        // If this fails, the setting keeps this directory. SQLite passes over one that no longer
+        // exists.
         let _ = Connection::open_in_memory()
             .and_then(|sql| sql.pragma_update(None, SETTING, directories.last()));
         if directories.len() == 1 {

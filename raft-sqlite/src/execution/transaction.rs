@@ -94,8 +94,8 @@ impl<'a, T, W: Fn(&mut Runner) -> Result<T, Error>> Transaction<'a, W> {
         Ok(response)
     }
 
-    /// Valid SQL can fail like a corrupt file or a full disk, and must not stop every member. So this rules out the node's
-    /// fault, and tries again. If the error returns, it is the command's.
+    /// Valid SQL can fail like a corrupt file or a full disk, and must not stop every member. So
+    /// this rules out the node's fault, and tries again. If the error returns, it is the command's.
     fn examine(&mut self, work: &W, error: Error) -> Outcome<T> {
         let code = error.sqlite_code();
         let reason = match code {

@@ -26,7 +26,8 @@ pub(crate) fn disable(sql: &Connection, kept: &[&str]) -> rusqlite::Result<()> {
             continue;
         }
 
-        // With laxer rules than the original's, `sql` would accept a schema that no other connection can load.
+        // With laxer rules than the original's, `sql` would accept a schema that no other
+        // connection can load.
         let flags = FunctionFlags::SQLITE_UTF8 | (*flags & FunctionFlags::SQLITE_DIRECTONLY);
         sql.create_scalar_function(name.as_str(), *arguments, flags, move |_| {
             Err::<bool, _>(rejection(format!(

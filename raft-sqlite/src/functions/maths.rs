@@ -55,7 +55,8 @@ const FUNCTIONS: &[(&str, Function)] = &[
 
 pub(crate) fn register(sql: &Connection) -> rusqlite::Result<()> {
     for &(name, function) in FUNCTIONS {
-        // With any number of arguments, so that SQLite prefers every function of this name that the application registers.
+        // With any number of arguments, so that SQLite prefers every function of this name that the
+        // application registers.
         sql.create_scalar_function(name, -1, PURE, move |call| {
             evaluate(function, call)
                 .ok_or_else(|| rejection(format!("wrong number of arguments to function {name}()")))

@@ -1,8 +1,9 @@
 //! Rejects a `DROP TABLE` that changes other tables through their foreign keys. A command that
 //! rebuilds a table would otherwise silently delete the rows that refer to it.
 //!
-//! SQLite has no hook for the end of a statement. But the authorizer names the tables that a `DROP` may write to. Until it names
-//! one of them for a later statement, each change of that table belongs to the `DROP`.
+//! SQLite has no hook for the end of a statement. But the authorizer names the tables that a `DROP`
+//! may write to. Until it names one of them for a later statement, each change of that table
+//! belongs to the `DROP`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

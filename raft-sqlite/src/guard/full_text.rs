@@ -1,7 +1,9 @@
-//! Keeps commands from reading the hidden column of an FTS5 table, whose value counts the cursors of one connection.
+//! Keeps commands from reading the hidden column of an FTS5 table, whose value counts the cursors
+//! of one connection.
 //!
-//! That column has its table's name. A search needs it as the operand of `MATCH` or of a function such as `bm25`. The authorizer
-//! sees a function before its arguments, which tells those uses from the others.
+//! That column has its table's name. A search needs it as the operand of `MATCH` or of a function
+//! such as `bm25`. The authorizer sees a function before its arguments, which tells those uses from
+//! the others.
 
 use std::mem;
 
@@ -36,8 +38,8 @@ impl FullText {
         }
     }
 
-    /// Whether a statement may have affected the verdict on a later one. The guard must see both each time, so they cannot
-    /// stay in the cache.
+    /// Whether a statement may have affected the verdict on a later one. The guard must see both
+    /// each time, so they cannot stay in the cache.
     pub(crate) fn forbids_caching(&self) -> bool {
         self.has_call || self.has_read_vocabulary
     }
@@ -77,7 +79,8 @@ impl FullText {
         let table = table.to_ascii_lowercase();
         self.has_read_vocabulary |= self.tables.vocabularies.contains(&table);
 
-        // The authorizer is not told a table's new name, but FTS5 reads its settings when it connects under that name.
+        // The authorizer is not told a table's new name, but FTS5 reads its settings when it
+        // connects under that name.
         if self.has_renamed_index
             && let Some(index) = table.strip_suffix("_config")
         {

@@ -27,7 +27,8 @@ use crate::options::Options;
 use crate::schema::features::FullTextTables;
 use crate::schema::stored_dates::ChangedRows;
 
-/// The hooks of one connection. They stay installed, because a new authorizer would expire all prepared statements.
+/// The hooks of one connection. They stay installed, because a new authorizer would expire all
+/// prepared statements.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Guard(Arc<Mutex<Option<Observed>>>);
 
@@ -93,7 +94,8 @@ impl Guard {
         self.run_as(Origin::Read, FullTextTables::default(), Vec::new(), read)
     }
 
-    /// Runs the user's SQL under the rules for its origin. It cannot read the hidden columns of `full_text`, or the `hidden_modules`.
+    /// Runs the user's SQL under the rules for its origin. It cannot read the hidden columns of
+    /// `full_text`, or the `hidden_modules`.
     pub(crate) fn run_as<T>(
         &self,
         origin: Origin,
@@ -121,8 +123,8 @@ impl Guard {
         (result, observed)
     }
 
-    /// Runs the library's own SQL between two statements of a migration. `own` gets the changes that have been prepared since the
-    /// previous pause.
+    /// Runs the library's own SQL between two statements of a migration. `own` gets the changes
+    /// that have been prepared since the previous pause.
     pub(crate) fn pause<T>(&self, own: impl FnOnce(&Changes) -> T) -> T {
         let mut observed = self.lock().take();
         let changes = observed
@@ -165,7 +167,8 @@ impl Observed {
             return Authorization::Deny;
         }
 
-        // Page numbers differ between nodes, so they read as NULL. But with `auto_vacuum`, SQLite's own `DROP` needs them.
+        // Page numbers differ between nodes, so they read as NULL. But with `auto_vacuum`, SQLite's
+        // own `DROP` needs them.
         let sets_root = matches!(
             context.action,
             AuthAction::Update {

@@ -106,7 +106,8 @@ fn for_sqlite_itself(
 
     match (pragma_name, origin) {
         (_, Origin::UnstampedCommand) => None,
-        // FTS5 asks whether a different connection has written. The number differs between nodes, and a writer needs none.
+        // FTS5 asks whether a different connection has written. The number differs between nodes,
+        // and a writer needs none.
         ("data_version", Origin::Read) => context.database_name.map(|_| Verdict::Allow),
         ("data_version", _) => context.database_name.map(|_| Verdict::Skip),
         // `ALTER TABLE` tests the existing rows against a new constraint.

@@ -7,7 +7,8 @@ use xxhash_rust::xxh3::xxh3_128;
 /// run has read the script correctly.
 const CORRECTED: char = '+';
 
-/// A checksum as the log and the history store it. Two are equal if their texts are, whichever release has read those.
+/// A checksum as the log and the history store it. Two are equal if their texts are, whichever
+/// release has read those.
 #[derive(Clone, Debug, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Checksum(pub(super) String);

@@ -36,7 +36,8 @@ impl Gap {
             .values()
             .rfind(|record| !checksums.contains(record.checksum.digits()));
 
-        // The database may have the script's number for a different script, which the program has moved.
+        // The database may have the script's number for a different script, which the program has
+        // moved.
         let is_pending = |script: &&Script| {
             history.get(&script.number).is_none_or(|record| {
                 record.checksum != script.checksum && checksums.contains(record.checksum.digits())

@@ -23,7 +23,8 @@ pub(crate) struct Record {
     pub(super) number: i64,
     pub(super) name: String,
     pub(super) checksum: Checksum,
-    /// False if the database had its effect already: from a baseline, from a different tool, or under a different number.
+    /// False if the database had its effect already: from a baseline, from a different tool, or
+    /// under a different number.
     pub(crate) has_run: bool,
 }
 
@@ -45,7 +46,8 @@ pub(crate) fn read(sql: &Connection) -> Result<History, Error> {
     Ok(records.collect::<Result<_, _>>()?)
 }
 
-/// Identifies the facts on which the choice of the next migrations depends. The log stores it, so it must never change.
+/// Identifies the facts on which the choice of the next migrations depends. The log stores it, so
+/// it must never change.
 pub(crate) fn fingerprint(sql: &Connection, history: &History) -> Result<u64, Error> {
     let numbers = history.keys().copied();
     let mut bytes: Vec<u8> = numbers.flat_map(i64::to_le_bytes).collect();
@@ -77,7 +79,8 @@ pub(crate) fn has_run_any(sql: &Connection) -> Result<bool, Error> {
             .exists([])?)
 }
 
-/// Whether an import has recorded the history, so that no baseline adds to it. Only then is this table older than `_raft`.
+/// Whether an import has recorded the history, so that no baseline adds to it. Only then is this
+/// table older than `_raft`.
 pub(crate) fn began_with_import(sql: &Connection) -> Result<bool, Error> {
     const OLDER: &str = "SELECT 1 FROM sqlite_schema
         WHERE name = '_raft_migrations' AND rowid < (SELECT rowid FROM sqlite_schema WHERE name = '_raft')";

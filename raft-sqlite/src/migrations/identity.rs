@@ -24,7 +24,8 @@ pub(crate) struct Comparison<'a> {
 
 pub(crate) struct Unrecorded<'a> {
     pub(crate) script: &'a Script,
-    /// Whether it was applied under a different number. The history needs the new one too, because commands require a number.
+    /// Whether it was applied under a different number. The history needs the new one too, because
+    /// commands require a number.
     pub(crate) is_renumbered: bool,
 }
 
@@ -55,7 +56,8 @@ struct Sides<'a> {
 }
 
 impl Comparison<'_> {
-    /// Names the scripts whose effect on the database is not that of their current text. `was edited` follows it in a warning.
+    /// Names the scripts whose effect on the database is not that of their current text.
+    /// `was edited` follows it in a warning.
     pub(crate) fn edits(&self) -> Option<String> {
         let Some((last, _)) = self.misread.last() else {
             return self.edited.map(Script::to_string);
@@ -135,7 +137,8 @@ impl Sides<'_> {
         record.is_some_and(|record| record.checksum == script.checksum)
     }
 
-    /// The latest record with the name and the text of `script` and a different number, unless a different script stands for that.
+    /// The latest record with the name and the text of `script` and a different number, unless a
+    /// different script stands for that.
     fn twin_of(&self, script: &Script) -> Option<&Record> {
         let records: Vec<_> = self
             .history
@@ -144,7 +147,8 @@ impl Sides<'_> {
             .collect();
         let record = *records.last().filter(|_| !self.is_unchanged(script))?;
 
-        // A program may have the same script twice, as to rebuild an index again. Each copy needs a run of its own.
+        // A program may have the same script twice, as to rebuild an index again. Each copy needs a
+        // run of its own.
         let runs = records.iter().filter(|record| record.has_run).count();
         let other_copies = self
             .scripts
@@ -155,7 +159,8 @@ impl Sides<'_> {
         (other_copies < runs.max(1)).then_some(record)
     }
 
-    /// The latest record with only the name or only the text of `script`, if the program has no other trace of that migration.
+    /// The latest record with only the name or only the text of `script`, if the program has no
+    /// other trace of that migration.
     fn relative_of(&self, script: &Script) -> Option<&Record> {
         if script.is_blank() {
             return None;
@@ -179,7 +184,8 @@ impl Sides<'_> {
         })
     }
 
-    /// Whether the database has the effect of `script` from the migration `former`. It gets the `earlier` scripts first.
+    /// Whether the database has the effect of `script` from the migration `former`. It gets the
+    /// `earlier` scripts first.
     fn is_applied_as(
         &self,
         script: &Script,

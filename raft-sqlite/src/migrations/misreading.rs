@@ -1,4 +1,5 @@
-//! Finds the lines of a script that releases through 0.1.8 have misread. A database that has run it keeps that result.
+//! Finds the lines of a script that releases through 0.1.8 have misread. A database that has run it
+//! keeps that result.
 //!
 //! Those releases took a comment for a marker if it began like one, and stopped at a NUL.
 
@@ -7,8 +8,8 @@ use super::sections::{Up, compact};
 const UP: [&str; 3] = ["--+gooseup", "--migrate:up", "--+migrateup"];
 const DOWN: [&str; 3] = ["--+goosedown", "--migrate:down", "--+migratedown"];
 
-/// What those releases did with the script, such as `skipped its lines 3 to 5`. `None` if they ran the statements of `up`,
-/// or if it is unknown which statements they should have run.
+/// What those releases did with the script, such as `skipped its lines 3 to 5`. `None` if they ran
+/// the statements of `up`, or if it is unknown which statements they should have run.
 pub(super) fn describe(script: &str, up: &Up) -> Option<String> {
     if up.is_unclear {
         return None;

@@ -29,11 +29,13 @@ use self::timeline::Timeline;
 use crate::error::Error;
 use crate::schema::tables;
 
-/// The SQL scripts that create and change the schema, for [`Options::migrations`](crate::Options::migrations).
+/// The SQL scripts that create and change the schema, for
+/// [`Options::migrations`](crate::Options::migrations).
 ///
-/// A database gets its missing migrations before its next command or query, in the order of their numbers. They share one entry of
-/// the log with their whole text, so a member with an older program applies them too. Each runs as one transaction, and must add no
-/// violation of a foreign key. A [down section](#sections), such as `-- migrate:down`, never runs.
+/// A database gets its missing migrations before its next command or query, in the order of their
+/// numbers. They share one entry of the log with their whole text, so a member with an older
+/// program applies them too. Each runs as one transaction, and must add no violation of a foreign
+/// key. A [down section](#sections), such as `-- migrate:down`, never runs.
 ///
 /// If a migration fails, that database is unavailable for commands and queries. See
 /// [`Command::needs_migrations`](crate::Command::needs_migrations).
@@ -47,13 +49,14 @@ use crate::schema::tables;
 /// # Ok::<(), raft_sqlite::Error>(())
 /// ```
 ///
-/// The missing migrations take several entries if they exceed `entry_bytes_max`, and each must fit into one. The table
-/// `_raft_migrations` lists those that a database has. Line ends do not count as an edit of a script.
+/// The missing migrations take several entries if they exceed `entry_bytes_max`, and each must fit
+/// into one. The table `_raft_migrations` lists those that a database has. Line ends do not count
+/// as an edit of a script.
 ///
 /// # A changed script
 ///
-/// A database records the number, the name and a checksum of each migration. The name is the part after the number; its case and
-/// punctuation do not count.
+/// A database records the number, the name and a checksum of each migration. The name is the part
+/// after the number; its case and punctuation do not count.
 ///
 /// | a script and a recorded migration share | result |
 /// |---|---|
@@ -63,7 +66,8 @@ use crate::schema::tables;
 /// | name and text, and no script stands between the two numbers | The script does not run again. If the program has it under two numbers, each runs once. |
 /// | otherwise the name or the text, and no other script stands for that migration | The schema decides. |
 ///
-/// Such a script may be a renumbered one, or a new one that follows a withdrawal. It is tried on an empty copy of the schema:
+/// Such a script may be a renumbered one, or a new one that follows a withdrawal. It is tried on an
+/// empty copy of the schema:
 ///
 /// | script | result |
 /// |---|---|
@@ -72,7 +76,8 @@ use crate::schema::tables;
 /// | It can run, only adds to the schema, and drops nothing but views, indexes and triggers. | It runs, if no later one has. |
 /// | any other, such as one that changes only rows | It fails until you call [`Migrations::renumbered`] or [`Migrations::reapplied`]. |
 ///
-/// After such a failure no script runs, and the former program still serves. An empty script never fails.
+/// After such a failure no script runs, and the former program still serves. An empty script never
+/// fails.
 ///
 /// A migration that was recorded without a name matches any name. So a different text under its
 /// number counts as an edit, unless the former text has moved to a different number.
@@ -99,17 +104,20 @@ use crate::schema::tables;
 /// | `-- Down` between two statements, where it is not a marker | The script fails if it has an up marker or begins with a comment such as `-- Up: users`, and no down marker follows. |
 /// | any other there whose first word is `down` | The same, except after the up marker of a tool, or if both comments are sentences. |
 ///
-/// A script that only creates, adds and inserts has nothing to undo. There the first of these comments always fails, and the last two never do.
-/// Its `-- Down` is a marker only if `-- Up` is its first line.
+/// A script that only creates, adds and inserts has nothing to undo. There the first of these
+/// comments always fails, and the last two never do. Its `-- Down` is a marker only if `-- Up` is
+/// its first line.
 ///
-/// If a database has run different lines of a script than these rules select, it keeps its result, and the status names the lines.
-/// The command `check` of a service warns of each such script, and of each that would fail for these reasons.
+/// If a database has run different lines of a script than these rules select, it keeps its result,
+/// and the status names the lines. The command `check` of a service warns of each such script, and
+/// of each that would fail for these reasons.
 ///
 /// # The rules of a script
 ///
-/// A script begins with foreign keys off. It fails if it leaves more violations of them than it has found, unless
-/// [`Options::foreign_keys`](crate::Options::foreign_keys) is off. Scripts that share an entry are checked together first, and one by
-/// one only if that fails. The [rules of commands](crate::Command) hold, apart from `Options::forbid` and these:
+/// A script begins with foreign keys off. It fails if it leaves more violations of them than it has
+/// found, unless [`Options::foreign_keys`](crate::Options::foreign_keys) is off. Scripts that share
+/// an entry are checked together first, and one by one only if that fails. The [rules of
+/// commands](crate::Command) hold, apart from `Options::forbid` and these:
 ///
 /// | SQL | effect |
 /// |---|---|
@@ -120,22 +128,25 @@ use crate::schema::tables;
 /// | `SELECT diesel_manage_updated_at('orders')` | As in Diesel, a trigger sets the table's column `updated_at` at each update. |
 /// | temporary tables, indexes, views and triggers | They are dropped at the end of the script. A temporary table cannot have `AUTOINCREMENT`. |
 ///
-/// The check of the foreign keys reads a table that has any, before and after the change, if the script writes to, alters or drops that
-/// table or one of its parents. Adding a column without a reference, or an index that is not unique, needs no check. Every table
-/// with a foreign key is read if the script changes rows after `PRAGMA foreign_keys = ON`. So is, in any migration, a table whose key
-/// has a virtual column, or a parent that is missing or belongs to FTS5.
+/// The check of the foreign keys reads a table that has any, before and after the change, if the
+/// script writes to, alters or drops that table or one of its parents. Adding a column without a
+/// reference, or an index that is not unique, needs no check. Every table with a foreign key is
+/// read if the script changes rows after `PRAGMA foreign_keys = ON`. So is, in any migration, a
+/// table whose key has a virtual column, or a parent that is missing or belongs to FTS5.
 ///
-/// A migration keeps its undo data, sorts and temporary tables in files beside the database. While it runs, SQLite's
-/// `temp_store_directory` of the whole process names that folder.
+/// A migration keeps its undo data, sorts and temporary tables in files beside the database. While
+/// it runs, SQLite's `temp_store_directory` of the whole process names that folder.
 ///
 /// # A failed migration
 ///
-/// Each member logs an error with the file, and the later migrations do not run. The database's commands and queries get the status 503,
-/// or `ProposeError::Unprepared`. Such a command does not reach the log, so a retry with its idempotency key can succeed later.
+/// Each member logs an error with the file, and the later migrations do not run. The database's
+/// commands and queries get the status 503, or `ProposeError::Unprepared`. Such a command does not
+/// reach the log, so a retry with its idempotency key can succeed later.
 ///
-/// In a service, `raftctl status` has one line for each reason, up to 8, and names up to 8 groups in each. A group is listed until it is
-/// migrated, restored or deleted. A host that restarts lists it again at its next request. A node with one group runs its migrations at
-/// its start, and is not ready until they succeed.
+/// In a service, `raftctl status` has one line for each reason, up to 8, and names up to 8 groups
+/// in each. A group is listed until it is migrated, restored or deleted. A host that restarts lists
+/// it again at its next request. A node with one group runs its migrations at its start, and is not
+/// ready until they succeed.
 #[derive(Clone, Debug, Default)]
 pub struct Migrations {
     /// Ordered by number. All databases of a host share them.
@@ -154,11 +165,14 @@ pub struct Migrations {
     warnings: Arc<Mutex<Vec<String>>>,
 }
 
-/// Embeds a folder of [`Migrations`] in the program: `migrations!("$CARGO_MANIFEST_DIR/migrations")`.
+/// Embeds a folder of [`Migrations`] in the program:
+/// `migrations!("$CARGO_MANIFEST_DIR/migrations")`.
 ///
-/// A migration is a file `NUMBER_NAME.sql`, as Drizzle, sqlx, goose and dbmate write it, refinery's `VNUMBER__NAME.sql`, or a folder
-/// `NUMBER_NAME` with one such file, as Prisma and Diesel write it. `down.sql` and `*.down.sql` are ignored. So are files with
-/// other extensions; if one has a number of its own, such as `3_rename.go`, the program logs a warning when it opens its first database.
+/// A migration is a file `NUMBER_NAME.sql`, as Drizzle, sqlx, goose and dbmate write it, refinery's
+/// `VNUMBER__NAME.sql`, or a folder `NUMBER_NAME` with one such file, as Prisma and Diesel write
+/// it. `down.sql` and `*.down.sql` are ignored. So are files with other extensions; if one has a
+/// number of its own, such as `3_rename.go`, the program logs a warning when it opens its first
+/// database.
 ///
 /// | tool | script | number |
 /// |---|---|---|
@@ -169,12 +183,14 @@ pub struct Migrations {
 /// | goose, dbmate | `20240105090000_init.sql` | 20240105090000 |
 /// | refinery | `V3__init.sql` or `U3__init.sql` | 3 |
 ///
-/// Cargo does not notice a new file. Let your `build.rs` print `cargo::rerun-if-changed=migrations`.
+/// Cargo does not notice a new file. Let your `build.rs` print
+/// `cargo::rerun-if-changed=migrations`.
 ///
 /// # Errors
-/// [`Error::Rejected`] if there is no script, a script has no number or is not UTF-8, or two have the same number. Also if a
-/// script with a down section uses goose's `ENVSUB`; any other script then runs without substitution, with a warning. A file `*.SQL`
-/// with such a fault is ignored, with a warning.
+/// [`Error::Rejected`] if there is no script, a script has no number or is not UTF-8, or two have
+/// the same number. Also if a script with a down section uses goose's `ENVSUB`; any other script
+/// then runs without substitution, with a warning. A file `*.SQL` with such a fault is ignored,
+/// with a warning.
 #[macro_export]
 macro_rules! migrations {
     ($folder:tt) => {{
@@ -185,8 +201,8 @@ macro_rules! migrations {
 }
 
 impl Migrations {
-    /// Takes the name and the SQL of each script. A name begins with the script's number, as that of a [file](crate::migrations!)
-    /// does: `"2_add_item"`.
+    /// Takes the name and the SQL of each script. A name begins with the script's number, as that
+    /// of a [file](crate::migrations!) does: `"2_add_item"`.
     ///
     /// # Errors
     /// [`Error::Rejected`] if a name has no number, or two have the same.
@@ -267,8 +283,9 @@ impl Migrations {
         self
     }
 
-    /// As [`Migrations::baseline`], if [`apply`](crate::Command::apply) used to run these scripts whenever it found the database
-    /// empty. The library then does so for the commands of that earlier program, so that they keep their results.
+    /// As [`Migrations::baseline`], if [`apply`](crate::Command::apply) used to run these scripts
+    /// whenever it found the database empty. The library then does so for the commands of that
+    /// earlier program, so that they keep their results.
     ///
     /// Each statement must have exactly its former text, because the schema stores it.
     #[must_use]
@@ -277,18 +294,21 @@ impl Migrations {
         self.baseline(number)
     }
 
-    /// Declares that the script `to` is the migration that some databases have applied as `from`, so they do not run it again.
+    /// Declares that the script `to` is the migration that some databases have applied as `from`,
+    /// so they do not run it again.
     ///
-    /// Call it if a [changed script](Migrations#a-changed-script) fails with that advice. Keep the call until each of those databases has
-    /// had a request, and for as long as you may restore a backup of one.
+    /// Call it if a [changed script](Migrations#a-changed-script) fails with that advice. Keep the
+    /// call until each of those databases has had a request, and for as long as you may restore a
+    /// backup of one.
     #[must_use]
     pub fn renumbered(mut self, from: i64, to: i64) -> Self {
         self.verdicts.insert((from, to), Verdict::Skip);
         self
     }
 
-    /// As [`Migrations::renumbered`], but declares that those databases must run the script `to` nevertheless. That is so if it returns
-    /// after a different script has undone it, or if it corrects the withdrawn migration `from`.
+    /// As [`Migrations::renumbered`], but declares that those databases must run the script `to`
+    /// nevertheless. That is so if it returns after a different script has undone it, or if it
+    /// corrects the withdrawn migration `from`.
     #[must_use]
     pub fn reapplied(mut self, from: i64, to: i64) -> Self {
         self.verdicts.insert((from, to), Verdict::Run);
@@ -300,8 +320,9 @@ impl Migrations {
     /// response. Copy both arguments from the member's message: the number of the database's last
     /// migration, and the part of the schema.
     ///
-    /// Call it only if the entry has failed on every member, as after a release that has forgotten a migration. If a member has applied
-    /// the entry, this one loses that write. Keep the call for as long as a log may have the entry.
+    /// Call it only if the entry has failed on every member, as after a release that has forgotten
+    /// a migration. If a member has applied the entry, this one loses that write. Keep the call for
+    /// as long as a log may have the entry.
     #[must_use]
     pub fn accept_failure(mut self, last_migration: i64, part: &str) -> Self {
         self.accepted_failures

@@ -16,7 +16,8 @@ pub(super) fn number_of(name: &str) -> Option<i64> {
         .ok()
 }
 
-/// The part after the number, without the extension, the case and the punctuation, in which tools differ.
+/// The part after the number, without the extension, the case and the punctuation, in which tools
+/// differ.
 pub(super) fn title_of(name: &str) -> String {
     let name = without_prefix(name).to_lowercase();
     let stem = name.trim_end_matches(".sql").trim_end_matches(".up");

@@ -1,7 +1,8 @@
 //! The schema after each migration. Before a database adopts migrations without running them, it is
 //! compared with these.
 //!
-//! Real databases have further tables and indexes, and other spellings. So only the names that some migration creates count.
+//! Real databases have further tables and indexes, and other spellings. So only the names that some
+//! migration creates count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -64,13 +65,15 @@ impl Schemas {
         Ok(())
     }
 
-    /// Compares the parts of a database with those after `count` migrations. There is no difference from an unknown schema.
+    /// Compares the parts of a database with those after `count` migrations. There is no difference
+    /// from an unknown schema.
     pub(crate) fn differences(&self, found: &BTreeSet<Part>, count: usize) -> Vec<Difference<'_>> {
         if count > self.count_max {
             return Vec::new();
         }
 
-        // People add and drop indexes by hand. So other parts count only for the migrations that tables and columns cannot tell apart.
+        // People add and drop indexes by hand. So other parts count only for the migrations that
+        // tables and columns cannot tell apart.
         let before = self.table_changes.range(..=count).next_back();
         let after = self.table_changes.range(count + 1..).next();
         let alike = before.map_or(0, |at| at + 1)..after.map_or(usize::MAX, |at| *at);

@@ -15,11 +15,13 @@ use crate::schema::calls;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Script {
     pub(crate) number: i64,
-    /// It begins with the number. Empty in a stored entry whose program had a list of scripts without names.
+    /// It begins with the number. Empty in a stored entry whose program had a list of scripts
+    /// without names.
     pub(super) name: String,
     pub(super) checksum: Checksum,
     pub(crate) is_baseline: bool,
-    /// Without the down sections. So the result of an entry does not depend on how a member would find those.
+    /// Without the down sections. So the result of an entry does not depend on how a member would
+    /// find those.
     pub(crate) sql: String,
     /// The reason why it must not be proposed.
     #[serde(skip)]
@@ -64,7 +66,8 @@ impl Script {
         self.sql.trim().is_empty()
     }
 
-    /// Whether it only adds to the schema, and replaces views, indexes and triggers. A second run then harms no row.
+    /// Whether it only adds to the schema, and replaces views, indexes and triggers. A second run
+    /// then harms no row.
     pub(crate) fn keeps_rows(&self) -> bool {
         let text = self.sql.to_ascii_lowercase();
         let tokens: Vec<_> = calls::tokens(&text).map(|(_, token)| token).collect();

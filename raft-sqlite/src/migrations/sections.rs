@@ -49,7 +49,8 @@ struct Reading {
     /// Whether no statement of the script can undo a different one.
     only_adds: bool,
     is_in_down: bool,
-    /// Whether the script begins with `-- Up`. Only then is `-- Down` a marker. `None` until the first marker.
+    /// Whether the script begins with `-- Up`. Only then is `-- Down` a marker. `None` until the
+    /// first marker.
     has_plain_markers: Option<bool>,
     /// The first comment that may have begun an up section, or the last marker of a tool that has.
     up: Option<Kind>,
@@ -194,7 +195,8 @@ fn marker(line: &str) -> Option<Marker> {
         _ => return None,
     };
 
-    // No sentence begins with a plus, or as dbmate spells its markers. Its options look like `transaction:false`.
+    // No sentence begins with a plus, or as dbmate spells its markers. Its options look like
+    // `transaction:false`.
     let is_dbmate = of_tool.is_none();
     let is_exact = !is_dbmate || line.contains(&format!("migrate:{direction} "));
     let is_aside = remark.starts_with('(') && remark.ends_with(')');

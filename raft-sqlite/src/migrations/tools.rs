@@ -9,8 +9,8 @@ use super::names::{number_of, title_of};
 use super::script::Script;
 use crate::error::Error;
 
-/// The migrations that tools have applied. A tool's table counts only if it lists a script of the program. Otherwise the program has
-/// its own numbers, about which that table says nothing.
+/// The migrations that tools have applied. A tool's table counts only if it lists a script of the
+/// program. Otherwise the program has its own numbers, about which that table says nothing.
 #[derive(Default)]
 pub(crate) struct Listed {
     /// Those of the program's scripts.
@@ -125,7 +125,8 @@ fn has_title(migration: &str) -> bool {
     !title_of(migration).is_empty()
 }
 
-/// Diesel takes all digits before the first underscore, which may be more or fewer than those of the timestamp.
+/// Diesel takes all digits before the first underscore, which may be more or fewer than those of
+/// the timestamp.
 fn is_diesel_version(version: &str, script: &Script) -> bool {
     let parts = script.name.split_once('_');
     parts.is_some_and(|(start, _)| start.replace('-', "") == version)

@@ -1,5 +1,6 @@
-//! The rules of entries in old formats. A replayed entry must have the result that it had on the other members, so these rules
-//! never change. Their messages are part of stored responses, and do not change either.
+//! The rules of entries in old formats. A replayed entry must have the result that it had on the
+//! other members, so these rules never change. Their messages are part of stored responses, and do
+//! not change either.
 //!
 //! | entry | rules | selected by |
 //! |---|---|---|

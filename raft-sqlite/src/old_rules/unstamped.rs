@@ -21,7 +21,8 @@ const PRAGMAS: [&str; 7] = [
     "user_version",
 ];
 
-/// The reason why an action is forbidden. The rules of stamped commands and of reads fall back on these.
+/// The reason why an action is forbidden. The rules of stamped commands and of reads fall back on
+/// these.
 pub(crate) fn forbidden(context: &AuthContext<'_>) -> Option<&'static str> {
     let reason = match context.action {
         AuthAction::Read { table_name, .. }

@@ -2,8 +2,8 @@
 //! and the sessions of each.
 //!
 //! An entry is valid only while the metadata of the database, its WAL and its directory match the
-//! entry's [`FileStamp`]s. So the cache need not be durable or current: after a crash, a rollback of
-//! the program or the loss of this file, a start only opens more databases. But metadata can
+//! entry's [`FileStamp`]s. So the cache need not be durable or current: after a crash, a rollback
+//! of the program or the loss of this file, a start only opens more databases. But metadata can
 //! survive a power failure without the file's content, so a database must be durable before it gets
 //! an entry.
 //!
@@ -13,8 +13,8 @@
 //! body:   | group (8) | entry, in the codec of raft-core |
 //! ```
 //!
-//! Numbers are little-endian. The last frame of a group counts. An entry of format 1 lacks the last field, because such a
-//! database had no WAL. Those entries stay when the file gets format 2.
+//! Numbers are little-endian. The last frame of a group counts. An entry of format 1 lacks the last
+//! field, because such a database had no WAL. Those entries stay when the file gets format 2.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -91,7 +91,8 @@ impl CacheEntry {
 }
 
 impl Cache {
-    /// Drops everything from the first byte that it cannot read, and so the whole of an unknown format.
+    /// Drops everything from the first byte that it cannot read, and so the whole of an unknown
+    /// format.
     pub(super) fn open(path: PathBuf) -> io::Result<Self> {
         let mut file = File::options()
             .read(true)

@@ -19,11 +19,13 @@ use crate::records;
 pub(super) struct Closed {
     /// The library's record with the applied index. `None` before the first command.
     position: Option<Vec<u8>>,
-    /// The database as it was closed, until it has stayed closed long enough to be worth an fsync and a place in the cache.
+    /// The database as it was closed, until it has stayed closed long enough to be worth an fsync
+    /// and a place in the cache.
     pub(super) uncached: Option<CacheEntry>,
 }
 
-/// Each closing reads the records. If there are more, it is cheaper to let a start open the database.
+/// Each closing reads the records. If there are more, it is cheaper to let a start open the
+/// database.
 const RECORD_BYTES_MAX: usize = 64 << 10;
 
 impl Closed {

@@ -40,8 +40,9 @@ impl FileStamp {
         }
     }
 
-    /// Returns a new stamp of the file that has this one. Even a change within the same tick of the file system's clock
-    /// differs from it, because the time of modification is moved into the previous tick.
+    /// Returns a new stamp of the file that has this one. Even a change within the same tick of the
+    /// file system's clock differs from it, because the time of modification is moved into the
+    /// previous tick.
     pub(super) fn seal(self, path: &Path) -> io::Result<Self> {
         set_modified(path, self.modified - Duration::from_nanos(1))?;
         Self::of(path)

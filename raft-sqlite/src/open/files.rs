@@ -8,8 +8,8 @@
 //! NAME-new                   a complete and durable state that replaces SQLite's files
 //! ```
 //!
-//! SQLite would apply the old WAL to the new file, so one rename cannot replace a database. A restore counts from the rename
-//! to `NAME-new`, and a start finishes it from there.
+//! SQLite would apply the old WAL to the new file, so one rename cannot replace a database. A
+//! restore counts from the rename to `NAME-new`, and a start finishes it from there.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -78,8 +78,8 @@ impl Files {
         Ok(())
     }
 
-    /// If the database is missing, lets `create` make a durable one aside, and puts that in place. A power failure could
-    /// otherwise leave a part of its first page, which looks like corruption.
+    /// If the database is missing, lets `create` make a durable one aside, and puts that in place.
+    /// A power failure could otherwise leave a part of its first page, which looks like corruption.
     pub(super) fn create_if_missing(
         &self,
         create: impl FnOnce(&Path) -> Result<(), Error>,
@@ -105,7 +105,8 @@ impl Files {
         self.finish_replacement()
     }
 
-    /// Names the database in an error of this node's own state. Corruption then leads to the node's repair.
+    /// Names the database in an error of this node's own state. Corruption then leads to the node's
+    /// repair.
     pub(crate) fn blame(&self, error: Error) -> Error {
         match error.at(&self.main) {
             Error::Corrupt(cause) => {

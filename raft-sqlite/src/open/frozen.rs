@@ -1,9 +1,9 @@
 //! Streams a consistent state of the database as a database file, for a snapshot or a backup,
 //! without a temporary copy.
 //!
-//! Like any reader of SQLite, it takes a page from the latest frame of the WAL that has not been checkpointed, and otherwise
-//! from the main file. Its read transaction keeps SQLite from overwriting either. The layout is that of section 4 of
-//! SQLite's "Database File Format":
+//! Like any reader of SQLite, it takes a page from the latest frame of the WAL that has not been
+//! checkpointed, and otherwise from the main file. Its read transaction keeps SQLite from
+//! overwriting either. The layout is that of section 4 of SQLite's "Database File Format":
 //!
 //! ```text
 //! WAL:    | header (32) | frame | frame | ..
@@ -25,7 +25,8 @@ use super::set::Lease;
 pub(super) const WAL_HEADER_BYTES: u64 = 32;
 pub(super) const FRAME_HEADER_BYTES: u64 = 24;
 
-/// The main file. Closing any descriptor of it releases SQLite's POSIX locks, so this one outlives the connections.
+/// The main file. Closing any descriptor of it releases SQLite's POSIX locks, so this one outlives
+/// the connections.
 pub(crate) type MainFile = Arc<Mutex<File>>;
 
 pub(crate) struct Frozen {

@@ -46,7 +46,8 @@ pub(super) struct Claim {
     group: GroupId,
 }
 
-/// A database's reference to its host. It is weak, because readers outlive the host, and its set refers to the databases.
+/// A database's reference to its host. It is weak, because readers outlive the host, and its set
+/// refers to the databases.
 pub(super) struct HostLink {
     pub(super) host: Weak<Host>,
     pub(super) group: GroupId,

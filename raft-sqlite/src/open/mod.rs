@@ -1,7 +1,7 @@
 //! Opens and closes the files of databases.
 //!
-//! A lone database is always open. A database of a host is closed when a different one needs the room, or after
-//! `idle_timeout`. It keeps a short WAL, so that closing and opening need no fsync.
+//! A lone database is always open. A database of a host is closed when a different one needs the
+//! room, or after `idle_timeout`. It keeps a short WAL, so that closing and opening need no fsync.
 //!
 //! | module | job |
 //! |---|---|

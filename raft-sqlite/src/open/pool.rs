@@ -88,7 +88,8 @@ pub(super) const STOPPED: &str = "the replica has stopped: read at a different n
 
 impl Pooled {
     fn begin(&mut self) -> Result<(), Error> {
-        // `BEGIN` alone reads nothing. A statement on a table fixes the state, and makes SQLite reload a schema that has changed.
+        // `BEGIN` alone reads nothing. A statement on a table fixes the state, and makes SQLite
+        // reload a schema that has changed.
         cached(&self.sql, "BEGIN")?.execute([])?;
         cached(&self.sql, "SELECT 1 FROM sqlite_schema LIMIT 0")?.exists([])?;
 
@@ -172,8 +173,8 @@ impl Pool {
         state.reusable_from = state.next_read;
     }
 
-    /// Waits for the running reads of a paused pool, and interrupts those that outlast the grace period. A read that blocks
-    /// outside of SQLite may still run afterwards.
+    /// Waits for the running reads of a paused pool, and interrupts those that outlast the grace
+    /// period. A read that blocks outside of SQLite may still run afterwards.
     pub(crate) fn drain(&self) {
         let mut state = self.lock();
         let mut timeout = self.options.read_grace;
@@ -246,7 +247,8 @@ impl Transaction {
         result.map_err(|error| self.slot.on_error(error, reporter))
     }
 
-    /// Whether a further read may use it: it is still open, its file is the state, and nobody waits for its end.
+    /// Whether a further read may use it: it is still open, its file is the state, and nobody waits
+    /// for its end.
     pub(crate) fn is_reusable(&self) -> bool {
         let is_open = |pooled: &Pooled| !pooled.sql.is_autocommit();
         let state = self.slot.pool.lock();
@@ -274,7 +276,8 @@ impl ReadSlot {
                 state.corruption = Some(cause.to_string());
                 Error::Corrupt(cause)
             }
-            // To SQLite, the pool's interrupt looks like that of a progress handler, which is a rejection.
+            // To SQLite, the pool's interrupt looks like that of a progress handler, which is a
+            // rejection.
             Error::Rejected(_) if self.read < state.uninterrupted_from => Error::Failed(
                 "the read was interrupted to empty the WAL: retry, or raise wal_bytes_max".into(),
             ),

@@ -1,9 +1,10 @@
 //! Keeps a host's open databases within its limit of file descriptors, however many groups it has.
 //!
-//! Each use of a database takes a [`Lease`], which reserves its file descriptors. To make room, the thread that needs it
-//! closes the least recently used database without a lease. Reads and copies may take long, so only a limited number of
-//! each has leases, which leaves room for commands. A database that was opened only for a copy is closed right after it, so
-//! that a backup of all databases does not displace those in use.
+//! Each use of a database takes a [`Lease`], which reserves its file descriptors. To make room, the
+//! thread that needs it closes the least recently used database without a lease. Reads and copies
+//! may take long, so only a limited number of each has leases, which leaves room for commands. A
+//! database that was opened only for a copy is closed right after it, so that a backup of all
+//! databases does not displace those in use.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -17,7 +18,8 @@ pub(super) trait Member: Send + Sync {
     /// Closes all files. The database may soon be used again.
     fn close(&self);
 
-    /// Lets the next start skip this closed database. That takes an fsync, so it waits until the database is idle.
+    /// Lets the next start skip this closed database. That takes an fsync, so it waits until the
+    /// database is idle.
     fn cache(&self);
 }
 
@@ -47,7 +49,8 @@ pub(crate) struct Lease {
     _permit: Option<Arc<Permit>>,
 }
 
-/// The address of a member, which its entry keeps alive. A group's id would not tell a replica from its predecessor.
+/// The address of a member, which its entry keeps alive. A group's id would not tell a replica from
+/// its predecessor.
 type Key = usize;
 
 #[derive(Default)]
@@ -68,10 +71,11 @@ struct Usage {
 struct DatabaseUsage {
     member: Arc<dyn Member>,
     leases: Leases,
-    /// The most leases at once since the database was opened. SQLite keeps a descriptor of each connection that it has
-    /// closed, until it closes the last one.
+    /// The most leases at once since the database was opened. SQLite keeps a descriptor of each
+    /// connection that it has closed, until it closes the last one.
     peak: Leases,
-    /// All copies of a database share a permit, because one transfer takes two frozen states before it uses either.
+    /// All copies of a database share a permit, because one transfer takes two frozen states before
+    /// it uses either.
     copy_permit: Weak<Permit>,
     /// Whether the database had a command or a read since it was opened.
     has_clients: bool,
@@ -92,7 +96,8 @@ const FILES_OF_READ: usize = 2;
 /// A connection, and descriptors for the pages of the main file and the WAL.
 const FILES_OF_COPY: usize = 4;
 
-/// The limit has this many descriptors for each read that may run, and for each database that may be copied.
+/// The limit has this many descriptors for each read that may run, and for each database that may
+/// be copied.
 const FILES_PER_READ_PERMIT: usize = 12;
 const FILES_PER_COPY_PERMIT: usize = 32;
 
@@ -126,7 +131,8 @@ impl OpenSet {
         }
     }
 
-    /// Closes and caches the databases that were not used since the last sweep began, for as long as `may_continue` holds.
+    /// Closes and caches the databases that were not used since the last sweep began, for as long
+    /// as `may_continue` holds.
     pub(super) fn sweep(&self, may_continue: impl Fn() -> bool) {
         let mut state = self.lock();
         let unused_since = state.swept_at;

@@ -146,7 +146,8 @@ impl Slot {
         let slot = Slot::new(files, options, Some(link));
         if let Err(error) = slot.recover() {
             if is_new {
-                // A host declines such a replica, and so never deletes it. The first error says more than a second one.
+                // A host declines such a replica, and so never deletes it. The first error says
+                // more than a second one.
                 let _ = fs::remove_dir_all(directory);
             }
             return Err(slot.files.blame(error));
@@ -210,7 +211,8 @@ impl Slot {
             .opened(&mut self.lock())?
             .freeze(&self.files, &self.options)?;
 
-        // The end of this lease may close the database, so it must not end while the state is locked.
+        // The end of this lease may close the database, so it must not end while the state is
+        // locked.
         Ok(Frozen {
             _lease: lease,
             ..frozen
@@ -234,7 +236,8 @@ impl Slot {
         load(&self.scratch()?)
     }
 
-    /// To be called within [`Slot::stage`]. Running reads and frozen states finish on the former files.
+    /// To be called within [`Slot::stage`]. Running reads and frozen states finish on the former
+    /// files.
     pub(crate) fn switch_to(&self, staged: &ScratchFile) -> Result<(), Error> {
         let mut state = self.lock();
         self.pool.pause();
@@ -296,7 +299,8 @@ impl Slot {
                 .open(self.files.wal())?
                 .sync_all()
         {
-            // The system may have dropped those commits. A later fsync would succeed, and let the node purge them.
+            // The system may have dropped those commits. A later fsync would succeed, and let the
+            // node purge them.
             *state = Lifecycle::Unusable(format!("cannot fsync the WAL: {error}"));
             return Err(error);
         }

@@ -25,7 +25,8 @@ use crate::{connection, records, statements};
 /// How long a write waits for a lock, which a reader can hold for a moment.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// SQLite reads the whole WAL when it opens a database, so a longer one is checkpointed when the database is closed.
+/// SQLite reads the whole WAL when it opens a database, so a longer one is checkpointed when the
+/// database is closed.
 const SHORT_WAL_BYTES_MAX: u64 = 256 << 10;
 
 /// The key of the library's record that changes with every batch.
@@ -36,7 +37,8 @@ pub(crate) struct Writer {
     sql: Executor,
     /// Opened for the first frozen state. Each has a clone.
     main: Option<MainFile>,
-    /// The size of the WAL when it could not be emptied. Not every batch should wait for the same blocked read.
+    /// The size of the WAL when it could not be emptied. Not every batch should wait for the same
+    /// blocked read.
     stuck_wal_bytes: u64,
 }
 
@@ -53,21 +55,23 @@ impl Writer {
     pub(super) fn create(file: &Path, options: &Options) -> Result<(), Error> {
         let sql = connection::for_writes(file, options, Dialect::Stamped)?;
 
-        // The change to a WAL writes one page. A journal for it would take three fsyncs, and have no data to protect.
+        // The change to a WAL writes one page. A journal for it would take three fsyncs, and have
+        // no data to protect.
         Ok(sql.execute_batch(
             "PRAGMA synchronous = FULL; PRAGMA journal_mode = MEMORY; PRAGMA journal_mode = WAL",
         )?)
     }
 
-    /// Returns whether the WAL will outlive this connection. Removing it and making it again takes four fsyncs.
+    /// Returns whether the WAL will outlive this connection. Removing it and making it again takes
+    /// four fsyncs.
     pub(super) fn keep_short_wal(&self, files: &Files) -> Result<bool, Error> {
         let bytes = fs::metadata(files.wal()).map_or(0, |wal| wal.len());
         if bytes > SHORT_WAL_BYTES_MAX {
             return Ok(false);
         }
 
-        // The next commit must make the file grow. After a power failure, the cache could not tell that it has overwritten
-        // the remains of an unfinished one.
+        // The next commit must make the file grow. After a power failure, the cache could not tell
+        // that it has overwritten the remains of an unfinished one.
         let page_bytes = statements::pragma(&self.sql, "page_size")?.unsigned_abs();
         let frames = self.wal_frames()?.end;
         if bytes != WAL_HEADER_BYTES + frames * (FRAME_HEADER_BYTES + page_bytes) {
@@ -107,7 +111,8 @@ impl Writer {
 
     /// Makes every commit durable. Unlike a checkpoint, this works whatever the readers do.
     pub(crate) fn fsync(&self) -> Result<(), Error> {
-        // SQLite fsyncs only a commit that writes a page, which this pragma does even for the same value.
+        // SQLite fsyncs only a commit that writes a page, which this pragma does even for the same
+        // value.
         let version: i32 = self
             .sql
             .query_one("PRAGMA user_version", [], |row| row.get(0))?;
@@ -214,7 +219,8 @@ fn connect(files: &Files, options: &Options, dialect: Dialect) -> Result<Connect
             "SQLite cannot use a WAL here: choose a local file system".into(),
         ));
     }
-    // Commits are atomic, and not fsynced. The Raft log has every command that a power failure loses.
+    // Commits are atomic, and not fsynced. The Raft log has every command that a power failure
+    // loses.
     sql.pragma_update(None, "synchronous", "NORMAL")?;
     sql.pragma_update(
         None,

@@ -17,7 +17,8 @@ pub(crate) struct Call<'a> {
     pub(crate) is_in_condition: bool,
 }
 
-/// The calls in a valid statement. A table with a list of columns, and a type with a size, look like calls too.
+/// The calls in a valid statement. A table with a list of columns, and a type with a size, look
+/// like calls too.
 pub(crate) fn find(statement: &str) -> Vec<Call<'_>> {
     let mut calls = Vec::new();
     // The offset and the text of the token before each open parenthesis.
@@ -49,7 +50,8 @@ pub(crate) fn find(statement: &str) -> Vec<Call<'_>> {
     calls
 }
 
-/// The tokens with their offsets, without spaces and comments. A doubled quote ends one token and begins the next.
+/// The tokens with their offsets, without spaces and comments. A doubled quote ends one token and
+/// begins the next.
 pub(crate) fn tokens(statement: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut rest = statement;
 

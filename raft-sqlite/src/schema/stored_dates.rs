@@ -1,7 +1,9 @@
-//! Keeps `'now'` out of indexes and generated columns, whose values would not match their rows later.
+//! Keeps `'now'` out of indexes and generated columns, whose values would not match their rows
+//! later.
 //!
-//! SQLite's own date functions know where they are called, and fail there. Ours do not. So after a command that has used
-//! `'now'`, those calls are evaluated again for the changed rows, without a date.
+//! SQLite's own date functions know where they are called, and fail there. Ours do not. So after a
+//! command that has used `'now'`, those calls are evaluated again for the changed rows, without a
+//! date.
 
 use std::collections::BTreeMap;
 

@@ -9,7 +9,8 @@ use crate::statements::cached;
 /// A table. All names are quoted for use in SQL.
 pub(crate) struct Table {
     pub(crate) name: String,
-    /// A name of the rowid. `None` if the table has no rowid, or columns have taken all of its names.
+    /// A name of the rowid. `None` if the table has no rowid, or columns have taken all of its
+    /// names.
     pub(crate) rowid: Option<&'static str>,
     /// The columns whose values are stored.
     pub(crate) columns: Vec<String>,

@@ -1,7 +1,8 @@
-//! Converts a file that keeps its free pages, such as an import, to `auto_vacuum`. The copy has no remains of
-//! deleted rows.
+//! Converts a file that keeps its free pages, such as an import, to `auto_vacuum`. The copy has no
+//! remains of deleted rows.
 //!
-//! Each member does this by itself, so no command may see a difference. Unlike `VACUUM`, `VACUUM INTO` keeps all rowids.
+//! Each member does this by itself, so no command may see a difference. Unlike `VACUUM`,
+//! `VACUUM INTO` keeps all rowids.
 
 use std::io;
 

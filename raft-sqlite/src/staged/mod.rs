@@ -31,7 +31,8 @@ struct Loaded {
     is_import: bool,
 }
 
-/// Adds the history of migrations to an import. Only the leader does this, so members with any program get the same state.
+/// Adds the history of migrations to an import. Only the leader does this, so members with any
+/// program get the same state.
 ///
 /// The file has no name any more, so closing it frees its space.
 pub(crate) fn with_history(
@@ -64,14 +65,16 @@ pub(crate) fn try_out(
 
     // A backup must always be restorable, also if a command could not write to one of its tables.
     if is_import {
-        // The file lacks its history if the leader has no migrations, or a stored import predates such records.
+        // The file lacks its history if the leader has no migrations, or a stored import predates
+        // such records.
         baseline::record_import(&sql, options)?;
         import::check_writable(sql, options)?;
     }
     Ok(())
 }
 
-/// Makes a database file with the state of `from`, and these records. `is_checked` tells whether a backup or an import has had its trial.
+/// Makes a database file with the state of `from`, and these records. `is_checked` tells whether a
+/// backup or an import has had its trial.
 pub(crate) fn prepare(
     scratch: &ScratchDirectory,
     options: &Options,
@@ -118,7 +121,8 @@ fn load(staged: &ScratchFile, options: &Options, check: Check) -> Result<Loaded,
     let loaded = open(staged, options, check)?;
 
     records::create(&loaded.sql)?;
-    // A connection caches statistics, so after a change of them a node that has restarted would plan differently.
+    // A connection caches statistics, so after a change of them a node that has restarted would
+    // plan differently.
     loaded.sql.execute_batch(
         "DELETE FROM _raft; DROP TABLE IF EXISTS sqlite_stat1; DROP TABLE IF EXISTS sqlite_stat4",
     )?;

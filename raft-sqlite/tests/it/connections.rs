@@ -1,4 +1,5 @@
-//! The result of a command does not depend on what its connection has done before, or on the machine.
+//! The result of a command does not depend on what its connection has done before, or on the
+//! machine.
 
 use raft_conformance::directory;
 use raft_core::EntryMeta;

@@ -20,7 +20,8 @@ const PAYMENT: &str =
 
 thread_local!(static STATEMENTS: RefCell<Vec<String>> = RefCell::default());
 
-/// SQL, after which its connection lists all statements. Without a cache, the authorizer sees each of them.
+/// SQL, after which its connection lists all statements. Without a cache, the authorizer sees each
+/// of them.
 #[derive(Serialize, Deserialize)]
 struct Traced(String);
 

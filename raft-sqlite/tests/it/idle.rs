@@ -88,7 +88,8 @@ fn file(place: &Path, id: u64, suffix: &str) -> PathBuf {
     place.join(format!("{id}/sqlite.db{suffix}"))
 }
 
-/// Reads a closed database as a viewer would. Closing the last connection that can write checkpoints it.
+/// Reads a closed database as a viewer would. Closing the last connection that can write
+/// checkpoints it.
 fn view(place: &Path, id: u64, flags: OpenFlags) -> i64 {
     let viewer = Connection::open_with_flags(file(place, id, ""), flags).unwrap();
     number(&viewer, SUM).unwrap()

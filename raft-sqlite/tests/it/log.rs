@@ -128,7 +128,8 @@ impl Log {
         self.restore(member, file)
     }
 
-    /// Adds the file to the log as it is, if `member` accepts it. A stored log may have an import in this form too.
+    /// Adds the file to the log as it is, if `member` accepts it. A stored log may have an import
+    /// in this form too.
     pub(crate) fn restore(&mut self, member: &dyn Replica, file: Vec<u8>) -> Result<(), String> {
         let check = member.machine().restore_check().unwrap();
         let checked = check.check(&meta(&file), &mut file.as_slice());
@@ -203,7 +204,8 @@ pub(crate) fn program(migrations: &[&str]) -> Options {
     options
 }
 
-/// The same program with the function `shout`, the collation `backwards` and the module `generate_series`.
+/// The same program with the function `shout`, the collation `backwards` and the module
+/// `generate_series`.
 pub(crate) fn extended(mut options: Options) -> Options {
     options.on_connect = extend;
     options

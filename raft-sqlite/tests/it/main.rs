@@ -1,4 +1,5 @@
-//! The integration tests of `raft-sqlite`. They are one program, because each program is compiled and linked separately.
+//! The integration tests of `raft-sqlite`. They are one program, because each program is compiled
+//! and linked separately.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
 mod baselines;

@@ -397,7 +397,8 @@ fn a_migration_keeps_its_undo_data_beside_the_database() {
 
     use crate::fixture::FILL;
 
-    // SQLite has one directory for the whole process, which a migration of a different test could change.
+    // SQLite has one directory for the whole process, which a migration of a different test could
+    // change.
     const IS_ALONE: &str = "MIGRATION_IS_ALONE";
     if env::var_os(IS_ALONE).is_none() {
         let child = Command::new(env::current_exe().unwrap())

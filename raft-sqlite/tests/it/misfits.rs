@@ -150,7 +150,8 @@ const REMOVALS: [Edit; 7] = [
 ];
 
 thread_local! {
-    /// That of the member which is in use. The command's text is bound to a `?`, and replaces a `$`.
+    /// That of the member which is in use. The command's text is bound to a `?`, and replaces a
+    /// `$`.
     static SQL: Cell<&'static str> = const { Cell::new("") };
 }
 

@@ -347,7 +347,8 @@ async fn entries_have_the_first_format_while_a_member_may_not_know_the_second() 
 
 #[test]
 fn the_second_format_is_pinned() {
-    // The function `shout` with one argument, the collation `backwards`, and the module `generate_series`.
+    // The function `shout` with one argument, the collation `backwards`, and the module
+    // `generate_series`.
     let program =
         b"\x02\x12\x00\x70\x2f\xf0\x88\x01\x00\x8c\xc3\x96\x57\xff\xff\xa7\xf6\x8b\xea\xff\xff"
             .as_slice();

@@ -16,7 +16,8 @@ fn scratch_files(member: &Member) -> usize {
 fn a_view_is_frozen_wherever_its_pages_are() {
     let mut member = Member::with(FILL);
     let mut receiver = Member::with("");
-    // SQLite checkpoints after 1,000 pages, so views begin before, at and after checkpoints, which older views hold back.
+    // SQLite checkpoints after 1,000 pages, so views begin before, at and after checkpoints, which
+    // older views hold back.
     let mut views = Vec::new();
     for round in 0..30 {
         views.push((member.machine.snapshot().unwrap(), member.digest()));

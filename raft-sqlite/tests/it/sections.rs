@@ -26,7 +26,8 @@ fn migrated(script: &str, format: u16) -> Result<Member, String> {
 fn entry_of_0_1_8(script: &str, sql: &str) -> Vec<u8> {
     let checksum = format!("{:032x}", xxh3_128(script.as_bytes()));
 
-    // An entry for that SQL differs only in its checksum. A NUL is not proposed any more, so it travels as a different character.
+    // An entry for that SQL differs only in its checksum. A NUL is not proposed any more, so it
+    // travels as a different character.
     let stand_in = sql.replace('\0', "\u{1}");
     let of_stand_in = format!("{:032x}", xxh3_128(stand_in.as_bytes()));
     let proposer = start(program(&[&stand_in]));

@@ -270,7 +270,8 @@ fn an_import_can_be_written_to_or_is_rejected() {
 
 #[test]
 fn deleted_rows_leave_the_snapshots_of_new_imported_and_released_databases() {
-    // A copy must keep the gap in the rowids, the order of the schema, and the table of a dropped sequence.
+    // A copy must keep the gap in the rowids, the order of the schema, and the table of a dropped
+    // sequence.
     let script = format!(
         "CREATE VIEW first AS SELECT 1; {FILL}; CREATE TABLE notes(text); CREATE TABLE x(id INTEGER PRIMARY KEY AUTOINCREMENT);
          DROP TABLE x; INSERT INTO notes VALUES ('a secret'), ('kept'), ('a secret'); DELETE FROM notes WHERE rowid = 1"

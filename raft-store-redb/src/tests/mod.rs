@@ -18,8 +18,8 @@ use self::medium::OnMedium;
 use crate::config::RedbConfig;
 use crate::database::{self, Database};
 
-/// Opens a store whose database is on a [`Medium`]. Its watermark is a file that loses nothing. This is the
-/// strictest case, because the watermark counts every acknowledged commit.
+/// Opens a store whose database is on a [`Medium`]. Its watermark is a file that loses nothing.
+/// This is the strictest case, because the watermark counts every acknowledged commit.
 fn open(medium: &Medium, directory: &TempDir) -> Result<Stores, StoreError> {
     let lock = DirectoryLock::acquire(directory.path())?;
     let path = directory.path().join("floor");

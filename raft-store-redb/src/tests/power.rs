@@ -8,8 +8,8 @@ fn created() -> Medium {
     medium
 }
 
-/// Runs the script until it ends or fails. Returns the acknowledged state, and the state after the next
-/// step.
+/// Runs the script until it ends or fails. Returns the acknowledged state, and the state after the
+/// next step.
 fn run(store: &mut Stores, steps: &[Step]) -> (StoreContents, Option<StoreContents>) {
     let mut state = StoreContents::of(store).unwrap();
     for step in steps {
@@ -158,8 +158,8 @@ fn a_device_that_lied_about_a_sync_is_found_out() {
     );
 }
 
-/// The control experiment: on a medium that breaks its promise, the same losses of power do lose commits.
-/// The store notices every loss, and never opens with less than it had acknowledged.
+/// The control experiment: on a medium that breaks its promise, the same losses of power do lose
+/// commits. The store notices every loss, and never opens with less than it had acknowledged.
 #[test]
 fn commits_lost_by_syncs_that_lie_are_noticed() {
     let (mut noticed, mut kept) = (0, 0);
@@ -189,8 +189,8 @@ fn commits_lost_by_syncs_that_lie_are_noticed() {
     assert!(noticed > 20 && kept > 5, "{noticed} noticed, {kept} kept");
 }
 
-/// Opens the store with a copy of the watermark, so that another loss of power can be tried on the same
-/// one.
+/// Opens the store with a copy of the watermark, so that another loss of power can be tried on the
+/// same one.
 fn open_copy(medium: &Medium, watermark: &TempDir) -> Stores {
     open(medium, &copied(watermark)).unwrap()
 }

@@ -50,7 +50,8 @@ pub(super) fn with_watermark(store: &Path, other: &Path) -> TempDir {
     image
 }
 
-/// `after`, with these `bits` flipped in a byte of the newest write-ahead log, and with the watermark of `before`.
+/// `after`, with these `bits` flipped in a byte of the newest write-ahead log, and with the
+/// watermark of `before`.
 pub(super) fn flipped(before: &Path, after: &Path, at: usize, bits: u8) -> TempDir {
     let image = with_watermark(after, before);
     let path = newest_log(image.path());
@@ -60,8 +61,8 @@ pub(super) fn flipped(before: &Path, after: &Path, at: usize, bits: u8) -> TempD
     image
 }
 
-/// `after`, with the newest write-ahead log torn in the bytes `unfinished`, and with the watermark of
-/// `before`.
+/// `after`, with the newest write-ahead log torn in the bytes `unfinished`, and with the watermark
+/// of `before`.
 pub(super) fn torn(
     before: &Path,
     after: &Path,

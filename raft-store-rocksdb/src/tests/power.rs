@@ -107,8 +107,8 @@ fn a_power_cut_in_any_commit_loses_nothing_that_was_acknowledged() {
     assert!(lost > 50 && kept > 20, "{lost} lost, {kept} kept");
 }
 
-/// RocksDB alone takes a flipped bit for the end of the log, and the watermark does not count the commits
-/// here, as after a loss of power.
+/// RocksDB alone takes a flipped bit for the end of the log, and the watermark does not count the
+/// commits here, as after a loss of power.
 #[test]
 fn a_flipped_byte_before_the_newest_commit_is_corruption_whatever_the_watermark_knows() {
     let commits = commits();

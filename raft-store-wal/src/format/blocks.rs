@@ -5,8 +5,9 @@
 
 use std::ops::{Deref, DerefMut};
 
-/// Files are written in whole blocks of this size, at multiples of it. It is the physical sector of most disks, and a
-/// power failure may destroy the whole sector that is being written. Many disks report a smaller one than they have.
+/// Files are written in whole blocks of this size, at multiples of it. It is the physical sector of
+/// most disks, and a power failure may destroy the whole sector that is being written. Many disks
+/// report a smaller one than they have.
 pub(crate) const BLOCK_BYTES: usize = 4096;
 /// The memory alignment that direct I/O needs for such blocks.
 const MEMORY_ALIGNMENT: usize = BLOCK_BYTES;

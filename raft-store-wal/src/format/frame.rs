@@ -34,7 +34,8 @@ pub(crate) struct Header {
     pub(crate) length: usize,
     /// The number of the commit that the frame belongs to.
     pub(crate) commit: u64,
-    /// Whether it is the last frame of that commit. A commit counts only if all its frames are there.
+    /// Whether it is the last frame of that commit. A commit counts only if all its frames are
+    /// there.
     pub(crate) is_last: bool,
     /// Distinguishes the frames of a segment from older ones that its file held before.
     pub(crate) salt: u64,
@@ -74,7 +75,8 @@ pub(crate) enum Kind {
     Snapshot = 7,
     /// In a host's log: the named snapshot was removed.
     SnapshotRemoval = 8,
-    /// In a host's log: begins a commit. Names the first needed segment, and the groups of the previous commit.
+    /// In a host's log: begins a commit. Names the first needed segment, and the groups of the
+    /// previous commit.
     Commit = 9,
 }
 
@@ -127,9 +129,9 @@ impl Header {
     }
 }
 
-/// Appends a frame to `out`, padded to a multiple of [`ALIGNMENT`]. `write` appends the records. The frame
-/// counts only after [`seal`]. Returns its size. If the body has 4 GiB or more, returns `None` and leaves `out`
-/// as it was.
+/// Appends a frame to `out`, padded to a multiple of [`ALIGNMENT`]. `write` appends the records.
+/// The frame counts only after [`seal`]. Returns its size. If the body has 4 GiB or more, returns
+/// `None` and leaves `out` as it was.
 pub(crate) fn put(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) -> Option<usize> {
     let start = out.len();
     out.resize(start + HEADER_BYTES, 0);

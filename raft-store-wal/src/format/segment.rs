@@ -4,8 +4,8 @@
 //! magic 8 | store 8 | number 8 | salt 8 | checksum 4 | 0 4 | frame with the state so far | commits ...
 //! ```
 //!
-//! Each commit begins at a multiple of [`BLOCK_BYTES`]. Earlier [`VERSIONS`] have a smaller alignment. They are read, and
-//! never written to.
+//! Each commit begins at a multiple of [`BLOCK_BYTES`]. Earlier [`VERSIONS`] have a smaller
+//! alignment. They are read, and never written to.
 //!
 //! A lone node's segment begins with the whole state except the entries, so earlier segments are
 //! needed only for their entries. After the last frame there may be zeros, or frames from an
@@ -71,8 +71,8 @@ impl Head {
         bytes
     }
 
-    /// The header of the segment with this number. `None` if it is not intact, or if the file is an older one whose new
-    /// name was lost in a crash.
+    /// The header of the segment with this number. `None` if it is not intact, or if the file is an
+    /// older one whose new name was lost in a crash.
     pub(crate) fn at(directory: &Path, number: u64) -> Result<Option<Self>, StoreError> {
         let path = path_of(directory, number);
         let place = path.display().to_string();
@@ -139,8 +139,9 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    /// Reads the segment with this number. `None` if its header is not intact, or belongs to another
-    /// segment. `bytes` is memory to be used again, which is faster than getting new pages from the system.
+    /// Reads the segment with this number. `None` if its header is not intact, or belongs to
+    /// another segment. `bytes` is memory to be used again, which is faster than getting new pages
+    /// from the system.
     pub(crate) fn read(
         directory: &Path,
         number: u64,

@@ -5,8 +5,9 @@
 //! have shared is adopted with all its groups, and a new directory is adopted as a log without
 //! groups.
 //!
-//! Nothing changes until the old log is verified and copied. Then the directory gets its new format, the snapshots move,
-//! and the new log replaces the old one. After a crash before that, the next start repeats the adoption.
+//! Nothing changes until the old log is verified and copied. Then the directory gets its new
+//! format, the snapshots move, and the new log replaces the old one. After a crash before that, the
+//! next start repeats the adoption.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

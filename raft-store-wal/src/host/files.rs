@@ -79,7 +79,8 @@ impl Files {
             let (bounds, changes) = self.look(group, |state| (state.bounds, state.changes));
             let read = StoredRange::new(&self.place, bounds, range.clone(), bytes_max)?;
             let read = self.collect(group, range.start, read);
-            // If entries were purged, replaced or copied meanwhile, their file may be gone. That is no corruption.
+            // If entries were purged, replaced or copied meanwhile, their file may be gone. That is
+            // no corruption.
             if self.look(group, |state| state.changes) == changes {
                 return read.and_then(|entries| self.fitting(group, bounds, entries));
             }

@@ -1,4 +1,5 @@
-//! The log store and the stable store of one group of a host. They keep nothing in memory while the group is idle.
+//! The log store and the stable store of one group of a host. They keep nothing in memory while the
+//! group is idle.
 
 use std::ops::Range;
 use std::sync::{Arc, Weak};
@@ -86,7 +87,8 @@ impl Group {
 
     /// The link of a staged or durable entry.
     fn link(&self, index: LogIndex) -> Result<ChainLink, StoreError> {
-        // Only durable entries can be read. A host stages each group once for a commit, so it seldom has to wait here.
+        // Only durable entries can be read. A host stages each group once for a commit, so it
+        // seldom has to wait here.
         let files = &self.log.files;
         let staged = self.log.bounds(self.id);
         if files.look(self.id, |state| state.bounds) != staged {

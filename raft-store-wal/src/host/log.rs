@@ -108,7 +108,8 @@ impl Log {
         self.latest(group, |view| view.bounds, |state| state.bounds)
     }
 
-    /// The encoded stable records of a group, including its staged changes. Empty if there are none.
+    /// The encoded stable records of a group, including its staged changes. Empty if there are
+    /// none.
     pub(super) fn stable(&self, group: GroupId) -> Arc<[u8]> {
         self.latest(
             group,

@@ -40,10 +40,11 @@ use crate::writer::Writer;
 /// of their entries. **It cannot be undone:** `open` rejects the directory of a host.
 ///
 /// # Errors
-/// [`StoreError::InUse`] if another process has the directory open, [`StoreError::Damaged`] if a file in it has changed or is
-/// missing, [`StoreError::Misuse`] if it holds a different kind of store, two lone nodes of the same group, a link
-/// whose target is missing, or an empty log folder whose disk may not be mounted, [`StoreError::Moved`] or [`StoreError::Unfinished`] for a lone node's stores whose
-/// data was moved away or did not arrive completely, [`StoreError::Io`].
+/// [`StoreError::InUse`] if another process has the directory open, [`StoreError::Damaged`] if a
+/// file in it has changed or is missing, [`StoreError::Misuse`] if it holds a different kind of
+/// store, two lone nodes of the same group, a link whose target is missing, or an empty log folder
+/// whose disk may not be mounted, [`StoreError::Moved`] or [`StoreError::Unfinished`] for a lone
+/// node's stores whose data was moved away or did not arrive completely, [`StoreError::Io`].
 pub fn open_host(
     directory: impl AsRef<Path>,
     config: &WalConfig,
@@ -56,16 +57,18 @@ pub fn open_host(
 
 /// As [`open_host`], and rebuilds a corrupt log instead of failing.
 ///
-/// Intact groups keep all their data. Each group that may have lost a vote or an entry gets an empty log and a new
-/// incarnation, and is repaired from its other members; without them it stays unavailable. The corrupt log moves to
-/// `damaged-N` in the directory. The rebuild needs disk space for a copy of the intact groups.
+/// Intact groups keep all their data. Each group that may have lost a vote or an entry gets an
+/// empty log and a new incarnation, and is repaired from its other members; without them it stays
+/// unavailable. The corrupt log moves to `damaged-N` in the directory. The rebuild needs disk space
+/// for a copy of the intact groups.
 ///
-/// Snapshots of more than 64 KiB are not read here. A replica verifies its own when it starts, and the host
-/// [replaces](raft_core::store::HostStore::may_repair) a replica that has found corruption.
+/// Snapshots of more than 64 KiB are not read here. A replica verifies its own when it starts, and
+/// the host [replaces](raft_core::store::HostStore::may_repair) a replica that has found
+/// corruption.
 ///
 /// # Errors
-/// As [`open_host`], and [`StoreError::KeepsFailing`] if the directory was rebuilt three times. A corrupt directory of lone
-/// nodes is not adopted, and stays [`StoreError::Damaged`].
+/// As [`open_host`], and [`StoreError::KeepsFailing`] if the directory was rebuilt three times. A
+/// corrupt directory of lone nodes is not adopted, and stays [`StoreError::Damaged`].
 pub fn open_host_or_rebuild(
     directory: impl AsRef<Path>,
     config: &WalConfig,
@@ -164,7 +167,8 @@ fn verify(paths: &Paths) -> Result<(Replayed, Option<StoreError>), StoreError> {
     read(paths)
 }
 
-/// Reads the log, and compares it with the watermark. Returns what was found, and the corruption in it. Changes nothing.
+/// Reads the log, and compares it with the watermark. Returns what was found, and the corruption in
+/// it. Changes nothing.
 pub(super) fn read(paths: &Paths) -> Result<(Replayed, Option<StoreError>), StoreError> {
     let place = paths.place();
     let mut found = match paths.main.is_dir() && holds_data(&paths.main)? {

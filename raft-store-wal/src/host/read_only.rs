@@ -24,17 +24,19 @@ use super::snapshot_files::{directory_of, find};
 use super::snapshot_view::SnapshotView;
 use crate::directory::Segments;
 
-/// Opens the store of a stopped [`Host`](raft_core::host::Host) for reading. No host can open it before the value is dropped.
-/// Several readers may open it at once.
+/// Opens the store of a stopped [`Host`](raft_core::host::Host) for reading. No host can open it
+/// before the value is dropped. Several readers may open it at once.
 ///
 /// Verifies the whole log, and shows what a start would find. A corrupt log is not an error here:
-/// [`ReadOnlyHostStore::corruption`] reports it, and the groups that [`open_host_or_rebuild`](crate::open_host_or_rebuild) would
-/// keep can be read. [`Remains::read_group`](raft_core::recover::Remains::read_group) reads what is left of the others.
-/// `directory` may also be a log that a rebuild has set aside (`damaged-1`).
+/// [`ReadOnlyHostStore::corruption`] reports it, and the groups that
+/// [`open_host_or_rebuild`](crate::open_host_or_rebuild) would keep can be read.
+/// [`Remains::read_group`](raft_core::recover::Remains::read_group) reads what is left of the
+/// others. `directory` may also be a log that a rebuild has set aside (`damaged-1`).
 ///
 /// # Errors
-/// [`StoreError::InUse`] if a host has the directory open, [`StoreError::Misuse`] for the directory of a lone node and after
-/// an interrupted adoption or rebuild, [`StoreError::Format`], [`StoreError::Io`].
+/// [`StoreError::InUse`] if a host has the directory open, [`StoreError::Misuse`] for the directory
+/// of a lone node and after an interrupted adoption or rebuild, [`StoreError::Format`],
+/// [`StoreError::Io`].
 pub fn open_host_read_only(directory: impl AsRef<Path>) -> Result<ReadOnlyHostStore, StoreError> {
     let directory = directory.as_ref().to_owned();
     Segments::reject_other_store(&directory)?;
@@ -42,8 +44,8 @@ pub fn open_host_read_only(directory: impl AsRef<Path>) -> Result<ReadOnlyHostSt
     open(directory, Some(lock))
 }
 
-/// As [`open_host_read_only`], without the lock, so the host may be running. Its writes can make any call fail, or look like
-/// corruption. The data that a call returns is still verified.
+/// As [`open_host_read_only`], without the lock, so the host may be running. Its writes can make
+/// any call fail, or look like corruption. The data that a call returns is still verified.
 ///
 /// # Errors
 /// As [`open_host_read_only`].

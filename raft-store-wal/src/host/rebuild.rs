@@ -3,7 +3,8 @@
 //! The intact groups are copied to a new log. The others get empty stores, start a new incarnation,
 //! and are repaired from their peers.
 //!
-//! The corrupt log stays in its place until the new one is durable, and then moves to `damaged-N` as a whole.
+//! The corrupt log stays in its place until the new one is durable, and then moves to `damaged-N`
+//! as a whole.
 
 use std::path::Path;
 
@@ -130,8 +131,8 @@ impl Rebuild<'_> {
         self.new.add(|frames| frames.restate(group, &state))
     }
 
-    /// Gives a group empty stores that record its former incarnations. `is_current` tells whether its stable records are the
-    /// last that it has written.
+    /// Gives a group empty stores that record its former incarnations. `is_current` tells whether
+    /// its stable records are the last that it has written.
     fn reset(&mut self, group: GroupId, record: &[u8], is_current: bool) -> Result<(), StoreError> {
         let stable = self.old.look(group, |state| {
             decode_stable(&self.old.place, group, &state.stable)

@@ -66,8 +66,8 @@ struct Replay<'a> {
 
 /// Reads and verifies every frame in `directory`, and changes nothing.
 ///
-/// A commit counts if all its frames are there. An incomplete commit is the end of the log if no later one had become
-/// durable: a crash has cut it off, and it was never acknowledged.
+/// A commit counts if all its frames are there. An incomplete commit is the end of the log if no
+/// later one had become durable: a crash has cut it off, and it was never acknowledged.
 pub(super) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
     let mut replay = Replay {
         directory,
@@ -138,7 +138,8 @@ impl Replay<'_> {
         Ok(head.map(|head| Segment { path, head, bytes }))
     }
 
-    /// Keeps the bounds in a corrupt frame, which have a checksum of their own. They tell a recovery what is missing.
+    /// Keeps the bounds in a corrupt frame, which have a checksum of their own. They tell a
+    /// recovery what is missing.
     fn note_end(&mut self, head: Head, offset: usize, bytes: &[u8]) {
         if let Some(record) = frame::unverified_record(bytes, head.salt)
             && record.kind == Kind::Log

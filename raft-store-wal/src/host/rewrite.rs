@@ -38,7 +38,8 @@ pub(super) struct Rewrite {
 const COMMIT_BYTES: usize = 1 << 20;
 
 impl Rewrite {
-    /// Begins a log that will replace `main`. Its commits are numbered after `commits`, so the watermark stays valid.
+    /// Begins a log that will replace `main`. Its commits are numbered after `commits`, so the
+    /// watermark stays valid.
     pub(super) fn begin(main: &Path, commits: u64, config: &WalConfig) -> Result<Self, StoreError> {
         let path = unfinished(main);
         path.parent().map_or(Ok(()), create_directory)?;

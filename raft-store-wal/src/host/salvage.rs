@@ -35,7 +35,8 @@ impl Losses {
         }
     }
 
-    /// Every group that has left a trace in the log or is in `groups`, with its newest intact record.
+    /// Every group that has left a trace in the log or is in `groups`, with its newest intact
+    /// record.
     pub(super) fn catalog(
         &self,
         files: &Files,

@@ -1,4 +1,5 @@
-//! The directories of a host's large snapshots: `host-snapshots/<id mod 256>/<id>/`, each made on first use.
+//! The directories of a host's large snapshots: `host-snapshots/<id mod 256>/<id>/`, each made on
+//! first use.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -108,7 +109,8 @@ impl SnapshotFiles {
         let path = directory_of(&self.data, group);
         let store = open_inner_snapshots(path.clone())?;
         if !slot.was_found {
-            // A different thread may have created the directories, and not have synced their names yet.
+            // A different thread may have created the directories, and not have synced their names
+            // yet.
             let mut parents = path.ancestors().skip(1).take(3);
             parents.try_for_each(sync_directory)?;
         }

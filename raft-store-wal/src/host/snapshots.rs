@@ -1,4 +1,5 @@
-//! The snapshot store of one group of a host. Small snapshots are records of the log, and larger ones are files.
+//! The snapshot store of one group of a host. Small snapshots are records of the log, and larger
+//! ones are files.
 
 use std::io::{self, Write};
 use std::path::PathBuf;

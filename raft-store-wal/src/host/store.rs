@@ -16,10 +16,11 @@ use super::snapshot_files::SnapshotFiles;
 use super::snapshots::Snapshots;
 use crate::format::frame::Kind;
 
-/// The store of a [`Host`](raft_core::host::Host): one log for all its groups. [`open_host`](crate::open_host) opens it.
+/// The store of a [`Host`](raft_core::host::Host): one log for all its groups.
+/// [`open_host`](crate::open_host) opens it.
 ///
-/// A commit is one fsync, however many groups have written, and idle groups add nothing to its cost. A group has no file
-/// of its own until it has a snapshot of more than 64 KiB.
+/// A commit is one fsync, however many groups have written, and idle groups add nothing to its
+/// cost. A group has no file of its own until it has a snapshot of more than 64 KiB.
 ///
 /// The directory is in use as long as this value or any of its groups' stores exists.
 #[doc(alias = "multi-raft")]
@@ -72,7 +73,8 @@ impl HostStore for WalHostStore {
 
     fn commit(&mut self) -> Result<(), StoreError> {
         self.log.commit()?;
-        // A group stays listed after a failure, so that no later commit reports its erasure as done.
+        // A group stays listed after a failure, so that no later commit reports its erasure as
+        // done.
         while let Some(group) = self.erased.first().copied() {
             self.snapshots.erase(group)?;
             self.erased.remove(&group);

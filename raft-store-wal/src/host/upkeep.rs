@@ -30,7 +30,8 @@ pub(super) struct Upkeep {
     credit: usize,
     /// Whether the segments take much more space than their needed frames.
     is_wasteful: bool,
-    /// While the log is above its limit: the segments before this one are emptied, even if little of them is waste.
+    /// While the log is above its limit: the segments before this one are emptied, even if little
+    /// of them is waste.
     due_before: u64,
     /// The next value of `due_before`. It lags by one call of `oldest_groups`, which gives the host
     /// time to snapshot and purge the groups that the call has named.
@@ -46,9 +47,11 @@ pub(super) struct Upkeep {
 const COMMIT_BYTES_MAX: usize = 1 << 20;
 /// The smallest unit of upkeep. A group's log up to this size is copied whole.
 const SMALL_BYTES: usize = 64 << 10;
-/// The read of a frame costs at least this much credit, because it may wait for the disk as long as a write of this size.
+/// The read of a frame costs at least this much credit, because it may wait for the disk as long as
+/// a write of this size.
 const READ_BYTES: usize = 16 << 10;
-/// Below `log_bytes_max`, the copy of a log that is not small reads at most this many frames at once.
+/// Below `log_bytes_max`, the copy of a log that is not small reads at most this many frames at
+/// once.
 const READS_MAX: usize = COMMIT_BYTES_MAX / READ_BYTES;
 /// Data in this many of the newest segments is not copied, because most of it is purged soon.
 const RECENT_SEGMENTS: u64 = 4;
@@ -80,7 +83,8 @@ impl Upkeep {
         self.restating > 0 || self.is_wasteful || self.due_before > 0
     }
 
-    /// The frames that precede a commit of `staged` bytes. They repeat the durable state, so the staged ones override them.
+    /// The frames that precede a commit of `staged` bytes. They repeat the durable state, so the
+    /// staged ones override them.
     pub(super) fn frames(&mut self, files: &Files, staged: usize) -> Frames {
         let staged = staged.next_multiple_of(BLOCK_BYTES);
         self.credit = (self.credit + 2 * staged).min(COMMIT_BYTES_MAX);
@@ -143,7 +147,8 @@ impl Upkeep {
         }
     }
 
-    /// The frames of a commit that only empties the oldest segment, or a part of it. `None` if there is too little to gain.
+    /// The frames of a commit that only empties the oldest segment, or a part of it. `None` if
+    /// there is too little to gain.
     pub(super) fn reclaiming_frames(&mut self, files: &Files, space: SpaceUse) -> Option<Frames> {
         let before = self.reclaims_before.take().unwrap_or(self.newest);
         let oldest = files
@@ -259,7 +264,8 @@ fn restate(files: &Files, group: GroupId, frames: &mut Frames) -> Result<(), Sto
     })
 }
 
-/// Copies a group's data out of `segment`, until `frames` has the size `end`. Returns the number of frames that it may have read.
+/// Copies a group's data out of `segment`, until `frames` has the size `end`. Returns the number of
+/// frames that it may have read.
 fn copy(
     files: &Files,
     (segment, group): (u64, GroupId),

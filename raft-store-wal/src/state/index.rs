@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use raft_core::id::LogIndex;
 
-/// The places of all entries of one log. A clone shares all spans but the newest few, so each commit can give one to the
-/// readers.
+/// The places of all entries of one log. A clone shares all spans but the newest few, so each
+/// commit can give one to the readers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Index {
     /// The entries that are valid. The first spans may hold only purged ones.
@@ -73,8 +73,8 @@ impl Index {
         self.is_cut = true;
     }
 
-    /// Adds entries that are all in one frame. `place.first` is the first of them, and `end` is the index
-    /// after the last. If they do not follow the last entry, the index begins with them.
+    /// Adds entries that are all in one frame. `place.first` is the first of them, and `end` is the
+    /// index after the last. If they do not follow the last entry, the index begins with them.
     pub(crate) fn extend(&mut self, end: LogIndex, place: Span) {
         if self.entries.end != place.first {
             *self = Self::default();

@@ -177,8 +177,8 @@ impl GroupState {
 }
 
 impl GroupLog {
-    /// Records the place of a frame that holds entries from `first` on, if it holds any. The bounds are
-    /// already those after the frame.
+    /// Records the place of a frame that holds entries from `first` on, if it holds any. The bounds
+    /// are already those after the frame.
     pub(crate) fn locate(&mut self, first: Option<LogIndex>, place: FramePosition) {
         let mut kept = self.bounds.range();
         let end = kept.end;

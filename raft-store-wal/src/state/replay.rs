@@ -29,8 +29,8 @@ pub(crate) struct Replayed {
 
 /// Reads and verifies every frame in `directory`, and changes nothing.
 ///
-/// A commit counts if all its frames are there. An incomplete commit is the end of the log if no later one
-/// had become durable: a crash has cut it off, and it was never acknowledged.
+/// A commit counts if all its frames are there. An incomplete commit is the end of the log if no
+/// later one had become durable: a crash has cut it off, and it was never acknowledged.
 pub(crate) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
     let chain = chain(directory)?;
     let mut found: Option<Replayed> = None;
@@ -64,8 +64,8 @@ pub(crate) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
     Err(StoreError::damaged(place, "the segments", &detail))
 }
 
-/// Checks that the segment before `next` is complete. A segment is begun only after everything before it
-/// has become durable, so a missing part is corruption.
+/// Checks that the segment before `next` is complete. A segment is begun only after everything
+/// before it has become durable, so a missing part is corruption.
 fn check_whole(directory: &Path, before: &Replayed, next: &Segment) -> Result<(), StoreError> {
     let Some((header, body)) = next.frame(HEAD_BYTES) else {
         return Ok(()); // The caller reports the error.
@@ -78,8 +78,8 @@ fn check_whole(directory: &Path, before: &Replayed, next: &Segment) -> Result<()
     Err(stored_and_lost(&place, before.end, before, body))
 }
 
-/// The error for a frame at `offset` that was stored and is not intact. `later` is the body of an intact
-/// frame after it.
+/// The error for a frame at `offset` that was stored and is not intact. `later` is the body of an
+/// intact frame after it.
 fn stored_and_lost(place: &str, offset: u64, found: &Replayed, later: &[u8]) -> StoreError {
     let lost = found.commits.saturating_add(1);
     let entries = last_in(later).map_or(String::new(), |(group, reached)| {
@@ -206,7 +206,8 @@ fn go_on(
     Ok(found)
 }
 
-/// The stable records that can still be read from a corrupt log: those of the newest intact frame with any.
+/// The stable records that can still be read from a corrupt log: those of the newest intact frame
+/// with any.
 pub(crate) fn salvage_stable(directory: &Path) -> Result<StableRecords, StoreError> {
     for number in segment::list(directory)?.into_iter().rev() {
         let Some(segment) = Segment::read(directory, number, Vec::new())? else {

@@ -83,7 +83,8 @@ impl Writer {
             file,
             end,
             previous: check,
-            // The file may be cut short in the padding of its last commit, which must not be written again.
+            // The file may be cut short in the padding of its last commit, which must not be
+            // written again.
             room: Room::new(size.max(end), end),
             limit: config.segment.0,
             has_begun: false,
@@ -110,7 +111,8 @@ impl Writer {
             .unwrap_or(bytes)
     }
 
-    /// Writes a commit durably, and returns the places of its frames. `state` is the state before it.
+    /// Writes a commit durably, and returns the places of its frames. `state` is the state before
+    /// it.
     pub(crate) fn write(
         &mut self,
         commit: u64,
@@ -124,8 +126,8 @@ impl Writer {
         self.write_frames(commit, &mut frames, &lengths, has_entries, Some(state))
     }
 
-    /// Writes frames of these lengths as one commit, durably, and returns their places. `frames` is whole blocks. A new
-    /// segment begins with `state`, if there is one.
+    /// Writes frames of these lengths as one commit, durably, and returns their places. `frames` is
+    /// whole blocks. A new segment begins with `state`, if there is one.
     pub(crate) fn write_frames(
         &mut self,
         commit: u64,
@@ -256,8 +258,9 @@ impl Writer {
         self.config.segment.0
     }
 
-    /// Makes room for frames of this size in the newest segment. With `may_outgrow` the segment may become larger than
-    /// others. Returns false if the frames do not fit, or if the disk is full. Then the log has not changed.
+    /// Makes room for frames of this size in the newest segment. With `may_outgrow` the segment may
+    /// become larger than others. Returns false if the frames do not fit, or if the disk is full.
+    /// Then the log has not changed.
     pub(crate) fn make_room(&mut self, bytes: u64, may_outgrow: bool) -> Result<bool, StoreError> {
         let end = self.end + bytes + self.reserve();
         if end > self.limit && !(may_outgrow && self.can_spare(bytes)) {
@@ -320,7 +323,8 @@ impl Writer {
         RESERVE_BYTES.min(self.config.segment.0 / 8)
     }
 
-    /// Writes frames at the end, durably. The file grows if less than `reserve` bytes would be left after them.
+    /// Writes frames at the end, durably. The file grows if less than `reserve` bytes would be left
+    /// after them.
     fn append(&mut self, frames: &Blocks, reserve: u64) -> Result<(), StoreError> {
         let end = self.end + frames.len() as u64;
         let size = match frames.len() <= SMALL_COMMIT_BYTES {
@@ -330,7 +334,8 @@ impl Writer {
         let has_to_grow = end + reserve > self.room.size;
         let full = self.full_bytes();
         let data = data_directory(&self.directory);
-        // The commit is not acknowledged, and no earlier one shares its blocks, so it may be written again.
+        // The commit is not acknowledged, and no earlier one shares its blocks, so it may be
+        // written again.
         with_reserve(data, size, || {
             let written = self.file.write(frames, self.end);
             let failed = |operation| failed(&self.directory, self.head.number, operation);
@@ -427,8 +432,8 @@ pub(crate) fn create(
     create_with(directory, store, None, records).map(drop)
 }
 
-/// Creates a log whose only frame has these records. For a host's log, `host_commit` is the number of that commit. The
-/// caller syncs the files.
+/// Creates a log whose only frame has these records. For a host's log, `host_commit` is the number
+/// of that commit. The caller syncs the files.
 pub(crate) fn create_with(
     directory: &Path,
     store: u64,

@@ -18,7 +18,8 @@ use crate::writer::synced_file::SyncedFile;
 
 /// Zeros are written after this many commits of one block in a row.
 const SMALL_COMMITS_MIN: u32 = 16;
-/// Zeros begin this far after the end of the log, so that they are on the disk before a commit reaches them.
+/// Zeros begin this far after the end of the log, so that they are on the disk before a commit
+/// reaches them.
 const ZEROS_LEAD_BYTES: u64 = 256 << 10;
 /// The size of one write of zeros. It is small, because a commit can wait behind it in the disk's
 /// queue.
@@ -71,8 +72,8 @@ impl Room {
         self.size = self.size.max(end);
     }
 
-    /// Makes the file at least `needed` bytes long, after a commit of `commit_bytes`. Up to the size `full` it takes more,
-    /// for later commits. The caller syncs the file.
+    /// Makes the file at least `needed` bytes long, after a commit of `commit_bytes`. Up to the
+    /// size `full` it takes more, for later commits. The caller syncs the file.
     pub(super) fn grow_ahead(
         &mut self,
         file: &mut SyncedFile,
@@ -89,7 +90,8 @@ impl Room {
         self.grow_to(file, with(step.min(self.size)))
     }
 
-    /// Makes the file at least `size` bytes long. After an error it may have grown by less. The caller syncs the file.
+    /// Makes the file at least `size` bytes long. After an error it may have grown by less. The
+    /// caller syncs the file.
     pub(super) fn grow_to(&mut self, file: &mut SyncedFile, size: u64) -> io::Result<()> {
         if self.extend(file, size)? {
             return Ok(());
@@ -104,7 +106,8 @@ impl Room {
         Ok(())
     }
 
-    /// Enlarges the file without writing to it, if that is possible. Returns whether it has this size now.
+    /// Enlarges the file without writing to it, if that is possible. Returns whether it has this
+    /// size now.
     fn extend(&mut self, file: &SyncedFile, size: u64) -> io::Result<bool> {
         let size = size.next_multiple_of(BLOCK_BYTES as u64);
         if self.size < size && file.extend(size)? {

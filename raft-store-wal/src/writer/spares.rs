@@ -16,7 +16,8 @@ use crate::config::WalConfig;
 use crate::format::segment;
 use crate::writer::synced_file::SyncedFile;
 
-/// The name of the file that is used first. Further ones have a hyphen and their former number after it.
+/// The name of the file that is used first. Further ones have a hyphen and their former number
+/// after it.
 const FIRST: &str = "spare";
 /// A disk with room for fewer segments is getting full.
 const FREE_SEGMENTS_MIN: u64 = 64;
@@ -27,8 +28,8 @@ pub(crate) fn next(directory: &Path) -> Result<PathBuf, StoreError> {
     Ok(existing.unwrap_or_else(|| directory.join(FIRST)))
 }
 
-/// Makes sure that the file at `path` exists, and takes disk space for `bytes` of it unless that would fill the disk. A
-/// crash may undo this, so each opening does it again.
+/// Makes sure that the file at `path` exists, and takes disk space for `bytes` of it unless that
+/// would fill the disk. A crash may undo this, so each opening does it again.
 pub(crate) fn allocate(path: &Path, bytes: u64) -> Result<(), StoreError> {
     let place = path.display().to_string();
     let file = SyncedFile::open(path, true).map_err(StoreError::io(&place, "open"))?;
@@ -50,7 +51,8 @@ pub(crate) fn allocate(path: &Path, bytes: u64) -> Result<(), StoreError> {
     allocated.map_err(StoreError::io(place, "allocate"))
 }
 
-/// Keeps the files of these segments as spare ones, and removes those beyond the limit. The caller syncs the directory.
+/// Keeps the files of these segments as spare ones, and removes those beyond the limit. The caller
+/// syncs the directory.
 pub(crate) fn keep(
     directory: &Path,
     segments: &[u64],
@@ -80,7 +82,8 @@ pub(crate) fn keep_first(directory: &Path, count: usize) -> Result<(), StoreErro
     Ok(())
 }
 
-/// The number of files to keep on a disk with `free` bytes. A disk that is getting full gets its space back.
+/// The number of files to keep on a disk with `free` bytes. A disk that is getting full gets its
+/// space back.
 fn limit(config: &WalConfig, free: Option<u64>) -> usize {
     match free {
         Some(free) if free / FREE_SEGMENTS_MIN < config.segment.0 => 1,

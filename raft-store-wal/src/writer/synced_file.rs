@@ -50,8 +50,8 @@ impl SyncedFile {
         Ok(bytes - bytes % BLOCK_BYTES as u64)
     }
 
-    /// Enlarges the file to `bytes` within its [allocated](Self::allocate) space. The new part reads as zeros. Returns false
-    /// if the file lacks that space, or if the system cannot do this.
+    /// Enlarges the file to `bytes` within its [allocated](Self::allocate) space. The new part
+    /// reads as zeros. Returns false if the file lacks that space, or if the system cannot do this.
     pub(crate) fn extend(&self, bytes: u64) -> io::Result<bool> {
         let is_allocated = file_bytes(&self.file.metadata()?) >= bytes;
         Ok(is_allocated && system::extend(&self.file, bytes)?)
@@ -65,8 +65,8 @@ impl SyncedFile {
         }
     }
 
-    /// Writes whole blocks at the multiple `at` of their size, durably. After an error, some of them may have been
-    /// written.
+    /// Writes whole blocks at the multiple `at` of their size, durably. After an error, some of
+    /// them may have been written.
     pub(crate) fn write(&mut self, blocks: &Blocks, at: u64) -> io::Result<()> {
         debug_assert!(blocks.is_aligned(), "the last block was not filled");
         let end = at + blocks.len() as u64;
@@ -86,8 +86,9 @@ impl SyncedFile {
         written.map(|()| note_fsync())
     }
 
-    /// Begins to fill unused blocks of this file, which is at `path`, with zeros. A write that reaches them waits, and so
-    /// does closing the file. Only speed depends on the zeros, so they may be left out.
+    /// Begins to fill unused blocks of this file, which is at `path`, with zeros. A write that
+    /// reaches them waits, and so does closing the file. Only speed depends on the zeros, so they
+    /// may be left out.
     pub(crate) fn zero_in_background(&mut self, path: &Path, range: Range<u64>) {
         // Through the cache, the sync of a commit could wait for the zeros.
         if !self.is_direct {
@@ -105,8 +106,8 @@ impl SyncedFile {
         self.zeroing = begun.ok();
     }
 
-    /// Takes disk space for the first `bytes` of the file, so that other programs cannot. The size and the content of
-    /// the file stay as they are. Does nothing on systems that cannot do this.
+    /// Takes disk space for the first `bytes` of the file, so that other programs cannot. The size
+    /// and the content of the file stay as they are. Does nothing on systems that cannot do this.
     pub(crate) fn allocate(&self, bytes: u64) -> io::Result<()> {
         match self.simulated {
             Some(_) => Ok(()),
@@ -115,8 +116,9 @@ impl SyncedFile {
     }
 }
 
-/// Syncs the file at `path`, and drops it from the system's cache, so that the next read shows what is on the disk. After
-/// a failed sync, Linux keeps the unwritten data in its cache, and a later sync reports success without writing it.
+/// Syncs the file at `path`, and drops it from the system's cache, so that the next read shows what
+/// is on the disk. After a failed sync, Linux keeps the unwritten data in its cache, and a later
+/// sync reports success without writing it.
 pub(crate) fn sync_and_evict(path: &Path) -> io::Result<()> {
     let file = File::options().write(true).open(path)?;
     file.sync_all()?;
@@ -142,7 +144,8 @@ mod system {
     const TMPFS: FsWord = 0x0102_1994;
 
     pub(super) fn open(options: &mut OpenOptions, path: &Path) -> io::Result<SyncedFile> {
-        // `OFlags::DSYNC` of rustix 1.1 has the value of `O_SYNC`, with which a commit also waits for the file's times.
+        // `OFlags::DSYNC` of rustix 1.1 has the value of `O_SYNC`, with which a commit also waits
+        // for the file's times.
         let mut with = |flags| options.custom_flags(flags).open(path);
         match with(libc::O_DSYNC | libc::O_DIRECT) {
             // A file system in memory, for example.

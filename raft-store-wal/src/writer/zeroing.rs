@@ -6,7 +6,8 @@ use std::thread::{self, JoinHandle};
 
 use raft_core::internal::stores::note_fsync;
 
-/// A write of zeros that may be under way. Dropping it waits for its end, so the zeros never land on a later commit.
+/// A write of zeros that may be under way. Dropping it waits for its end, so the zeros never land
+/// on a later commit.
 #[derive(Debug)]
 pub(super) struct Zeroing {
     /// The position of the first zero in the file.
@@ -31,7 +32,8 @@ impl Drop for Zeroing {
         match self.thread.take().map(JoinHandle::join) {
             // A commit may have waited for this.
             Some(Ok(Ok(()))) => note_fsync(),
-            // Only speed depends on the zeros. If the disk is faulty, the commit that reaches these blocks fails.
+            // Only speed depends on the zeros. If the disk is faulty, the commit that reaches these
+            // blocks fails.
             Some(Ok(Err(error))) => {
                 tracing::debug!(%error, "cannot write zeros ahead of the write-ahead log");
             }

@@ -25,7 +25,8 @@ pub struct CallBody {
     queue: Option<Arc<Mutex<Queue>>>,
 }
 
-/// Fills a [`CallBody`]. As with a socket, written bytes need no flush, and are still sent after a drop.
+/// Fills a [`CallBody`]. As with a socket, written bytes need no flush, and are still sent after a
+/// drop.
 pub(crate) struct Writer {
     queue: Arc<Mutex<Queue>>,
     _guard: Box<dyn Send>,
@@ -43,7 +44,8 @@ struct Queue {
 
 /// The writer waits while this much is queued. It is also the size of the largest message.
 const QUEUE_BYTES: usize = 256 << 10;
-/// Smaller chunks are joined, because each costs a frame and a system call. Larger ones would be copied again.
+/// Smaller chunks are joined, because each costs a frame and a system call. Larger ones would be
+/// copied again.
 const JOIN_BYTES: usize = 16 << 10;
 
 /// A writer and its body. `guard` is dropped after the writer.

@@ -37,9 +37,11 @@ pub(super) enum CallFailure {
     Other(String),
 }
 
-/// Responses have little data, but `h2` derives from the window how many small frames may be unread.
+/// Responses have little data, but `h2` derives from the window how many small frames may be
+/// unread.
 const WINDOW_BYTES: u32 = 1 << 20;
-/// How long a call goes on after a GOAWAY. A server that stops needs Raft to finish its clients' requests.
+/// How long a call goes on after a GOAWAY. A server that stops needs Raft to finish its clients'
+/// requests.
 const DRAIN: Duration = Duration::from_secs(1);
 /// The time that a retired call gets to end gracefully.
 const RETIRE_WITHIN: Duration = Duration::from_secs(2);
@@ -78,7 +80,8 @@ impl Call {
             }
         });
 
-        // The task is spawned only for a call that is answered, so a failed dial leaves nothing behind.
+        // The task is spawned only for a call that is answered, so a failed dial leaves nothing
+        // behind.
         let (response, task) = tokio::select! {
             response = &mut response => (response, Some(task)),
             () = &mut task => (response.await, None),
@@ -102,14 +105,16 @@ impl Call {
     }
 }
 
-/// Sends the request's body, and then waits for a reset. Dropping the stream earlier could discard its last bytes.
+/// Sends the request's body, and then waits for a reset. Dropping the stream earlier could discard
+/// its last bytes.
 async fn send(body: CallBody, mut stream: SendStream<Bytes>) -> Result<(), h2::Error> {
     send_data(body, &mut stream).await?;
     stream.send_data(Bytes::new(), true)?;
     Err(poll_fn(|cx| stream.poll_reset(cx)).await?.into())
 }
 
-/// Runs the connection until it ends. A server that stops or reloads sends GOAWAY, and then waits for the call.
+/// Runs the connection until it ends. A server that stops or reloads sends GOAWAY, and then waits
+/// for the call.
 async fn drive(
     mut connection: Connection<Box<dyn ByteStream>>,
     mut requests: SendRequest<Bytes>,

@@ -11,7 +11,8 @@ use tokio::time::Instant;
 /// The recent cuts of calls to one address.
 #[derive(Debug, Default)]
 pub(super) struct Cuts {
-    /// The transport that has answered last. If it changes, the node has restarted, which explains a cut.
+    /// The transport that has answered last. If it changes, the node has restarted, which explains
+    /// a cut.
     instance: Option<HeaderValue>,
     last: Option<Cut>,
     count: u32,
@@ -69,7 +70,8 @@ impl Cuts {
 mod tests {
     use super::*;
 
-    /// Each instance answers three calls, which are cut together. Returns the rounds that begin with a warning.
+    /// Each instance answers three calls, which are cut together. Returns the rounds that begin
+    /// with a warning.
     async fn warnings(instances: [u16; 8], lasting: Duration) -> Vec<usize> {
         let mut cuts = Cuts::default();
         let mut warned = Vec::new();

@@ -92,7 +92,8 @@ impl Acceptor {
             let incoming = IncomingStream { from, address: None, established: Box::pin(ready(outcome)) };
 
             if !is_peer {
-                // The listener only counts and logs a failure, so a flood of them is not worth a queue.
+                // The listener only counts and logs a failure, so a flood of them is not worth a
+                // queue.
                 let _ = this.listener.try_send(incoming);
                 return;
             }

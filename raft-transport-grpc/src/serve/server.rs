@@ -71,7 +71,8 @@ impl Server {
         })
     }
 
-    /// Accepts connections until that fails. The future may be dropped while it waits, and the function called again.
+    /// Accepts connections until that fails. The future may be dropped while it waits, and the
+    /// function called again.
     pub(crate) async fn run(&self, service: &RaftService) -> io::Error {
         loop {
             match self.tcp.incoming().await {
@@ -162,7 +163,8 @@ impl Connection {
         let _ = timeout(LINGER, self.serve()).await;
     }
 
-    /// Answers calls until the connection ends. The future may be dropped while it waits, and the function called again.
+    /// Answers calls until the connection ends. The future may be dropped while it waits, and the
+    /// function called again.
     async fn serve(&self) {
         while let Some((mut request, respond)) = poll_fn(|cx| self.http2.lock().poll_call(cx)).await
         {
@@ -199,7 +201,8 @@ impl Http2 {
 }
 
 impl Drop for Http2 {
-    /// Sends what it can without waiting. A node ends its runtime right after the transport, so no task would tell the peers.
+    /// Sends what it can without waiting. A node ends its runtime right after the transport, so no
+    /// task would tell the peers.
     fn drop(&mut self) {
         let _ = self.poll_call(&mut Context::from_waker(Waker::noop()));
     }

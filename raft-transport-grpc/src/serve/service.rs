@@ -21,10 +21,12 @@ use tonic::server::NamedService;
 use super::acceptor::{Acceptor, Caller, OnPeer};
 use crate::call::{self, BoxError, CallBody, GRPC, INSTANCE, MESSAGE, NODE, STATUS};
 
-/// The gRPC service that takes the calls of peers: add it to a tonic `Server`, or route [`PATH`](Self::PATH) to it in axum.
+/// The gRPC service that takes the calls of peers: add it to a tonic `Server`, or route
+/// [`PATH`](Self::PATH) to it in axum.
 ///
-/// It passes them to the [mounted](crate::GrpcTransport::mounted) transport, and answers `UNAVAILABLE` while none runs. So
-/// the server can start before the node, and stay while the node restarts. Clones are handles to the same service.
+/// It passes them to the [mounted](crate::GrpcTransport::mounted) transport, and answers
+/// `UNAVAILABLE` while none runs. So the server can start before the node, and stay while the node
+/// restarts. Clones are handles to the same service.
 #[derive(Clone, Debug, Default)]
 pub struct RaftService {
     acceptor: Arc<Mutex<Option<Arc<Acceptor>>>>,
@@ -39,11 +41,13 @@ impl RaftService {
         Self::default()
     }
 
-    /// Answers a request as the tower service does, for a server that treats the connections of peers differently.
+    /// Answers a request as the tower service does, for a server that treats the connections of
+    /// peers differently.
     ///
-    /// `on_peer` is called when the caller has proved to be a node of this cluster, and its result is dropped when the call
-    /// ends. For any other caller, `on_peer` is dropped within the `handshake_timeout`. If the request's extensions have
-    /// a `SocketAddr`, log messages name the caller by it.
+    /// `on_peer` is called when the caller has proved to be a node of this cluster, and its result
+    /// is dropped when the call ends. For any other caller, `on_peer` is dropped within the
+    /// `handshake_timeout`. If the request's extensions have a `SocketAddr`, log messages name the
+    /// caller by it.
     pub fn answer<B, G>(
         &self,
         request: Request<B>,

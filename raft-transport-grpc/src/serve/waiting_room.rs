@@ -26,7 +26,8 @@ impl WaitingRoom {
         }
     }
 
-    /// Takes a place. The future resolves when the caller must leave, and dropping it frees the place.
+    /// Takes a place. The future resolves when the caller must leave, and dropping it frees the
+    /// place.
     pub(super) fn enter(&self) -> impl Future<Output = ()> + use<> {
         let mut places = self.places.lock();
         places.retain(|place| !place.is_closed());

@@ -41,9 +41,10 @@ impl Context {
 
     /// Connects to `peer` and completes the handshake. The outcome is counted and logged.
     ///
-    /// The peer is dialed at `address`, which comes from the membership. If that fails, it is dialed at the
-    /// address in its last hello, or else at its configured one, because it may have moved after this node
-    /// last received a membership. The handshake proves that it is the right node at either address.
+    /// The peer is dialed at `address`, which comes from the membership. If that fails, it is
+    /// dialed at the address in its last hello, or else at its configured one, because it may have
+    /// moved after this node last received a membership. The handshake proves that it is the right
+    /// node at either address.
     pub(crate) async fn dial(
         &self,
         Origin { local, seeks }: Origin,
@@ -90,8 +91,8 @@ impl Context {
         }
     }
 
-    /// Dials the address in the membership. As soon as that fails or hangs, also dials the peer's other
-    /// address. The first stream counts.
+    /// Dials the address in the membership. As soon as that fails or hangs, also dials the peer's
+    /// other address. The first stream counts.
     async fn reach_anywhere(
         &self,
         (peer, address): (NodeId, &str),

@@ -77,7 +77,8 @@ impl Context {
         }
     }
 
-    /// Confirms `probe` if the member answers at its new address, and no different process at its old one.
+    /// Confirms `probe` if the member answers at its new address, and no different process at its
+    /// old one.
     pub(crate) async fn probe_address(&self, probe: AddressProbe) {
         // A host tells the incarnation of its replica only to a lone node of that group.
         let hello = Hello::new(probe.local, probe.node, Lane::Snapshot);
@@ -90,7 +91,8 @@ impl Context {
         let Some(at_new) = at_new.filter(is_member) else {
             return;
         };
-        // A copy of the member's disk has its incarnation, but tells a different address as its own.
+        // A copy of the member's disk has its incarnation, but tells a different address as its
+        // own.
         let is_copy = at_old.is_some_and(|old| is_member(&old) && old.address != at_new.address);
         if !is_copy {
             probe.confirm();

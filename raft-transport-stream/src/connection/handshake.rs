@@ -32,7 +32,8 @@ pub(crate) async fn dial(
         .unwrap_or_else(|_| Err(timed_out(within)))
 }
 
-/// Asks the node that was dialed for its address, and returns its answer. The connection is of no further use.
+/// Asks the node that was dialed for its address, and returns its answer. The connection is of no
+/// further use.
 pub(crate) async fn probe(link: &mut Connection<'_>, hello: &Hello) -> Result<Hello, LinkError> {
     link.out.put_probe(hello);
     read_answer(link, hello).await

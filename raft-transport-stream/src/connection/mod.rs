@@ -112,7 +112,8 @@ impl<'a> Connection<'a> {
         self.limits = limits;
     }
 
-    /// Reads the next frame. The future may be dropped while it waits, and the function called again.
+    /// Reads the next frame. The future may be dropped while it waits, and the function called
+    /// again.
     pub(crate) async fn next_frame(&mut self) -> Result<Frame, LinkError> {
         loop {
             if let Some(frame) = self.buffered_frame()? {
@@ -185,8 +186,8 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Writes everything in `out`. If that fails because the other end has closed the connection, the error
-    /// is the last refusal that it sent.
+    /// Writes everything in `out`. If that fails because the other end has closed the connection,
+    /// the error is the last refusal that it sent.
     pub(crate) async fn flush(&mut self) -> Result<(), LinkError> {
         match self.write_out().await {
             Err(error @ (LinkError::Io(_) | LinkError::Closed)) => {
@@ -197,8 +198,9 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// The refusal that arrived before the connection ended and was not read yet. The runtime may not know of it at
-    /// this moment, so this waits for the end of the connection, but not for long.
+    /// The refusal that arrived before the connection ended and was not read yet. The runtime may
+    /// not know of it at this moment, so this waits for the end of the connection, but not for
+    /// long.
     async fn last_refusal(&mut self) -> Option<Refusal> {
         let refusal = async {
             loop {
@@ -251,7 +253,8 @@ impl<'a> Connection<'a> {
         if let Some(refusal) = error.refusal() {
             self.refuse(self.local.group, refusal).await;
         }
-        // A node closes its inbox before it stops its transport, so a message may arrive in between.
+        // A node closes its inbox before it stops its transport, so a message may arrive in
+        // between.
         if matches!(error, LinkError::Stopped) {
             self.announce_stop();
             self.finish().await;
@@ -263,16 +266,16 @@ impl<'a> Connection<'a> {
         self.out.put_refusal(self.local.group, &refusal);
     }
 
-    /// Sends the reason and gives the other end a moment to read it. If the connection were closed with
-    /// unread bytes in the receive buffer, the system would discard the reason.
+    /// Sends the reason and gives the other end a moment to read it. If the connection were closed
+    /// with unread bytes in the receive buffer, the system would discard the reason.
     pub(crate) async fn refuse(&mut self, group: GroupId, refusal: &Refusal) {
         self.context.counters.refused(refusal);
         self.out.put_refusal(group, refusal);
         self.finish().await;
     }
 
-    /// Writes the remaining frames, then reads and discards data until the other end closes, but only for a
-    /// moment.
+    /// Writes the remaining frames, then reads and discards data until the other end closes, but
+    /// only for a moment.
     pub(crate) async fn finish(&mut self) {
         let closing = async {
             self.flush().await?;
@@ -291,14 +294,15 @@ impl<'a> Connection<'a> {
 }
 
 impl Progress {
-    /// While the returned guard exists, this node is responsible for the silence, and [`Self::idle`] does
-    /// not end.
+    /// While the returned guard exists, this node is responsible for the silence, and
+    /// [`Self::idle`] does not end.
     pub(crate) fn busy(&self) -> Busy {
         self.0.busy.store(true, Ordering::Relaxed);
         Busy(Arc::clone(&self.0))
     }
 
-    /// Returns when `contact` has found connections of this age stale, and then nothing was read for `grace`.
+    /// Returns when `contact` has found connections of this age stale, and then nothing was read
+    /// for `grace`.
     pub(crate) async fn stale(&self, contact: &Contact, grace: Duration) {
         loop {
             contact.is_stale(Instant::now()).await;
@@ -348,8 +352,8 @@ impl Drop for Connection<'_> {
                 Poll::Ready(_) | Poll::Pending => return,
             }
         }
-        // Also closes the stream in order. If that is not possible at once, the end of the connection is
-        // enough.
+        // Also closes the stream in order. If that is not possible at once, the end of the
+        // connection is enough.
         let _ = stream.as_mut().poll_shutdown(&mut nobody);
     }
 }

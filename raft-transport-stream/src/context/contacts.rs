@@ -58,7 +58,8 @@ pub(crate) struct Heard {
 struct Known {
     /// The address in the peer's last hello. Empty if there was none.
     address: String,
-    /// Whether that address is from the peer's settings, and was accepted under the current `recorded` one.
+    /// Whether that address is from the peer's settings, and was accepted under the current
+    /// `recorded` one.
     is_accepted: bool,
     /// The peer's address in the membership. Empty if it is not a member.
     recorded: String,
@@ -66,7 +67,8 @@ struct Known {
     configured: String,
     /// The number of times that the peer has dialed this node.
     calls: u64,
-    /// Connections to the peer that are older than this are no longer answered, although a newer one is.
+    /// Connections to the peer that are older than this are no longer answered, although a newer
+    /// one is.
     stale_before: Option<Instant>,
 }
 
@@ -105,7 +107,8 @@ impl Contacts {
         }
     }
 
-    /// Records a peer's hello, with its address. `is_stated` tells whether that is from the peer's settings.
+    /// Records a peer's hello, with its address. `is_stated` tells whether that is from the peer's
+    /// settings.
     pub(crate) fn called(&self, caller: Caller, address: &str, is_stated: bool) {
         if let (node, Some(_)) = caller {
             // The lanes of a host wait for any call under the node's id.
@@ -142,7 +145,8 @@ impl Contacts {
         found.map(Arc::clone)
     }
 
-    /// The contact that knows where the replica of `group` at `peer` is: that of a host, or else of a lone node.
+    /// The contact that knows where the replica of `group` at `peer` is: that of a host, or else of
+    /// a lone node.
     pub(crate) fn locating(&self, peer: NodeId, group: Option<GroupId>) -> Arc<Contact> {
         let of_node = self.of(peer);
         if group.is_none() || !of_node.known.borrow().address.is_empty() {
@@ -179,7 +183,8 @@ impl Contact {
         self.known.borrow().other_than(address).map(str::to_owned)
     }
 
-    /// Calls `with` with the address to try if none is given, and does not copy it. `with` must not change the contact.
+    /// Calls `with` with the address to try if none is given, and does not copy it. `with` must not
+    /// change the contact.
     pub(crate) fn with_address<T>(&self, with: impl FnOnce(&str) -> T) -> Option<T> {
         self.known.borrow().other_than("").map(with)
     }
@@ -214,7 +219,8 @@ impl Contact {
         self.when(|known| known.calls > calls).await;
     }
 
-    /// Records that a new connection is answered, and that an older one has not been since `moment`.
+    /// Records that a new connection is answered, and that an older one has not been since
+    /// `moment`.
     pub(crate) fn was_silent_since(&self, moment: Instant) {
         let stale = Some(moment);
         self.known

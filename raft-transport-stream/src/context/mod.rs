@@ -25,7 +25,8 @@ use crate::streams::tasks::Tasks;
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) config: TransportConfig,
-    /// The identity at the start: see [`Self::identity`]. Of a host, only cluster and node have a meaning.
+    /// The identity at the start: see [`Self::identity`]. Of a host, only cluster and node have a
+    /// meaning.
     pub(crate) local: Identity,
     pub(crate) is_host: bool,
     /// The source of connections.
@@ -40,7 +41,8 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// The current identity of a lone node. Its recovery epoch changes if it joins a recovered group.
+    /// The current identity of a lone node. Its recovery epoch changes if it joins a recovered
+    /// group.
     pub(crate) fn identity(&self) -> Identity {
         self.inbox.identity(self.local)
     }
@@ -54,7 +56,8 @@ impl Context {
         }
     }
 
-    /// The identity and the inbox of the running replica of `group`. A lone node gives its own for any group.
+    /// The identity and the inbox of the running replica of `group`. A lone node gives its own for
+    /// any group.
     pub(crate) fn replica(&self, group: GroupId) -> Option<(Identity, Inbox)> {
         match self.is_host {
             true => self.inbox.of_group(group),
@@ -72,7 +75,8 @@ impl Context {
     }
 }
 
-/// The warnings about nodes of a different recovery epoch. Each is logged once, although those nodes keep dialing.
+/// The warnings about nodes of a different recovery epoch. Each is logged once, although those
+/// nodes keep dialing.
 #[derive(Debug, Default)]
 pub(crate) struct EpochWarnings(Mutex<BTreeSet<String>>);
 

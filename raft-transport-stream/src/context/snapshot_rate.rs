@@ -49,7 +49,8 @@ impl Pace {
         }
     }
 
-    /// Changes the rate of the bytes that pass from now on. The least rate is [`SNAPSHOT_RATE_MIN`].
+    /// Changes the rate of the bytes that pass from now on. The least rate is
+    /// [`SNAPSHOT_RATE_MIN`].
     pub(crate) fn set_rate(&self, bytes_per_second: Option<u64>) {
         let rate = bytes_per_second.map_or(NO_LIMIT, |rate| rate.max(SNAPSHOT_RATE_MIN.0));
         self.bytes_per_second.store(rate, Ordering::Relaxed);

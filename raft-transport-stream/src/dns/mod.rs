@@ -1,9 +1,10 @@
 //! A DNS cache for the transports, the admin API and forwarding, so that a cluster survives an
 //! outage of its name servers. It may change in any release.
 //!
-//! Each dial begins a lookup, unless one of that name is in flight. The lookup outlives the dial, so even an answer that
-//! takes longer than any dial serves a later one. While lookups are late or fail, dials use the last answer. That address
-//! may belong to a different node by now, which the handshake rejects.
+//! Each dial begins a lookup, unless one of that name is in flight. The lookup outlives the dial,
+//! so even an answer that takes longer than any dial serves a later one. While lookups are late or
+//! fail, dials use the last answer. That address may belong to a different node by now, which the
+//! handshake rejects.
 
 mod name;
 #[cfg(test)]
@@ -22,7 +23,8 @@ pub use self::name::Lookup;
 use self::name::{Answer, Name};
 use crate::streams::retry::connect_to_any;
 
-/// The host names that were dialed, each with its last answer. Addresses are written as `HOST:PORT`.
+/// The host names that were dialed, each with its last answer. Addresses are written as
+/// `HOST:PORT`.
 #[derive(Debug)]
 pub struct Resolver {
     names: Mutex<Names>,
@@ -34,7 +36,8 @@ pub struct Resolver {
 pub struct Reached<T> {
     /// The result of the attempt that has succeeded.
     pub connection: T,
-    /// False if the address is from an earlier lookup, because the current one is late or has failed.
+    /// False if the address is from an earlier lookup, because the current one is late or has
+    /// failed.
     pub is_fresh: bool,
 }
 
@@ -58,11 +61,13 @@ enum Target<'a> {
     Named { host: &'a str, port: u16 },
 }
 
-/// More than a Raft name and an HTTP name for each host of the largest cluster. It also bounds the lookups in flight.
+/// More than a Raft name and an HTTP name for each host of the largest cluster. It also bounds the
+/// lookups in flight.
 const NAMES_MAX: usize = 4_096;
 
 impl Resolver {
-    /// The resolver of this process. An answer for one port, transport or runtime serves all others.
+    /// The resolver of this process. An answer for one port, transport or runtime serves all
+    /// others.
     pub fn shared() -> &'static Self {
         static SHARED: Resolver = Resolver::new();
         &SHARED
@@ -77,7 +82,8 @@ impl Resolver {
         }
     }
 
-    /// The IP addresses behind `address`. The caller adds a timeout, and [explains](Self::explain) it.
+    /// The IP addresses behind `address`. The caller adds a timeout, and [explains](Self::explain)
+    /// it.
     ///
     /// # Errors
     /// `address` is not `HOST:PORT`, or the lookup has failed and there is no earlier answer.
@@ -88,9 +94,9 @@ impl Resolver {
         }
     }
 
-    /// Connects to the first IP address behind `address` at which `attempt` succeeds. If the attempts hang and the name
-    /// gets a new address, as when a pod has moved, that one is tried too. The caller adds a timeout, and
-    /// [explains](Self::explain) any failure.
+    /// Connects to the first IP address behind `address` at which `attempt` succeeds. If the
+    /// attempts hang and the name gets a new address, as when a pod has moved, that one is tried
+    /// too. The caller adds a timeout, and [explains](Self::explain) any failure.
     ///
     /// # Errors
     /// Those of [`Self::resolve`] and of `attempt`.
@@ -128,7 +134,8 @@ impl Resolver {
             second = name.answer_beyond(&first) => second,
         };
 
-        // The first attempts go on, because some name servers answer each lookup with different addresses that all work.
+        // The first attempts go on, because some name servers answer each lookup with different
+        // addresses that all work.
         tokio::select! {
             biased;
             reached = connect(second) => reached,
@@ -136,7 +143,8 @@ impl Resolver {
         }
     }
 
-    /// The text of `error`, with which a dial of `address` has failed, and the part that DNS may have in that.
+    /// The text of `error`, with which a dial of `address` has failed, and the part that DNS may
+    /// have in that.
     pub fn explain(&self, address: &str, error: &dyn Display) -> String {
         match self.find(address).and_then(|name| name.trouble()) {
             Some(trouble) => format!("{error}; {trouble}"),
@@ -149,7 +157,8 @@ impl Resolver {
         self.find(address).is_some_and(|name| name.is_troubled())
     }
 
-    /// For tests: passes the lookups of `host` to `source` instead of the system, and forgets its last answer.
+    /// For tests: passes the lookups of `host` to `source` instead of the system, and forgets its
+    /// last answer.
     pub fn set_source(&self, host: &str, source: impl Fn(Lookup) + Send + Sync + 'static) {
         let slot = Slot {
             name: Arc::new(Name::new(host, Box::new(source))),
@@ -197,7 +206,8 @@ impl Names {
             return true;
         }
 
-        // Names without an answer go first, because a member with a lasting connection is seldom looked up.
+        // Names without an answer go first, because a member with a lasting connection is seldom
+        // looked up.
         let least_useful = self
             .by_host
             .iter()

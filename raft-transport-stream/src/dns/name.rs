@@ -42,7 +42,8 @@ pub(super) struct Answer {
     pub(super) is_fresh: bool,
 }
 
-/// The lookup in flight of a name. It ends when it is dropped, so no source can leave the name waiting.
+/// The lookup in flight of a name. It ends when it is dropped, so no source can leave the name
+/// waiting.
 #[derive(Debug)]
 pub struct Lookup {
     name: Arc<Name>,
@@ -186,8 +187,9 @@ impl Lookup {
         self.outcome = Some(outcome);
     }
 
-    /// Asks the system, on a thread that nobody joins. The call cannot be cancelled, so as a blocking task it would delay
-    /// the shutdown of its runtime, and with it the exit of the process.
+    /// Asks the system, on a thread that nobody joins. The call cannot be cancelled, so as a
+    /// blocking task it would delay the shutdown of its runtime, and with it the exit of the
+    /// process.
     pub(super) fn ask_system(self) {
         let ask = move || {
             let found = (self.name.host.as_str(), 0).to_socket_addrs();

@@ -18,7 +18,8 @@ const NO_GROUP: GroupId = GroupId::new(u64::MAX);
 /// `backoff_max`. It is long because that node logs each refusal.
 const REST_BACKOFFS: u32 = 10;
 
-/// Connects a lane of a host. If a lone node rejects the group in the hello, dials once more with that node's group.
+/// Connects a lane of a host. If a lone node rejects the group in the hello, dials once more with
+/// that node's group.
 pub(super) async fn dial<'a>(
     context: &'a Context,
     queue: &Queue,
@@ -66,15 +67,16 @@ fn origin(context: &Context, queue: &Queue) -> Origin {
         None => replica(GroupId::default())
             .unwrap_or(context.identity_in(NO_GROUP, RecoveryEpoch::default())),
     });
-    // Host messages alone do not follow a lone node that has moved, or they would displace the lane to its new address.
+    // Host messages alone do not follow a lone node that has moved, or they would displace the lane
+    // to its new address.
     let seeks = first
         .map(|(group, _)| group)
         .filter(|wanted| *wanted == local.group);
     Origin { local, seeks }
 }
 
-/// If a host is connected with a lone node, drops the messages that are not for that node. Returns whether a new
-/// connection may take such messages.
+/// If a host is connected with a lone node, drops the messages that are not for that node. Returns
+/// whether a new connection may take such messages.
 pub(super) fn keep_deliverable(
     context: &Context,
     link: &Connection<'_>,
@@ -100,7 +102,8 @@ pub(super) fn keep_deliverable(
     dropped > 0 && (link.is_detour || has_new_epoch())
 }
 
-/// Drops the messages for a lone node of a group that this host lacks, until it is time to dial again.
+/// Drops the messages for a lone node of a group that this host lacks, until it is time to dial
+/// again.
 pub(super) async fn rest(context: &Context, queue: &Queue, (peer, group): (NodeId, GroupId)) {
     tracing::debug!(node = %context.local.node, %peer, %group, "the peer is a lone node of a foreign group");
     for _ in 0..REST_BACKOFFS {

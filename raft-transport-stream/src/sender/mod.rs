@@ -94,8 +94,8 @@ impl Sender {
             }
             Err(error) => {
                 if began.elapsed() > self.context.config.backoff_max.0 {
-                    // The next dial after a connection that lasted is not delayed, and a dial that timed
-                    // out has taken long enough.
+                    // The next dial after a connection that lasted is not delayed, and a dial that
+                    // timed out has taken long enough.
                     self.pause = self.context.config.backoff_min.0;
                 }
                 self.note_loss();
@@ -115,7 +115,8 @@ impl Sender {
         }
     }
 
-    /// Connects, and writes until the connection ends, also if nothing uses it any more. A successful dial takes `lost_at`.
+    /// Connects, and writes until the connection ends, also if nothing uses it any more. A
+    /// successful dial takes `lost_at`.
     async fn serve(
         &self,
         address: &Address,
@@ -151,8 +152,8 @@ impl Sender {
                     return Ok(());
                 }
                 Err(error) if error.is_renewal() => {
-                    // The other end reads all sent data before it closes. Waiting messages go over the next
-                    // connection.
+                    // The other end reads all sent data before it closes. Waiting messages go over
+                    // the next connection.
                     counters.renewed.add(1);
                     tracing::debug!(peer = %self.peer, lane = ?self.lane, "renewed: {error}");
                     link.finish().await;
@@ -208,8 +209,9 @@ impl Sender {
         Box::pin(self.dial(address))
     }
 
-    /// Writes all waiting messages in as few writes as possible, and watches the other end while there are
-    /// none. Returns the connection that replaces this one, if this one has fallen silent.
+    /// Writes all waiting messages in as few writes as possible, and watches the other end while
+    /// there are none. Returns the connection that replaces this one, if this one has fallen
+    /// silent.
     async fn write<'a>(
         &'a self,
         link: &mut Connection<'_>,
@@ -341,7 +343,8 @@ impl Sender {
         }
     }
 
-    /// Tells the node that messages may be lost, and logs the problem once until the peer is reached again.
+    /// Tells the node that messages may be lost, and logs the problem once until the peer is
+    /// reached again.
     fn report(&self, address: &str, error: &LinkError) {
         self.lose(self.queue.clear());
         self.context.inbox.unreachable(self.peer);
@@ -374,8 +377,8 @@ impl Sender {
         self.context.counters.dropped_unreachable.add(messages);
     }
 
-    /// Waits, longer after each failure. The wait ends early if the address changes, or if the peer dials,
-    /// which shows that the network works again.
+    /// Waits, longer after each failure. The wait ends early if the address changes, or if the peer
+    /// dials, which shows that the network works again.
     async fn back_off(&mut self, version: u64, calls: u64) {
         let pause = self.pause;
         self.pause = (pause * 2).min(self.context.config.backoff_max.0);

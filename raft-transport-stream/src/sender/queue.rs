@@ -101,7 +101,8 @@ impl Queue {
         true
     }
 
-    /// Appends a host message, which is taken before the messages of groups. Returns whether there was room.
+    /// Appends a host message, which is taken before the messages of groups. Returns whether there
+    /// was room.
     pub(crate) fn push_host_message(&self, data: Bytes) -> bool {
         let mut state = self.state.lock();
         if state.host_messages.len() >= HOST_MESSAGES_MAX {
@@ -149,8 +150,8 @@ impl Queue {
         self.changed.notify_one();
     }
 
-    /// Moves messages of about `bytes_max` bytes into `batch`, at least one if any waits. If the address
-    /// has changed since `version`, takes none and returns false.
+    /// Moves messages of about `bytes_max` bytes into `batch`, at least one if any waits. If the
+    /// address has changed since `version`, takes none and returns false.
     pub(crate) fn take(&self, version: u64, batch: &mut Batch, bytes_max: usize) -> bool {
         let mut state = self.state.lock();
         if state.address.version != version {
@@ -187,7 +188,8 @@ impl Queue {
         }
     }
 
-    /// Waits until there is a message, a connection is wanted, or the address has changed since `version`.
+    /// Waits until there is a message, a connection is wanted, or the address has changed since
+    /// `version`.
     pub(crate) async fn changed(&self, version: u64) {
         let unchanged = || {
             let state = self.state.lock();

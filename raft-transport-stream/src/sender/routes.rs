@@ -15,20 +15,23 @@ use crate::context::Context;
 use crate::sender::Sender;
 use crate::sender::queue::{Found, Queue};
 
-/// The queues of a host. Each has a task, and both end when they are no longer used. Clones share the queues.
+/// The queues of a host. Each has a task, and both end when they are no longer used. Clones share
+/// the queues.
 #[derive(Clone, Default)]
 pub(crate) struct Routes(Arc<Mutex<Queues>>);
 
 /// Lone nodes of one id listen at one address for each group.
 type Queues = BTreeMap<(NodeId, Lane), BTreeMap<String, Arc<Queue>>>;
 
-/// The factors by which a host's queues exceed `queue_messages_max` and `queue_max`. They hold a message for each of
-/// 100,000 groups, and the entries that a host keeps in flight to one peer by default.
+/// The factors by which a host's queues exceed `queue_messages_max` and `queue_max`. They hold a
+/// message for each of 100,000 groups, and the entries that a host keeps in flight to one peer by
+/// default.
 const MESSAGES_FACTOR: usize = 64;
 const BYTES_FACTOR: usize = 4;
 
 impl Routes {
-    /// Calls `put` with the queue for `to` and its address. `None` if no address is known. `group` is that of the message.
+    /// Calls `put` with the queue for `to` and its address. `None` if no address is known. `group`
+    /// is that of the message.
     pub(crate) fn with_queue<T>(
         &self,
         context: &Arc<Context>,
@@ -115,8 +118,8 @@ impl Routes {
     }
 }
 
-/// The queue for an address. All addresses that lead to a host share one, because a host keeps only the newest connection
-/// of each peer and lane, so two would displace each other.
+/// The queue for an address. All addresses that lead to a host share one, because a host keeps only
+/// the newest connection of each peer and lane, so two would displace each other.
 fn route<'a>(
     of_peer: &'a BTreeMap<String, Arc<Queue>>,
     address: &str,

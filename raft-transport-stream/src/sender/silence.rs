@@ -41,8 +41,8 @@ pub(crate) type Dial<'a> =
 pub(crate) type Successor<'a> = (Connection<'a>, Instant);
 
 impl<'a> Silence<'a> {
-    /// For a connection that was just made. It counts as silent if there is no answer for longer than
-    /// `within`.
+    /// For a connection that was just made. It counts as silent if there is no answer for longer
+    /// than `within`.
     pub(crate) fn new(contact: &'a Contact, within: Duration) -> Self {
         Self {
             contact,
@@ -90,7 +90,8 @@ impl<'a> Silence<'a> {
         self.successor = None;
     }
 
-    /// Whether the other end has been silent for too long, so that further messages would probably be lost.
+    /// Whether the other end has been silent for too long, so that further messages would probably
+    /// be lost.
     pub(crate) fn lasts(&self) -> bool {
         self.successor.is_some()
     }
@@ -116,8 +117,8 @@ impl<'a> Silence<'a> {
         self.succeeded().await.map(Some)
     }
 
-    /// Waits for the new connection that is being made. The future may be dropped while it waits, and the
-    /// function called again.
+    /// Waits for the new connection that is being made. The future may be dropped while it waits,
+    /// and the function called again.
     pub(crate) async fn succeeded(&mut self) -> Result<Successor<'a>, LinkError> {
         let (Some(asked), Some(successor)) = (self.asked, &mut self.successor) else {
             return std::future::pending().await;
@@ -140,8 +141,8 @@ mod tests {
 
     const WITHIN: Duration = Duration::from_millis(500);
 
-    /// Two nodes write to each other every 100 ms. `arrives` says whether the frames of a node arrive in a turn.
-    /// Returns the turns in which each node has asked.
+    /// Two nodes write to each other every 100 ms. `arrives` says whether the frames of a node
+    /// arrive in a turn. Returns the turns in which each node has asked.
     async fn questions(arrives: impl Fn(usize, u32) -> bool) -> [Vec<u32>; 2] {
         let contacts = [Contact::default(), Contact::default()];
         let mut nodes = contacts

@@ -1,7 +1,9 @@
-//! Snapshot transfer. Each snapshot has a connection of its own, and is sent in chunks with offset and checksum.
-//! Between hosts, small snapshots are one frame each, and follow each other on a connection.
+//! Snapshot transfer. Each snapshot has a connection of its own, and is sent in chunks with offset
+//! and checksum. Between hosts, small snapshots are one frame each, and follow each other on a
+//! connection.
 
-/// Logs at `$level` for a lone node. A host logs the events of single groups at debug level, because they can be many.
+/// Logs at `$level` for a lone node. A host logs the events of single groups at debug level,
+/// because they can be many.
 macro_rules! log_transfer {
     ($level:ident, $context:expr, $group:expr, $($event:tt)*) => {
         match $context.is_host {

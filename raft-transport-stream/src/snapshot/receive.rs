@@ -47,14 +47,15 @@ struct Receiving<'a, 'b> {
     told: u64,
 }
 
-/// Receives one snapshot from `peer`, and tells it the outcome. If the first frame is a whole snapshot, returns it for
-/// [`receive_whole`] instead.
+/// Receives one snapshot from `peer`, and tells it the outcome. If the first frame is a whole
+/// snapshot, returns it for [`receive_whole`] instead.
 pub(crate) async fn receive(
     context: &Context,
     link: &mut Connection<'_>,
     peer: NodeId,
 ) -> Result<Option<Frame>, LinkError> {
-    // The offer follows the hello at once. If its length is corrupt, both ends would wait for `idle_timeout`.
+    // The offer follows the hello at once. If its length is corrupt, both ends would wait for
+    // `idle_timeout`.
     let within = context.config.handshake_timeout.0;
     let Ok(frame) = timeout(within, link.next_frame()).await else {
         let text = format!("no snapshot offer within {within:?}");
@@ -74,7 +75,8 @@ pub(crate) async fn receive(
     Ok(None)
 }
 
-/// Receives whole snapshots from a host, beginning with the one in `frame`, until the connection ends.
+/// Receives whole snapshots from a host, beginning with the one in `frame`, until the connection
+/// ends.
 pub(crate) async fn receive_whole(
     context: &Context,
     link: &mut Connection<'_>,
@@ -257,8 +259,8 @@ fn write_whole(inbox: &Inbox, peer: NodeId, whole: WholeSnapshot) -> io::Result<
     }
 }
 
-/// Verifies and writes the chunks. Blocks. If it ends early, the next stream continues with the bytes that
-/// have arrived.
+/// Verifies and writes the chunks. Blocks. If it ends early, the next stream continues with the
+/// bytes that have arrived.
 fn write(
     mut incoming: IncomingSnapshot,
     mark: u32,

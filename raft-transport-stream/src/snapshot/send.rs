@@ -45,7 +45,8 @@ struct Sending<'a, 'b> {
     to: &'a Peer,
     link: &'a mut Connection<'b>,
     term: Term,
-    /// The number of bytes that the receiver has confirmed. The reading thread skips those that it has not read yet.
+    /// The number of bytes that the receiver has confirmed. The reading thread skips those that it
+    /// has not read yet.
     confirmed: Arc<AtomicU64>,
 }
 
@@ -396,8 +397,8 @@ fn read_parts(
     Ok(())
 }
 
-/// Takes up to `bytes_max` bytes from the start of a part. `None` if it is empty. It was read in the size of a
-/// chunk, which is smaller now if the rate was lowered since.
+/// Takes up to `bytes_max` bytes from the start of a part. `None` if it is empty. It was read in
+/// the size of a chunk, which is smaller now if the rate was lowered since.
 fn take_piece(part: &mut SnapshotPart, bytes_max: u32) -> Option<SnapshotPart> {
     let bytes = part.data.len().min(bytes_max as usize);
     let (offset, data) = (part.offset, part.data.split_to(bytes));

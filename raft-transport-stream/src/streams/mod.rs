@@ -28,10 +28,11 @@ use crate::streams::tasks::Tasks;
 /// **Contract.** A stream delivers bytes in order and unaltered, or fails. Streams must not block
 /// each other, or a large transfer would delay heartbeats.
 ///
-/// **Thread.** `start` is called once, on the node's runtime. The futures may be dropped at any time.
+/// **Thread.** `start` is called once, on the node's runtime. The futures may be dropped at any
+/// time.
 pub trait Streams: fmt::Debug + Send + Sync + 'static {
-    /// Begins to listen, as the node `local`. Tasks that are spawned in `tasks` end with the transport. For a host,
-    /// only the cluster and the node of `local` have a meaning.
+    /// Begins to listen, as the node `local`. Tasks that are spawned in `tasks` end with the
+    /// transport. For a host, only the cluster and the node of `local` have a meaning.
     ///
     /// # Errors
     /// An I/O error, or an error if the streams cannot belong to this node, for instance because
@@ -51,8 +52,8 @@ pub trait Streams: fmt::Debug + Send + Sync + 'static {
     /// Stops listening. Open streams are closed by their holders.
     fn stop(&self);
 
-    /// Waits until the listener has stopped and all resources of the system are released. Called after its
-    /// streams are dropped.
+    /// Waits until the listener has stopped and all resources of the system are released. Called
+    /// after its streams are dropped.
     fn ended(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         Box::pin(std::future::ready(()))
     }
@@ -81,8 +82,8 @@ pub struct IncomingStream {
     pub from: String,
     /// The remote IP address, for the limit of connections per address.
     pub address: Option<IpAddr>,
-    /// Completes the network's own handshake, such as that of TLS, before bytes can pass. A separate task
-    /// polls it, and drops it if the handshake takes too long.
+    /// Completes the network's own handshake, such as that of TLS, before bytes can pass. A
+    /// separate task polls it, and drops it if the handshake takes too long.
     pub established: Pending<'static, Established>,
 }
 
@@ -104,8 +105,8 @@ pub struct Established {
 pub enum PeerIdentity {
     /// No authentication: every peer is taken for the node that it claims to be.
     None,
-    /// Returns an error if the other end may not be this node, for instance because its certificate does
-    /// not name it.
+    /// Returns an error if the other end may not be this node, for instance because its certificate
+    /// does not name it.
     Checked(Arc<dyn Fn(Identity) -> Result<(), String> + Send + Sync>),
 }
 

@@ -74,7 +74,8 @@ impl CredentialExpiry {
         Self { expiry, ..self }
     }
 
-    /// Also makes the stream [due](Self::due) as soon as `retired` is true. For the transports of this workspace.
+    /// Also makes the stream [due](Self::due) as soon as `retired` is true. For the transports of
+    /// this workspace.
     #[doc(hidden)]
     #[must_use]
     pub fn or_when(mut self, retired: watch::Receiver<bool>) -> Self {
@@ -82,8 +83,8 @@ impl CredentialExpiry {
         self
     }
 
-    /// Waits until the stream has to be replaced. Streams are due at different times. Call this once for
-    /// each stream: if the future is dropped, another call may wait indefinitely.
+    /// Waits until the stream has to be replaced. Streams are due at different times. Call this
+    /// once for each stream: if the future is dropped, another call may wait indefinitely.
     pub async fn due(mut self) {
         let retired = self.retired.take();
         let retired = async { retired?.wait_for(|retired| *retired).await.ok().map(drop) };
@@ -93,14 +94,15 @@ impl CredentialExpiry {
         }
     }
 
-    /// Waits until every stream of this age should have been replaced, even if the other end does nothing.
+    /// Waits until every stream of this age should have been replaced, even if the other end does
+    /// nothing.
     pub async fn over(self) {
         self.wait(|within| within).await;
         sleep(RENEWAL_GRACE).await;
     }
 
-    /// Whether the certificates have changed or expired already, so that no new stream should be made with the old
-    /// ones.
+    /// Whether the certificates have changed or expired already, so that no new stream should be
+    /// made with the old ones.
     pub fn is_old(&self) -> bool {
         let changed = |generation: &watch::Receiver<u64>| generation.has_changed().unwrap_or(false);
         self.generation.as_ref().is_some_and(changed)

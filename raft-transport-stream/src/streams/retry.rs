@@ -14,11 +14,12 @@ pub(crate) const HEDGE_AFTER: Duration = Duration::from_millis(250);
 /// Half of the default `connect_timeout`.
 const ALL_ADDRESSES_WITHIN: Duration = Duration::from_secs(1);
 
-/// Hedges a connection attempt: starts another one every 250 ms until one has ended, and returns the first outcome.
+/// Hedges a connection attempt: starts another one every 250 ms until one has ended, and returns
+/// the first outcome.
 ///
-/// The kernel retransmits the first packet of a connection after a second, and with exponential backoff after that.
-/// Without this function, a peer that is reachable again would have to wait for it. The caller adds a
-/// timeout.
+/// The kernel retransmits the first packet of a connection after a second, and with exponential
+/// backoff after that. Without this function, a peer that is reachable again would have to wait for
+/// it. The caller adds a timeout.
 ///
 /// # Errors
 /// The first attempt to end has failed.
@@ -41,8 +42,9 @@ where
     }
 }
 
-/// Connects to the first address of a host that answers. The next attempt begins when one fails, and also when the
-/// last one has had no answer for 250 ms, or for less if there are many addresses. The caller adds a timeout.
+/// Connects to the first address of a host that answers. The next attempt begins when one fails,
+/// and also when the last one has had no answer for 250 ms, or for less if there are many
+/// addresses. The caller adds a timeout.
 ///
 /// # Errors
 /// The last error if all attempts have failed.
@@ -88,7 +90,8 @@ where
     }
 }
 
-/// A random duration between a half and the whole of `pause`, so that many nodes do not act at the same moment.
+/// A random duration between a half and the whole of `pause`, so that many nodes do not act at the
+/// same moment.
 pub(crate) fn jittered(pause: Duration) -> Duration {
     // The hasher is seeded at random, and nothing more is needed here.
     let chance = RandomState::new().hash_one(pause);
@@ -119,7 +122,8 @@ mod tests {
         assert_eq!(began.elapsed(), 2 * HEDGE_AFTER);
     }
 
-    /// Each letter is an address that is silent, refuses or answers. Returns the index of the one that was reached.
+    /// Each letter is an address that is silent, refuses or answers. Returns the index of the one
+    /// that was reached.
     async fn reached(hosts: &str) -> (io::Result<u16>, Duration) {
         let began = Instant::now();
         let ports = (0..).take(hosts.len());

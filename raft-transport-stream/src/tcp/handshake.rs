@@ -62,7 +62,8 @@ pub async fn accept_tls(
     }
 }
 
-/// Closes this half of the stream, and reads until the other end closes its own, but only for a moment.
+/// Closes this half of the stream, and reads until the other end closes its own, but only for a
+/// moment.
 pub async fn linger(stream: &mut impl ByteStream) {
     let closing = async {
         stream.shutdown().await?;

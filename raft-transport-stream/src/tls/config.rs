@@ -9,11 +9,12 @@ use super::names::NamePattern;
 use super::readers::Readers;
 use super::secret::SecretText;
 
-/// The settings of TLS: three PEM files, or [one secret](Self::from_secret_file) for the whole cluster. Unknown names are
-/// rejected.
+/// The settings of TLS: three PEM files, or [one secret](Self::from_secret_file) for the whole
+/// cluster. Unknown names are rejected.
 ///
-/// To move from a secret to certificates, add `authorities` on every node, then `certificate` and `key`, and then remove
-/// the secret. A node trusts all that it is given, and presents the certificate if it has one.
+/// To move from a secret to certificates, add `authorities` on every node, then `certificate` and
+/// `key`, and then remove the secret. A node trusts all that it is given, and presents the
+/// certificate if it has one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Keys")]
 #[non_exhaustive]
@@ -27,9 +28,9 @@ pub struct TlsConfig {
     /// secret.
     #[serde(skip_serializing_if = "is_unset")]
     pub key: PathBuf,
-    /// The certificates of the trusted CAs. To rotate the CA, list the old and the new one
-    /// until every node has a certificate of the new. The file may also contain revocation lists. Empty if only the secret
-    /// is trusted.
+    /// The certificates of the trusted CAs. To rotate the CA, list the old and the new one until
+    /// every node has a certificate of the new. The file may also contain revocation lists. Empty
+    /// if only the secret is trusted.
     #[serde(skip_serializing_if = "is_unset")]
     #[doc(alias = "ca", alias = "ca_file")]
     pub authorities: PathBuf,
@@ -45,11 +46,12 @@ pub struct TlsConfig {
     pub revocations: Option<PathBuf>,
     /// The names of nodes in certificates. Default `node-{node}.{cluster}.raft.internal`.
     pub names: NamePattern,
-    /// The interval at which the files are checked. They are reloaded if they have changed. Default 60 s:
-    /// soon enough for certificates that are valid for days. Zero: only when the program asks for it.
+    /// The interval at which the files are checked. They are reloaded if they have changed. Default
+    /// 60 s: soon enough for certificates that are valid for days. Zero: only when the program asks
+    /// for it.
     pub poll: HumanDuration,
-    /// The time within which all connections are replaced after new certificates were read. Default 10 s:
-    /// withdrawn trust ends soon, and not all connections are made at once.
+    /// The time within which all connections are replaced after new certificates were read. Default
+    /// 10 s: withdrawn trust ends soon, and not all connections are made at once.
     pub renew_within: HumanDuration,
     #[serde(skip)]
     pub(super) readers: Readers,
@@ -97,12 +99,15 @@ impl TlsConfig {
         }
     }
 
-    /// Uses the cluster's secret in this file in place of certificates. Any holder of the secret can act as any node.
+    /// Uses the cluster's secret in this file in place of certificates. Any holder of the secret
+    /// can act as any node.
     ///
-    /// A secret has at least 32 ASCII characters, and must be random: `head -c 32 /dev/urandom | base64` makes one. White space
-    /// around it is ignored. The file is checked when it is [loaded](super::Credentials::load), and reloaded as certificates are.
-    /// A line that begins with `#` is a comment, unless it is the only line. The path of an existing file and an unexpanded
-    /// placeholder, such as `${NAME}`, are rejected unless a real secret stands beside them.
+    /// A secret has at least 32 ASCII characters, and must be random:
+    /// `head -c 32 /dev/urandom | base64` makes one. White space around it is ignored. The file is
+    /// checked when it is [loaded](super::Credentials::load), and reloaded as certificates are. A
+    /// line that begins with `#` is a comment, unless it is the only line. The path of an existing
+    /// file and an unexpanded placeholder, such as `${NAME}`, are rejected unless a real secret
+    /// stands beside them.
     ///
     /// During a rotation the file has a secret on each line. A node trusts all of them, and
     /// authenticates with the first. So take three steps, each on all nodes: append the new secret,
@@ -115,8 +120,9 @@ impl TlsConfig {
         }
     }
 
-    /// As [`Self::from_secret_file`], with the text itself, such as the value of an environment variable. In a configuration,
-    /// this is the key `secret`, which may be a list. `Debug` hides the secret, but `Serialize` writes it.
+    /// As [`Self::from_secret_file`], with the text itself, such as the value of an environment
+    /// variable. In a configuration, this is the key `secret`, which may be a list. `Debug` hides
+    /// the secret, but `Serialize` writes it.
     pub fn from_secret(secret: impl Into<String>) -> Self {
         Self {
             secret: Some(SecretText(secret.into())),
@@ -129,8 +135,9 @@ impl TlsConfig {
         self.secret.is_some() || self.secret_file.is_some()
     }
 
-    /// If the secret is in a file that has changed, reloads all credentials that were loaded from this value or from a clone. May block. Each logs
-    /// its result, and keeps the current secret after a failure.
+    /// If the secret is in a file that has changed, reloads all credentials that were loaded from
+    /// this value or from a clone. May block. Each logs its result, and keeps the current secret
+    /// after a failure.
     #[doc(hidden)]
     pub fn reload_secret_file(&self) {
         if self.secret_file.is_some() {

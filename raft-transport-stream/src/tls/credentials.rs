@@ -54,8 +54,9 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Reads the files. They need not pass [`Self::verify`], because an HTTPS server may have its certificate from a
-    /// different CA than its clients. If they do pass, every reload must pass too.
+    /// Reads the files. They need not pass [`Self::verify`], because an HTTPS server may have its
+    /// certificate from a different CA than its clients. If they do pass, every reload must pass
+    /// too.
     ///
     /// With a secret, the certificate is an operator's until [`Self::issue_to`] names a node.
     ///
@@ -84,8 +85,8 @@ impl Credentials {
         Ok(credentials)
     }
 
-    /// Verifies this node's own chain as a peer with the same CAs and revocation lists does, for use as a server and
-    /// as a client.
+    /// Verifies this node's own chain as a peer with the same CAs and revocation lists does, for
+    /// use as a server and as a client.
     ///
     /// # Errors
     /// [`TlsError::Expired`] or [`TlsError::Untrusted`].
@@ -154,15 +155,17 @@ impl Credentials {
         loop {
             ticks.tick().await;
             let this = Arc::clone(&self);
-            // Reading files may block. A failure is logged and counted, and the files are read again later.
+            // Reading files may block. A failure is logged and counted, and the files are read
+            // again later.
             let _ = tokio::task::spawn_blocking(move || this.reload_if_changed()).await;
         }
     }
 
     /// Reloads all files. May block.
     ///
-    /// The current files stay in use if a new one cannot be read, if the certificate names a different node, or if the
-    /// chain no longer passes [`Self::verify`]. New revocation lists apply even then, unless they revoke this node.
+    /// The current files stay in use if a new one cannot be read, if the certificate names a
+    /// different node, or if the chain no longer passes [`Self::verify`]. New revocation lists
+    /// apply even then, unless they revoke this node.
     ///
     /// # Errors
     /// [`TlsError`], which is also logged and counted.
@@ -278,7 +281,8 @@ impl Credentials {
         ServerName::try_from(name).map_err(io::Error::other)
     }
 
-    /// The identity that the other end has proved with these certificates, of which its own is the first.
+    /// The identity that the other end has proved with these certificates, of which its own is the
+    /// first.
     pub fn proof(&self, certificates: Option<&[CertificateDer<'_>]>) -> PeerIdentity {
         let leaf = certificates.and_then(<[_]>::first);
         let leaf = leaf.map(|leaf| leaf.clone().into_owned());
@@ -305,8 +309,8 @@ impl Credentials {
         tag.as_ref().to_vec()
     }
 
-    /// The time for which this node's certificate is valid, in seconds since the Unix epoch. `None` if it cannot be read,
-    /// or comes from a secret and so never expires.
+    /// The time for which this node's certificate is valid, in seconds since the Unix epoch. `None`
+    /// if it cannot be read, or comes from a secret and so never expires.
     ///
     /// If an intermediate or the root CA expires first, the period ends then. Its length stays the
     /// same, so that an expiry warning comes as early for a CA as for the node's own certificate.
@@ -339,7 +343,8 @@ impl Credentials {
 
 impl Reader for Credentials {
     fn read_again(&self) {
-        // Operators wait for the log line of a reload, so it must mean a change. A failure is logged, counted, and shown in the status.
+        // Operators wait for the log line of a reload, so it must mean a change. A failure is
+        // logged, counted, and shown in the status.
         let _ = self.reload_if_changed();
     }
 }

@@ -76,8 +76,8 @@ pub enum TlsError {
         /// The fault, and the remedy.
         reason: String,
     },
-    /// The cluster's secret cannot be read, is too short, or does not fit the other settings. The text has the remedy, and
-    /// never the secret.
+    /// The cluster's secret cannot be read, is too short, or does not fit the other settings. The
+    /// text has the remedy, and never the secret.
     #[error("{0}")]
     Secret(String),
 }

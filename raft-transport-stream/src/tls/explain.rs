@@ -8,8 +8,8 @@ use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
 use crate::auth_failure::AuthFailure;
 
-/// Explains an error of a TLS stream and adds its reason, so that it is counted. Other errors stay as they
-/// are.
+/// Explains an error of a TLS stream and adds its reason, so that it is counted. Other errors stay
+/// as they are.
 pub fn explain(error: io::Error) -> io::Error {
     let tls = error.get_ref().and_then(|inner| inner.downcast_ref());
     let Some(tls) = tls else {

@@ -42,8 +42,8 @@ pub(super) struct Pem<'a> {
     blocks: Vec<PemBlock>,
 }
 
-/// The time of the last change and the size of each file, by which a change is noticed. `None` for a file
-/// that cannot be accessed.
+/// The time of the last change and the size of each file, by which a change is noticed. `None` for
+/// a file that cannot be accessed.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Stamps(Vec<Option<(SystemTime, u64)>>);
 
@@ -89,7 +89,8 @@ impl Files {
         }
     }
 
-    /// The same, with the certificate that the secret gives `owner`. No change if the certificate is from a file.
+    /// The same, with the certificate that the secret gives `owner`. No change if the certificate
+    /// is from a file.
     pub(super) fn issued_to(&self, owner: Owner, config: &TlsConfig) -> Self {
         let mut files = self.with(Arc::clone(&self.revocations));
         if let Some(own) = issue(config, &self.issuers, Some(owner)) {

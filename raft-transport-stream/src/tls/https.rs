@@ -38,8 +38,8 @@ impl Credentials {
         Arc::clone(&self.current().https)
     }
 
-    /// The settings for requests to other nodes of a cluster over HTTPS. The server's certificate must name
-    /// any node of the cluster, or belong to no node and name the host of the URL.
+    /// The settings for requests to other nodes of a cluster over HTTPS. The server's certificate
+    /// must name any node of the cluster, or belong to no node and name the host of the URL.
     pub fn https_client(&self, cluster: ClusterId) -> ClientConfig {
         self.https_client_of(Some(cluster))
     }
@@ -61,8 +61,8 @@ impl Credentials {
         client
     }
 
-    /// The names that a client has proved by these certificates, of which its own is the first. `None` if it
-    /// has shown none.
+    /// The names that a client has proved by these certificates, of which its own is the first.
+    /// `None` if it has shown none.
     pub fn client_certificate(
         &self,
         certificates: Option<&[CertificateDer<'_>]>,
@@ -81,9 +81,10 @@ impl Credentials {
     }
 }
 
-/// The settings of an HTTPS client that is not a node, for example a command line. `own` are the files with its
-/// certificate and its key, if it has any. The server's certificate must come from `authorities`, and name the
-/// host of the URL or any node. Revocation lists in the file `authorities` apply.
+/// The settings of an HTTPS client that is not a node, for example a command line. `own` are the
+/// files with its certificate and its key, if it has any. The server's certificate must come from
+/// `authorities`, and name the host of the URL or any node. Revocation lists in the file
+/// `authorities` apply.
 ///
 /// # Errors
 /// [`TlsError`], which names the file that cannot be used.
@@ -107,8 +108,9 @@ pub fn https_client(
     Ok(client(&provider, Arc::new(verifier), own.as_ref(), HTTP))
 }
 
-/// Verifies a server's certificate. Nodes are often reached at addresses that their certificates do not name,
-/// so the name of a node is as good as that of the host. A node of another cluster is rejected.
+/// Verifies a server's certificate. Nodes are often reached at addresses that their certificates do
+/// not name, so the name of a node is as good as that of the host. A node of another cluster is
+/// rejected.
 #[derive(Debug)]
 struct HostOrNode {
     inner: Arc<Trust>,
@@ -118,7 +120,8 @@ struct HostOrNode {
 }
 
 impl HostOrNode {
-    /// Whether the certificate belongs to a node of the expected cluster. `None` if it belongs to no node.
+    /// Whether the certificate belongs to a node of the expected cluster. `None` if it belongs to
+    /// no node.
     fn is_expected_node(&self, certificate: &CertificateDer<'_>) -> Option<bool> {
         let names = names_in(certificate);
         let mut nodes = names.iter().filter_map(|name| self.names.parse(name));

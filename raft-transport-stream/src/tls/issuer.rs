@@ -2,7 +2,8 @@
 //! any certificate files. Every key comes from the secret by HKDF, so all nodes compute the same
 //! CA.
 //!
-//! Nodes of different releases must derive the same CA, so this is a format: see `docs/internals/compatibility.md`.
+//! Nodes of different releases must derive the same CA, so this is a format: see
+//! `docs/internals/compatibility.md`.
 
 use ring::hkdf::{HKDF_SHA256, Prk, Salt};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
@@ -49,7 +50,8 @@ impl Issuer {
         (certificate, key.into())
     }
 
-    /// Whether a certificate has the key of [`HOLDER`]. Any CA could issue that name, but none has that key.
+    /// Whether a certificate has the key of [`HOLDER`]. Any CA could issue that name, but none has
+    /// that key.
     pub(super) fn is_of_holder(&self, certificate: &CertificateDer<'_>) -> bool {
         let expected = x509::public_key_info(self.key_pair(HOLDER).public_key().as_ref());
         EndEntityCert::try_from(certificate)
@@ -168,7 +170,8 @@ mod tests {
         fs::write(folder.join("holder.der"), derived.holder).unwrap();
     }
 
-    /// The values were computed with OpenSSL. If this fails, nodes of different releases reject each other.
+    /// The values were computed with OpenSSL. If this fails, nodes of different releases reject
+    /// each other.
     #[test]
     fn the_derivation_is_that_of_the_first_release_with_secrets() {
         let issuer = Issuer::new(SECRET);

@@ -10,8 +10,8 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use serde::{Deserialize, Serialize};
 use webpki::EndEntityCert;
 
-/// The pattern of the DNS name in a node's certificate (a subject alternative name). `{node}` stands for
-/// the node's id, and `{cluster}` for the cluster's id as 32 hexadecimal digits.
+/// The pattern of the DNS name in a node's certificate (a subject alternative name). `{node}`
+/// stands for the node's id, and `{cluster}` for the cluster's id as 32 hexadecimal digits.
 ///
 /// The default distinguishes clusters with the same CA. A pattern without `{cluster}` is enough if
 /// the cluster has a CA of its own. The names are only compared; no DNS server needs to know them.
@@ -98,8 +98,8 @@ impl FromStr for NamePattern {
 
     fn from_str(text: &str) -> Result<Self, NamePatternError> {
         let pattern = Self(text.to_owned());
-        // The longest name that the pattern gives. Apart from the placeholders, it must consist of valid
-        // characters.
+        // The longest name that the pattern gives. Apart from the placeholders, it must consist of
+        // valid characters.
         let longest = pattern.name(NodeId::new(u64::MAX), ClusterId::new(u128::MAX));
         match ServerName::try_from(longest) {
             Ok(ServerName::DnsName(_)) if text.contains("{node}") => Ok(pattern),

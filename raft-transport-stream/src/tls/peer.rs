@@ -18,7 +18,8 @@ impl CredentialExpiry {
         let certificates = presented.unwrap_or_default().iter().enumerate();
         let ends = certificates.filter_map(|(position, certificate)| {
             let end = validity(certificate)?.end;
-            // An expired intermediate that has passed the handshake is not part of the verified path.
+            // An expired intermediate that has passed the handshake is not part of the verified
+            // path.
             (position == 0 || end >= now).then_some(end)
         });
         match ends.min() {
@@ -30,8 +31,9 @@ impl CredentialExpiry {
 }
 
 impl Credentials {
-    /// Waits until a client that has presented `chain` is no longer trusted: a certificate has expired or was revoked,
-    /// or its CA was removed. A reload that leaves the client trusted does not end the wait.
+    /// Waits until a client that has presented `chain` is no longer trusted: a certificate has
+    /// expired or was revoked, or its CA was removed. A reload that leaves the client trusted does
+    /// not end the wait.
     pub async fn client_distrusted(self: Arc<Self>, chain: Vec<CertificateDer<'static>>) {
         self.distrusted(&chain, Role::Client).await;
     }

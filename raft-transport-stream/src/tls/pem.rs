@@ -1,7 +1,8 @@
 //! Reads the blocks of a PEM file, so that none is skipped and no error quotes one.
 //!
-//! rustls parses each block. But it takes a line that it does not recognize for a comment, so it would skip a revocation
-//! list that is indented or that follows a file without a final line break. And its errors quote lines, which may be a key.
+//! rustls parses each block. But it takes a line that it does not recognize for a comment, so it
+//! would skip a revocation list that is indented or that follows a file without a final line break.
+//! And its errors quote lines, which may be a key.
 
 use std::fmt;
 use std::path::Path;
@@ -87,7 +88,8 @@ pub fn pem_blocks(path: &Path, text: &str) -> Result<Vec<PemBlock>, TlsError> {
     }
 }
 
-/// Splits a text that begins with a block after that block. `None` if the block does not end before the next one begins.
+/// Splits a text that begins with a block after that block. `None` if the block does not end before
+/// the next one begins.
 fn split_block(text: &str) -> Option<(&str, &str)> {
     let (_, last_line) = text.split_once(END)?;
     let (label, after) = last_line.split_once(DASHES)?;

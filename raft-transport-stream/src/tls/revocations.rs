@@ -1,8 +1,9 @@
 //! Certificate revocation lists (CRLs).
 //!
-//! rustls consults only the first list of each CA, whose signature it verifies, and never asks whether a trusted CA
-//! is itself revoked. This module adds both. An issuer's name and a serial number identify a certificate
-//! (RFC 5280 §4.1.2.2), and a list can only withdraw trust, so an entry in any list counts.
+//! rustls consults only the first list of each CA, whose signature it verifies, and never asks
+//! whether a trusted CA is itself revoked. This module adds both. An issuer's name and a serial
+//! number identify a certificate (RFC 5280 §4.1.2.2), and a list can only withdraw trust, so an
+//! entry in any list counts.
 
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use rustls::{CertificateError, Error};
@@ -54,7 +55,8 @@ impl Revocations {
         }
     }
 
-    /// The CAs that are neither revoked nor below a revoked one. A file of CAs often has intermediates too.
+    /// The CAs that are neither revoked nor below a revoked one. A file of CAs often has
+    /// intermediates too.
     pub(super) fn unrevoked<'a>(
         &self,
         authorities: &'a [CertificateDer<'static>],

@@ -45,7 +45,8 @@ impl SecretText {
         Ok(Self(text.to_owned()))
     }
 
-    /// The secrets in their order, at least one. `file` is the source of the text, if that is a file.
+    /// The secrets in their order, at least one. `file` is the source of the text, if that is a
+    /// file.
     pub(super) fn secrets(&self, file: Option<&Path>) -> Result<Vec<&str>, TlsError> {
         let place = file.map(|path| format!(" in {path:?}")).unwrap_or_default();
         let describe = |number: usize, fault: &str| match number {

@@ -20,7 +20,8 @@ const WRONG_SECRET: &str = "wrong secret: the two ends have different secrets, o
 const OUT_OF_STEP: &str = "wrong secret: that node does not accept the first secret of this end, but uses a later one. A rotation \
      has skipped a step: give both the same secrets, in the same order";
 
-/// Presents a client's certificate, and notes whether the server has named its CA among those that it accepts.
+/// Presents a client's certificate, and notes whether the server has named its CA among those that
+/// it accepts.
 #[derive(Debug)]
 struct Presenter {
     inner: Arc<dyn ResolvesClientCert>,
@@ -64,9 +65,11 @@ impl Credentials {
         io::Error::new(error.kind(), text)
     }
 
-    /// Prepares `config` for one handshake. Call the result after it: that fails if the server is going to reject the secret.
+    /// Prepares `config` for one handshake. Call the result after it: that fails if the server is
+    /// going to reject the secret.
     ///
-    /// In TLS 1.3 the rejection itself arrives after the client's handshake, where it races with the first request.
+    /// In TLS 1.3 the rejection itself arrives after the client's handshake, where it races with
+    /// the first request.
     #[doc(hidden)]
     pub fn check_of_secret(
         &self,

@@ -18,7 +18,8 @@ pub struct Line<'a> {
     pub text: &'a str,
 }
 
-/// Marks an entry of a list that would otherwise be a comment. No secret or token can contain this character.
+/// Marks an entry of a list that would otherwise be a comment. No secret or token can contain this
+/// character.
 const LITERAL: char = '\u{1}';
 /// Whatever stands between these is an expression of a shell or a template.
 const EXPRESSIONS: [(&str, &str); 4] = [("${", "}"), ("$(", ")"), ("{{", "}}"), ("<%=", "%>")];
@@ -34,8 +35,8 @@ const VARIABLES: [(&str, &str); 6] = [
 /// 128 bits in hexadecimal digits.
 const GENERATED_MIN: usize = 32;
 
-/// The lines of `text`. One that begins with `#` is a comment, unless it is the only line and has no space: a random secret may begin
-/// like that too.
+/// The lines of `text`. One that begins with `#` is a comment, unless it is the only line and has
+/// no space: a random secret may begin like that too.
 pub fn read(text: &str) -> impl Iterator<Item = Line<'_>> {
     let lines = (1..)
         .zip(text.split('\n').map(trimmed))
@@ -54,7 +55,8 @@ pub fn read(text: &str) -> impl Iterator<Item = Line<'_>> {
         })
 }
 
-/// The text with the same meaning as a list. A list can rotate a secret that begins with `#`, so only `# ` begins a comment there.
+/// The text with the same meaning as a list. A list can rotate a secret that begins with `#`, so
+/// only `# ` begins a comment there.
 pub fn of_list(entries: &[String]) -> String {
     let is_literal = |line: &str| {
         line.strip_prefix('#')
@@ -92,7 +94,8 @@ impl Line<'_> {
         }
     }
 
-    /// Whether this has the exact form of a variable, an expression, a reference to a secret manager, or a ruler.
+    /// Whether this has the exact form of a variable, an expression, a reference to a secret
+    /// manager, or a ruler.
     pub fn is_placeholder(&self) -> bool {
         let text = self.unquoted();
         let between = |(open, close): (&str, &str)| text.strip_prefix(open)?.strip_suffix(close);
@@ -129,7 +132,8 @@ fn consists_of(text: &str, punctuation: &str) -> bool {
         .all(|char| char.is_ascii_alphanumeric() || punctuation.contains(char))
 }
 
-/// A random secret may begin with `$`. Unlike a name of that length, it has letters of both cases, or is hexadecimal.
+/// A random secret may begin with `$`. Unlike a name of that length, it has letters of both cases,
+/// or is hexadecimal.
 fn is_variable_name(name: &str) -> bool {
     let begins_well = name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_');
     let has_both_cases = name.contains(char::is_uppercase) && name.contains(char::is_lowercase);

@@ -99,10 +99,12 @@ pub(super) fn is_only_misnamed(error: &Error) -> bool {
     )
 }
 
-/// The validity period of one certificate, in seconds since the Unix epoch. `None` if it cannot be read.
+/// The validity period of one certificate, in seconds since the Unix epoch. `None` if it cannot be
+/// read.
 pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<Range<u64>> {
     let parsed = EndEntityCert::try_from(certificate).ok()?;
-    // webpki has no accessor for the period. It compares the time first, and its errors name the bounds.
+    // webpki has no accessor for the period. It compares the time first, and its errors name the
+    // bounds.
     let error_at = |seconds| {
         let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
         let usage = KeyUsage::client_auth();
@@ -119,8 +121,9 @@ pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<Range<u64>> {
     }
 }
 
-/// The time at which the first CA above `leaf` expires, in seconds since the Unix epoch. Of several certificates of
-/// one CA, the one that expires last counts. `None` if `issuers` lacks the issuer of `leaf`.
+/// The time at which the first CA above `leaf` expires, in seconds since the Unix epoch. Of several
+/// certificates of one CA, the one that expires last counts. `None` if `issuers` lacks the issuer
+/// of `leaf`.
 pub(super) fn issuers_expiry<'a>(
     leaf: &CertificateDer<'_>,
     issuers: impl Iterator<Item = &'a CertificateDer<'static>>,

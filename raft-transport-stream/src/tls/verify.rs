@@ -13,13 +13,16 @@ use super::files::Pem;
 use super::material::provider;
 use super::trust::{Role, Trust};
 
-/// Verifies a certificate chain as a node with these CAs and revocation lists does, for tools that issue certificates.
+/// Verifies a certificate chain as a node with these CAs and revocation lists does, for tools that
+/// issue certificates.
 ///
-/// `chain` and `authorities` are each a path, which only errors use, and the PEM text of that file. The certificate
-/// must be valid for a client at `unix_time`, and with `is_server` for a server too. Its names are not checked.
+/// `chain` and `authorities` are each a path, which only errors use, and the PEM text of that file.
+/// The certificate must be valid for a client at `unix_time`, and with `is_server` for a server
+/// too. Its names are not checked.
 ///
 /// # Errors
-/// [`TlsError::Untrusted`] if a node would reject the chain, and a different [`TlsError`] if a text cannot be used.
+/// [`TlsError::Untrusted`] if a node would reject the chain, and a different [`TlsError`] if a text
+/// cannot be used.
 pub fn verify_chain(
     chain: (&Path, &str),
     authorities: (&Path, &str),

@@ -1,5 +1,5 @@
-//! Helpers for tests of stores. The folder `tests` has one test program for each store and transport of this workspace. They
-//! are in one package because they share most of their tests.
+//! Helpers for tests of stores. The folder `tests` has one test program for each store and
+//! transport of this workspace. They are in one package because they share most of their tests.
 
 #![expect(
     clippy::indexing_slicing,

@@ -8,11 +8,12 @@ use raft_core::id::ClusterId;
 use super::proof::Proof;
 use super::right::{NO_CERTIFICATE, Right};
 
-/// The permissions of client certificates (mTLS). Every certificate that a trusted CA has signed may read.
-/// A holder of the cluster's secret has every permission.
+/// The permissions of client certificates (mTLS). Every certificate that a trusted CA has signed
+/// may read. A holder of the cluster's secret has every permission.
 #[derive(Clone, Debug)]
 pub struct Certificates {
-    /// The nodes of this cluster have [`Right::Operate`], because they forward requests to each other.
+    /// The nodes of this cluster have [`Right::Operate`], because they forward requests to each
+    /// other.
     pub cluster: ClusterId,
     /// The DNS names in certificates that have [`Right::Write`].
     pub writers: Vec<String>,

@@ -12,16 +12,18 @@ use super::certificates::Certificates;
 use super::rule::Access;
 use super::tokens::{Tokens, each_token};
 
-/// The permissions of HTTPS clients, as a section of any configuration file. Every client with a certificate that the
-/// cluster's CA has signed may read.
+/// The permissions of HTTPS clients, as a section of any configuration file. Every client with a
+/// certificate that the cluster's CA has signed may read.
 ///
-/// In a file, each token may be a list of tokens, which become the lines of its field, as in [`Tokens`].
+/// In a file, each token may be a list of tokens, which become the lines of its field, as in
+/// [`Tokens`].
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AccessConfig {
     /// The names in certificates that may change the data of the service, and not the group.
     pub writers: Vec<String>,
-    /// The names in certificates that may change the data and the group (`raftctl certs --operator NAME`).
+    /// The names in certificates that may change the data and the group
+    /// (`raftctl certs --operator NAME`).
     pub operators: Vec<String>,
     /// A token that gives [`Right::Read`](super::Right::Read). An empty token gives nothing.
     #[serde(deserialize_with = "secret")]
@@ -34,8 +36,8 @@ pub struct AccessConfig {
     pub operate_token: String,
 }
 
-/// Permissions were configured for a server without TLS. Tokens would travel in plain text, and no client could present
-/// a certificate.
+/// Permissions were configured for a server without TLS. Tokens would travel in plain text, and no
+/// client could present a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "[access] grants permissions by certificates and tokens, which need HTTPS: write https = true"
@@ -43,8 +45,8 @@ pub struct AccessConfig {
 pub struct NeedsTls;
 
 impl AccessConfig {
-    /// The rule for a server with or without TLS. Without it, only programs on the same machine have access: see
-    /// [`Access::Loopback`].
+    /// The rule for a server with or without TLS. Without it, only programs on the same machine
+    /// have access: see [`Access::Loopback`].
     ///
     /// # Errors
     /// [`NeedsTls`].

@@ -20,8 +20,8 @@ pub(super) fn check_site(right: Right, request: &Request) -> Result<(), Problem>
     Ok(())
 }
 
-/// Browsers send `Origin` with every request that changes something, but not with the `GET` of a link or an image. For
-/// that they send `Sec-Fetch-Site`, and older ones only `Referer`.
+/// Browsers send `Origin` with every request that changes something, but not with the `GET` of a
+/// link or an image. For that they send `Sec-Fetch-Site`, and older ones only `Referer`.
 fn is_of_another_site(request: &Request) -> bool {
     let headers = request.headers();
     // An authority is HOST:PORT, and compares without regard to case.

@@ -22,8 +22,8 @@ use super::right::Right;
 use super::rule::Access;
 
 impl Access {
-    /// Rejects every request to these routes that lacks the permission. A streamed request or response body fails
-    /// as soon as a [`CurrentAccess`] no longer grants it.
+    /// Rejects every request to these routes that lacks the permission. A streamed request or
+    /// response body fails as soon as a [`CurrentAccess`] no longer grants it.
     pub fn guard<S>(&self, routes: Router<S>, right: Right) -> Router<S>
     where
         S: Clone + Send + Sync + 'static,
@@ -31,7 +31,8 @@ impl Access {
         routes.route_layer(from_fn_with_state((self.clone(), right), answer))
     }
 
-    /// Does what [`Access::guard`] does for one request, in a middleware that chooses the permission itself.
+    /// Does what [`Access::guard`] does for one request, in a middleware that chooses the
+    /// permission itself.
     pub async fn admit(&self, right: Right, mut request: Request, next: Next) -> Response {
         match self.admission(right, &mut request) {
             Ok(admission) => admission.limit_response(next.run(request).await),
@@ -110,7 +111,8 @@ impl std::fmt::Debug for Admission<'_> {
     }
 }
 
-/// A streamed body that fails when the permission ends. A regular end would pass for a complete body.
+/// A streamed body that fails when the permission ends. A regular end would pass for a complete
+/// body.
 struct WhileGranted {
     body: Body,
     /// `None` after the end of the body.

@@ -11,7 +11,8 @@ use super::proof::Proof;
 use super::right::{NO_TOKEN, Right};
 
 pub(super) fn check_loopback(right: Right, proof: &Proof) -> Result<(), Problem> {
-    // A browser on this machine may have a page open whose site gives this machine's address as its own.
+    // A browser on this machine may have a page open whose site gives this machine's address as its
+    // own.
     let text = match (proof.is_over_loopback(), proof.has_local_name) {
         (true, _) if proof.is_proxied => "a request through a proxy needs a token or a certificate",
         (true, true) if right < Right::Operate || proof.is_local_operator => return Ok(()),

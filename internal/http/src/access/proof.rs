@@ -15,7 +15,8 @@ use crate::server_state::{ServerAddress, TakesSecret};
 
 /// The parts of a request that a rule judges.
 ///
-/// It shares no header with the request. That would keep a whole read buffer in memory until the response has ended.
+/// It shares no header with the request. That would keep a whole read buffer in memory until the
+/// response has ended.
 #[derive(Clone)]
 pub(super) struct Proof {
     pub(super) from: Option<SocketAddr>,
@@ -57,7 +58,8 @@ impl Proof {
         proof
     }
 
-    /// The client's address alone proves nothing, because a sidecar connects from a loopback address to that of its pod.
+    /// The client's address alone proves nothing, because a sidecar connects from a loopback
+    /// address to that of its pod.
     pub(super) fn is_over_loopback(&self) -> bool {
         let Some(from) = self.from.map(|from| from.ip().to_canonical()) else {
             return false;
@@ -109,8 +111,8 @@ pub(super) fn bearer(authorization: Option<&HeaderValue>) -> Option<&[u8]> {
         .then(|| token.trim_ascii())
 }
 
-/// Compares the whole token, so that the time does not depend on how much of it is right. An empty token is
-/// never valid.
+/// Compares the whole token, so that the time does not depend on how much of it is right. An empty
+/// token is never valid.
 pub(super) fn is_same(given: &[u8], token: &[u8]) -> bool {
     let differences = given.iter().zip(token).fold(0, |all, (a, b)| all | (a ^ b));
     !token.is_empty() && given.len() == token.len() && differences == 0

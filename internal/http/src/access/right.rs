@@ -9,7 +9,8 @@ use raft_base::Problem;
 pub enum Right {
     /// To read the state of the node and its group, and the data of the service.
     Read,
-    /// To change the data of the service. The admin API has no such request; it is for the service's own routes.
+    /// To change the data of the service. The admin API has no such request; it is for the
+    /// service's own routes.
     Write,
     /// To change the group, or to copy all its data.
     Operate,

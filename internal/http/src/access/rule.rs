@@ -14,23 +14,28 @@ use super::proof::Proof;
 use super::right::{NO_CERTIFICATE, NO_RIGHT, NO_TOKEN, Right};
 use super::tokens::{Tokens, each_token};
 
-/// Decides who may use the admin API, and the other routes of a service that it [guards](Access::guard).
+/// Decides who may use the admin API, and the other routes of a service that it
+/// [guards](Access::guard).
 #[derive(Clone, Debug)]
 pub enum Access {
-    /// Local clients may read and write: both ends of their connection have loopback addresses. A request with a forwarding header
-    /// (`Forwarded`, `X-Forwarded-*`, `X-Real-IP` or `Via`) has come through a reverse proxy, and is not local. A proxy that adds
-    /// none of them, and connects to a loopback address, makes every client local.
+    /// Local clients may read and write: both ends of their connection have loopback addresses. A
+    /// request with a forwarding header (`Forwarded`, `X-Forwarded-*`, `X-Real-IP` or `Via`) has
+    /// come through a reverse proxy, and is not local. A proxy that adds none of them, and connects
+    /// to a loopback address, makes every client local.
     ///
-    /// So [`Right::Operate`] also needs the server's local token, which it gives only to its own user and to root, through a Unix socket.
-    /// `raftctl` and the other nodes fetch it by themselves, and so does a request with [`AsLocalOperator`](crate::AsLocalOperator).
+    /// So [`Right::Operate`] also needs the server's local token, which it gives only to its own
+    /// user and to root, through a Unix socket. `raftctl` and the other nodes fetch it by
+    /// themselves, and so does a request with [`AsLocalOperator`](crate::AsLocalOperator).
     /// `raftctl token` prints it.
     ///
-    /// Only an [`HttpServer`](crate::HttpServer) tells its own end. With a different server, every loopback address of a
-    /// client counts, except 127.0.0.6, which Istio's sidecar uses. Outside Linux, such a server offers the local token only if
-    /// the options of the admin API have its URL.
+    /// Only an [`HttpServer`](crate::HttpServer) tells its own end. With a different server, every
+    /// loopback address of a client counts, except 127.0.0.6, which Istio's sidecar uses. Outside
+    /// Linux, such a server offers the local token only if the options of the admin API have its
+    /// URL.
     Loopback,
-    /// Every client with a token may use it, from anywhere. Use this only on a server with TLS, because
-    /// anybody on the way can read a token that is sent in plain text. Nodes send each other the operate token.
+    /// Every client with a token may use it, from anywhere. Use this only on a server with TLS,
+    /// because anybody on the way can read a token that is sent in plain text. Nodes send each
+    /// other the operate token.
     Tokens(Tokens),
     /// Every client with a certificate may use it, from anywhere. This needs an
     /// [`HttpServer`](crate::HttpServer) with TLS.
@@ -46,7 +51,8 @@ pub enum Access {
 pub struct CurrentAccess(Arc<watch::Sender<Access>>);
 
 impl Access {
-    /// Checks whether a request has the permission now. [`Access::guard`] and [`Access::admit`] also end streams.
+    /// Checks whether a request has the permission now. [`Access::guard`] and [`Access::admit`]
+    /// also end streams.
     ///
     /// # Errors
     /// The [`Problem`] says how to authenticate. Send it as the response.
@@ -77,7 +83,8 @@ impl Access {
                         .retain(|rejection| is_of_token(rejection) || rejection.code == NO_RIGHT);
                 }
 
-                // The last rejection gives the code, by which the web UI knows whether to ask for a token.
+                // The last rejection gives the code, by which the web UI knows whether to ask for a
+                // token.
                 if rejections
                     .last()
                     .is_some_and(|last| last.code == NO_CERTIFICATE)
@@ -134,8 +141,8 @@ impl CurrentAccess {
         Self(Arc::new(watch::Sender::new(access)))
     }
 
-    /// Replaces the rule. The new one judges the next request, and the streams that are open behind an
-    /// [`Access::guard`].
+    /// Replaces the rule. The new one judges the next request, and the streams that are open behind
+    /// an [`Access::guard`].
     pub fn set(&self, access: Access) {
         self.0.send_replace(access);
     }

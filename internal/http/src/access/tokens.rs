@@ -8,12 +8,13 @@ use raft_transport_stream::tls::secret_lines;
 use super::proof::{Proof, bearer, is_same};
 use super::right::{NO_TOKEN, Right};
 
-/// Bearer tokens that grant permissions. A client sends one in a header: `Authorization: Bearer TOKEN`. An empty one
-/// grants nothing, and neither does a placeholder such as `${TOKEN}`.
-/// White space around a token, such as the line feed at the end of a file, is ignored.
+/// Bearer tokens that grant permissions. A client sends one in a header:
+/// `Authorization: Bearer TOKEN`. An empty one grants nothing, and neither does a placeholder such
+/// as `${TOKEN}`. White space around a token, such as the line feed at the end of a file, is
+/// ignored.
 ///
-/// During a rotation, a field holds several tokens, one on each line. All are valid, and nodes send the first to each other.
-/// Among several lines, one that begins with `#` is a comment.
+/// During a rotation, a field holds several tokens, one on each line. All are valid, and nodes send
+/// the first to each other. Among several lines, one that begins with `#` is a comment.
 #[derive(Clone, Default)]
 pub struct Tokens {
     /// The token with [`Right::Read`].

@@ -35,7 +35,8 @@ struct Leased {
     lease: Option<Lease>,
 }
 
-/// For all servers together, because each spare keeps a file open. A larger burst of calls makes new connections.
+/// For all servers together, because each spare keeps a file open. A larger burst of calls makes
+/// new connections.
 pub(super) const SPARES_MAX: usize = 256;
 
 impl<S, C> Spares<S, C>
@@ -43,7 +44,8 @@ where
     S: Clone + PartialEq + Send + Sync + 'static,
     C: Clone + Send + Sync + 'static,
 {
-    /// Takes the newest connection to `server`, so that those from a burst stay unused and time out.
+    /// Takes the newest connection to `server`, so that those from a burst stay unused and time
+    /// out.
     pub(super) fn take(&self, server: &S) -> Option<C> {
         let mut spares = self.0.lock();
         let position = spares.iter().rposition(|(to, _)| to == server)?;

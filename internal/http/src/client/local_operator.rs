@@ -15,7 +15,8 @@ use crate::connector::host_and_port;
 use crate::local::{LocalToken, loopback_addresses};
 
 impl HttpClient {
-    /// The token is fetched for each request, so that none outlasts its server. Boxed, because this calls [`Self::send`] again.
+    /// The token is fetched for each request, so that none outlasts its server. Boxed, because this
+    /// calls [`Self::send`] again.
     pub(super) fn send_as_local_operator(
         &self,
         mut request: Request,

@@ -77,7 +77,8 @@ impl Pool {
         !self.renewals.is_old() && since.is_none_or(|since| since.elapsed() < REUSE_MAX)
     }
 
-    /// Not `async`, because each crate that awaits such a function compiles its body, and with it Hyper's client.
+    /// Not `async`, because each crate that awaits such a function compiles its body, and with it
+    /// Hyper's client.
     fn send(&self, request: Request) -> legacy::ResponseFuture {
         self.client.request(request)
     }
@@ -93,7 +94,8 @@ struct Origin {
     is_http2: bool,
 }
 
-/// An extension of a request: the address to connect to, out of several that the host of the URL has.
+/// An extension of a request: the address to connect to, out of several that the host of the URL
+/// has.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectTo(pub(crate) SocketAddr);
 
@@ -164,7 +166,8 @@ impl RequestError {
         }
     }
 
-    /// Whether nothing accepts connections at the URL. Otherwise the URL or a certificate may be wrong.
+    /// Whether nothing accepts connections at the URL. Otherwise the URL or a certificate may be
+    /// wrong.
     #[doc(hidden)]
     pub fn is_unreachable(&self) -> bool {
         use io::ErrorKind::{InvalidData, InvalidInput, UnexpectedEof};
@@ -178,7 +181,8 @@ impl RequestError {
 /// The longest idle time after which a connection is reused, whether or not its server announces a
 /// timeout.
 const REUSE_MAX: Duration = Duration::from_secs(10);
-/// The headers or trailers of a gRPC response, which hold its error message. The caller of a forwarded call has its own limit.
+/// The headers or trailers of a gRPC response, which hold its error message. The caller of a
+/// forwarded call has its own limit.
 #[cfg(feature = "http2")]
 const RESPONSE_HEADER_BYTES_MAX: u32 = 16 << 20;
 
@@ -188,8 +192,9 @@ impl HttpClient {
         Self::default()
     }
 
-    /// A client that also uses HTTPS, for requests of one node of a cluster to another. It authenticates with the
-    /// node's certificate. If the credentials have a secret, it uses TLS for `http://` too.
+    /// A client that also uses HTTPS, for requests of one node of a cluster to another. It
+    /// authenticates with the node's certificate. If the credentials have a secret, it uses TLS for
+    /// `http://` too.
     pub fn of_node(credentials: Arc<Credentials>, cluster: ClusterId) -> Self {
         Self {
             trust: Trust::Current(credentials, Some(cluster)),
@@ -197,8 +202,9 @@ impl HttpClient {
         }
     }
 
-    /// A client for operators and programs that have the cluster's [secret](super::TlsConfig::from_secret_file). It has every
-    /// permission, and uses TLS for `http://` too.
+    /// A client for operators and programs that have the cluster's
+    /// [secret](super::TlsConfig::from_secret_file). It has every permission, and uses TLS for
+    /// `http://` too.
     pub fn of_secret_holder(credentials: Arc<Credentials>) -> Self {
         Self {
             trust: Trust::Current(credentials, None),
@@ -220,8 +226,8 @@ impl HttpClient {
         })
     }
 
-    /// Sends a request with an absolute URL. Returns the response when its headers have arrived; its body
-    /// follows.
+    /// Sends a request with an absolute URL. Returns the response when its headers have arrived;
+    /// its body follows.
     ///
     /// A server may close an idle connection just as the next request arrives, which leaves the
     /// request's outcome unknown. To avoid this, a connection is not reused once it has been idle
@@ -239,7 +245,8 @@ impl HttpClient {
         let absolute = absolute(&url).map_err(|error| RequestError::unreached(&url, error.into()));
         *request.uri_mut() = absolute?;
 
-        // A forwarded request still has the host and the protocol version with which it arrived. Only gRPC needs HTTP/2.
+        // A forwarded request still has the host and the protocol version with which it arrived.
+        // Only gRPC needs HTTP/2.
         #[cfg(feature = "http2")]
         let is_http2 = super::grpc::is_call(&request);
         #[cfg(not(feature = "http2"))]
@@ -335,7 +342,8 @@ impl HttpClient {
         if reuse.is_zero() {
             builder.pool_max_idle_per_host(0);
         }
-        // `h2` derives from the connection's window how many small frames may be unread. The stream's window bounds the bytes.
+        // `h2` derives from the connection's window how many small frames may be unread. The
+        // stream's window bounds the bytes.
         #[cfg(feature = "http2")]
         builder
             .http2_only(origin.is_http2)

@@ -64,7 +64,8 @@ impl Node {
     }
 }
 
-/// Returns the address of the connection that has carried the request. With HTTP/2, that is a gRPC call.
+/// Returns the address of the connection that has carried the request. With HTTP/2, that is a gRPC
+/// call.
 async fn post(client: &HttpClient, url: &str, version: Version) -> Result<Bytes, RequestError> {
     let mut request = Request::post(url).version(version);
     if version == Version::HTTP_2 {

@@ -45,7 +45,8 @@ pub fn has_failed_with(response: &Response, code: Code) -> bool {
     status.is_some_and(|status| Code::from_bytes(status.as_bytes()) == code)
 }
 
-/// Turns an HTTP error into a gRPC status. Otherwise the client would take every 503 for `UNAVAILABLE`, and retry it.
+/// Turns an HTTP error into a gRPC status. Otherwise the client would take every 503 for
+/// `UNAVAILABLE`, and retry it.
 pub fn complete(mut response: Response) -> Response {
     let status = match (
         response.extensions_mut().remove::<Problem>(),
@@ -78,8 +79,8 @@ pub(super) fn has_messages(headers: &HeaderMap) -> bool {
         .is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')))
 }
 
-/// Answers a call. Its current message counts against `buffers`. It may pause for `idle_timeout`, and once its response has
-/// begun, for any time between two messages.
+/// Answers a call. Its current message counts against `buffers`. It may pause for `idle_timeout`,
+/// and once its response has begun, for any time between two messages.
 pub(super) async fn respond(
     mut router: Router,
     mut request: Request,

@@ -16,8 +16,9 @@ pub(crate) fn trailers_of(status: &Status) -> HeaderMap {
     trailers
 }
 
-/// The status of a call that this node ends, and a different one may serve. Clients reconnect only after `UNAVAILABLE`. It has no
-/// `raft-code`, as after a lost connection, because the handler may have acted.
+/// The status of a call that this node ends, and a different one may serve. Clients reconnect only
+/// after `UNAVAILABLE`. It has no `raft-code`, as after a lost connection, because the handler may
+/// have acted.
 pub(crate) fn ended_because(reason: &str) -> Status {
     Status::unavailable(format!("{reason}; the call may have had an effect"))
 }

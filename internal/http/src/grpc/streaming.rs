@@ -18,8 +18,8 @@ use super::framing::Framing;
 use super::status::{ended_because, trailers_of};
 use crate::streams::{OpenStream, Streams, TooManyStreams};
 
-/// The time for which a body may look like a stream before it counts. The frames of a unary call may arrive apart, and a stream that
-/// ends this soon holds its slot no longer than a unary call.
+/// The time for which a body may look like a stream before it counts. The frames of a unary call
+/// may arrive apart, and a stream that ends this soon holds its slot no longer than a unary call.
 const COUNTS_AFTER: Duration = Duration::from_secs(1);
 
 /// One of the two bodies of a call.

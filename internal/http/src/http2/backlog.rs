@@ -5,7 +5,8 @@
 //! One such connection has its turn at a time, and all admitted work runs before the next. What the
 //! server has no time to reject stays unread, and TCP's backpressure slows the sender.
 //!
-//! GOAWAY would reject a whole backlog unread. But Go's client then dials once for each request in it, which costs more.
+//! GOAWAY would reject a whole backlog unread. But Go's client then dials once for each request in
+//! it, which costs more.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -21,14 +22,15 @@ use super::turns::Turns;
 
 /// The bytes read in one turn: a few dozen small requests.
 const TURN_BYTES: usize = 16 << 10;
-/// The requests of a connection that has been behind for this long get no slot, because fresh ones are more likely to succeed. Their
-/// rejections are [held back](super::held).
+/// The requests of a connection that has been behind for this long get no slot, because fresh ones
+/// are more likely to succeed. Their rejections are [held back](super::held).
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 
 /// The permit to read a backlog. A server has one.
 type Permit = Option<OwnedSemaphorePermit>;
 
-/// The state of a connection from a rejection until it has caught up. Dropping it lets the connection be read freely.
+/// The state of a connection from a rejection until it has caught up. Dropping it lets the
+/// connection be read freely.
 pub(super) struct Backlog {
     turns: Arc<Turns>,
     permits: Arc<Semaphore>,
@@ -70,8 +72,8 @@ impl Backlog {
         }
     }
 
-    /// Begins or ends one turn, and ends the backlog if the connection has caught up. Poll the connection afterwards. Cancelling
-    /// this loses nothing.
+    /// Begins or ends one turn, and ends the backlog if the connection has caught up. Poll the
+    /// connection afterwards. Cancelling this loses nothing.
     pub(super) async fn advance(backlog: &mut Option<Self>) {
         let Some(current) = backlog else {
             return pending().await;

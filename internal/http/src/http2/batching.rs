@@ -20,7 +20,8 @@ pub(super) struct AfterHandlers {
     connection: Waker,
 }
 
-/// Gives each request a task on the current runtime, and waits for all. Dropping the future aborts them.
+/// Gives each request a task on the current runtime, and waits for all. Dropping the future aborts
+/// them.
 pub(super) async fn serve_together(requests: Vec<BoxFuture<'static, ()>>) {
     let mut tasks = JoinSet::from_iter(requests);
     while tasks.join_next().await.is_some() {}

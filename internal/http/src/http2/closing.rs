@@ -15,7 +15,8 @@ use tokio::time::{Instant, timeout};
 use super::exchange::NOTICE_WITHIN;
 use crate::socket::Socket;
 
-/// Waits until the client closes the connection or stays silent: for `unread_timeout` while output is unsent, and otherwise briefly.
+/// Waits until the client closes the connection or stays silent: for `unread_timeout` while output
+/// is unsent, and otherwise briefly.
 pub(super) async fn linger(
     socket: &mut dyn Socket,
     mut heard_at: Instant,
@@ -51,7 +52,8 @@ async fn discard(socket: &mut dyn Socket, heard_at: &mut Instant, time: Duration
     }
 }
 
-/// A second handle of the socket, which is writable only when nothing is unsent. Tokio remembers the first one as writable.
+/// A second handle of the socket, which is writable only when nothing is unsent. Tokio remembers
+/// the first one as writable.
 #[cfg(target_os = "linux")]
 fn watch_unsent(tcp: &TcpStream) -> io::Result<TcpStream> {
     let socket = socket2::SockRef::from(tcp);

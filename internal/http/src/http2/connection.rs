@@ -197,7 +197,8 @@ impl Connection<'_> {
         self.slot.as_ref().is_some_and(|slot| slot.is_regular())
     }
 
-    /// Lets the other requests run that are ready, so that one system call sends all their responses.
+    /// Lets the other requests run that are ready, so that one system call sends all their
+    /// responses.
     async fn collect_responses(&mut self) {
         if !self.requests.is_empty() {
             yield_now().await;

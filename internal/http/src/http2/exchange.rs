@@ -78,7 +78,8 @@ impl Exchange {
             let caller = Caller::of(&request);
             let admitted = reply.unless_reset(pin!(slot.admit(caller))).await;
             match (admitted, caller) {
-                // Any client can send a probe, and must not occupy the reserve by leaving the response unread.
+                // Any client can send a probe, and must not occupy the reserve by leaving the
+                // response unread.
                 (Some(Ok(())), Caller::Probe) => {
                     let brief = Self {
                         unread_timeout: NOTICE_WITHIN,
@@ -104,7 +105,8 @@ impl Exchange {
             return reject(request, reply, unhandled::busy()).await;
         }
 
-        // A client can end a rejected stream without losing its connection, so an unwanted body costs little.
+        // A client can end a rejected stream without losing its connection, so an unwanted body
+        // costs little.
         if request.headers_mut().remove(EXPECT).is_some() {
             reply.send_continue();
         }

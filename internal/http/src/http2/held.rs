@@ -25,7 +25,8 @@ pub(super) struct HeldRejections {
 
 impl HeldRejections {
     pub(super) fn hold(&mut self, request: &Request, reply: SendResponse<Bytes>) {
-        // These decide the form of a rejection. A header's own bytes would keep a whole read buffer in memory.
+        // These decide the form of a rejection. A header's own bytes would keep a whole read buffer
+        // in memory.
         let mut kept = Request::new(Body::empty());
         *kept.method_mut() = request.method().clone();
         let kind = request.headers().get(CONTENT_TYPE);

@@ -73,8 +73,8 @@ pub(super) fn receive(
 }
 
 impl Collector {
-    /// Collects the body, and discards the rest of a rejected one for a while. After a reset, curl 7 reports a stream error
-    /// instead of the response.
+    /// Collects the body, and discards the rest of a rejected one for a while. After a reset, curl
+    /// 7 reports a stream error instead of the response.
     pub(super) async fn run(mut self, rejections: Arc<Semaphore>) {
         poll_fn(|context| self.poll_collect(context)).await;
 

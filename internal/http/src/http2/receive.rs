@@ -10,7 +10,8 @@ use super::inbox::{Collector, receive};
 use crate::caller::HOPS;
 use crate::grpc::has_messages;
 
-/// The request with its authority in `Host`, and its cookies in one line (RFC 9113, sections 8.3.1 and 8.2.3).
+/// The request with its authority in `Host`, and its cookies in one line (RFC 9113, sections 8.3.1
+/// and 8.2.3).
 pub(super) fn request_of(request: Request<RecvStream>) -> (Request, Option<Collector>) {
     let (mut head, stream) = request.into_parts();
 

@@ -164,7 +164,8 @@ impl BodySender {
         }
     }
 
-    /// Hands over only as much as the client has room for, because `h2` would keep the rest for any time.
+    /// Hands over only as much as the client has room for, because `h2` would keep the rest for any
+    /// time.
     async fn send_part(&mut self, mut part: Bytes, is_last: bool) -> Result<(), h2::Error> {
         loop {
             self.stream.reserve_capacity(part.len());
@@ -187,7 +188,8 @@ impl BodySender {
             return more.ok_or(Reason::CANCEL)?.map(drop);
         }
 
-        // A gRPC client opens its window in steps of up to megabytes, so one that reads steadily may be silent for hours.
+        // A gRPC client opens its window in steps of up to megabytes, so one that reads steadily
+        // may be silent for hours.
         self.open = self
             .streams
             .as_ref()

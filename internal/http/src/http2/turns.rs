@@ -64,7 +64,8 @@ impl Turns {
         self.0.lock().is_paused = false;
     }
 
-    /// Begins a turn of a paused connection. Only bytes count, because many cancellations in a row would leave it without a request.
+    /// Begins a turn of a paused connection. Only bytes count, because many cancellations in a row
+    /// would leave it without a request.
     pub(super) fn begin(&self, bytes: usize) {
         let mut state = self.0.lock();
         if state.read_ahead < READ_AHEAD_FRAMES {

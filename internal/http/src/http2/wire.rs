@@ -1,11 +1,12 @@
 //! Reads and writes the frames of one connection, so that no stream can block or end the others.
 //!
 //! A proxy may put Raft and many clients on one connection. They share three limits of `h2`:
-//! - The connection's window. It is as large as possible, so only each stream's own window holds its sender back.
-//! - The budget for small frames that are unread, beyond which `h2` ends the connection. So the connection is read in turns,
-//!   between which the frames are collected.
-//! - The numbers of failed and cancelled streams, beyond which `h2` ends the connection. They are off, because the
-//!   [turns](super::turns) bound the time and the memory that such streams take.
+//! - The connection's window. It is as large as possible, so only each stream's own window holds
+//!   its sender back.
+//! - The budget for small frames that are unread, beyond which `h2` ends the connection. So the
+//!   connection is read in turns, between which the frames are collected.
+//! - The numbers of failed and cancelled streams, beyond which `h2` ends the connection. They are
+//!   off, because the [turns](super::turns) bound the time and the memory that such streams take.
 
 use std::future::poll_fn;
 use std::io;
@@ -31,7 +32,8 @@ use super::turns::Turns;
 use crate::limits::HttpLimits;
 use crate::socket::{Socket, WriteLimit};
 
-/// The bytes of one request that may wait for its handler. Each request has a slot, so `connections_max` bounds their sum.
+/// The bytes of one request that may wait for its handler. Each request has a slot, so
+/// `connections_max` bounds their sum.
 const STREAM_WINDOW: u32 = 1 << 20;
 /// The maximum of HTTP/2 (RFC 9113, section 6.9.1).
 const CONNECTION_WINDOW: u32 = u32::MAX / 2;
@@ -55,8 +57,8 @@ pub(super) struct Wire<'a> {
 
 /// A stream whose reads pause at the end of a turn.
 ///
-/// It offers no vectored writes, with which `h2` makes a system call for each body of 256 bytes or more. Without them, `h2`
-/// collects those below 1 KiB.
+/// It offers no vectored writes, with which `h2` makes a system call for each body of 256 bytes or
+/// more. Without them, `h2` collects those below 1 KiB.
 pub(super) struct InTurns {
     stream: BufWriter<WriteLimit>,
     turns: Arc<Turns>,
@@ -95,7 +97,8 @@ impl<'a> Wire<'a> {
         })
     }
 
-    /// Runs the connection until its next request. `None` at its end. A `waker` takes the place of the task's own.
+    /// Runs the connection until its next request. `None` at its end. A `waker` takes the place of
+    /// the task's own.
     pub(super) async fn accept(&mut self, waker: Option<&Waker>) -> Accepted {
         loop {
             let turn = poll_fn(|own| {
@@ -109,14 +112,16 @@ impl<'a> Wire<'a> {
                 return accepted;
             }
 
-            // The runtime must look at the other sockets. `h2` wakes its own task for a reset, which cuts the first wait short.
+            // The runtime must look at the other sockets. `h2` wakes its own task for a reset,
+            // which cuts the first wait short.
             yield_now().await;
             yield_now().await;
             self.turns.begin_next();
         }
     }
 
-    /// Writes the rest of the output, and then the last GOAWAY. An idle client may never acknowledge the first one.
+    /// Writes the rest of the output, and then the last GOAWAY. An idle client may never
+    /// acknowledge the first one.
     pub(super) async fn finish(mut self) -> Result<(), h2::Error> {
         let turns = Arc::clone(&self.turns);
         let mut is_written = false;

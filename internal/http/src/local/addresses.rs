@@ -9,7 +9,8 @@ use tokio::net::lookup_host;
 
 use crate::connector::host_and_port;
 
-/// The loopback addresses of a URL, in the order in which a client tries them. No name but `localhost` counts as local.
+/// The loopback addresses of a URL, in the order in which a client tries them. No name but
+/// `localhost` counts as local.
 pub(crate) async fn loopback_addresses(url: &Uri) -> Vec<SocketAddr> {
     let Ok((host, port)) = host_and_port(url) else {
         return Vec::new();

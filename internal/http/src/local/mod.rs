@@ -1,4 +1,5 @@
-//! The local token, by which a program proves that it runs on the server's machine, as the server's user or as root.
+//! The local token, by which a program proves that it runs on the server's machine, as the server's
+//! user or as root.
 //!
 //! A loopback address cannot prove that, because every client of a local TCP proxy has one. So each
 //! process makes a random token, and hands it out through a *channel*: a Unix socket, or elsewhere
@@ -43,13 +44,14 @@ pub(crate) use self::addresses::loopback_addresses;
 /// this program runs on the server's machine, as the server's user or as root.
 /// [`Access::Loopback`](crate::access::Access::Loopback) then grants the operate permission.
 ///
-/// It has no effect on a request over TLS, or to an address that is not a loopback address. Never add it to a request
-/// that you pass on for a client whose permission you have not checked.
+/// It has no effect on a request over TLS, or to an address that is not a loopback address. Never
+/// add it to a request that you pass on for a client whose permission you have not checked.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct AsLocalOperator;
 
-/// An extension of a received request: its sender has no local token, and is known to be entitled to one.
+/// An extension of a received request: its sender has no local token, and is known to be entitled
+/// to one.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct KnownLocalOperator;
@@ -82,7 +84,8 @@ pub(crate) fn own_token() -> Option<&'static str> {
 }
 
 impl LocalToken {
-    /// Asks the server at this URL. `None` unless it listens there itself, on this machine, and this is its user or root.
+    /// Asks the server at this URL. `None` unless it listens there itself, on this machine, and
+    /// this is its user or root.
     pub async fn of_url(url: &Uri) -> Option<Self> {
         Self::of_first(&loopback_addresses(url).await).await
     }
@@ -154,7 +157,8 @@ impl TokenOffer {
         Self { channels }
     }
 
-    /// Hands out the token until the future is dropped. Drop it when the port closes, because anybody may listen there next.
+    /// Hands out the token until the future is dropped. Drop it when the port closes, because
+    /// anybody may listen there next.
     pub async fn serve(self) -> Infallible {
         if let Some(token) = own_token() {
             let channels = self.channels.into_iter();

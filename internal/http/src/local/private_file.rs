@@ -1,4 +1,5 @@
-//! The channel of the local token without Unix sockets: a file in the user's own temporary directory.
+//! The channel of the local token without Unix sockets: a file in the user's own temporary
+//! directory.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -18,7 +19,8 @@ fn path(listener: SocketAddr) -> PathBuf {
 impl Channel {
     pub(super) fn open(listener: SocketAddr) -> io::Result<Self> {
         let path = path(listener);
-        // This process has the port, so the file is left from a crash. A new one inherits the directory's permissions.
+        // This process has the port, so the file is left from a crash. A new one inherits the
+        // directory's permissions.
         let _ = fs::remove_file(&path);
         fs::File::create_new(&path)?;
         Ok(Self { path })

@@ -23,7 +23,8 @@ const OWN_PROCESS: &str = "/proc/self";
 /// `TCP_LISTEN` of the kernel.
 const LISTENING: &str = "0A";
 
-/// The address at which this process listens for the connection that it has with `client`. `None` if that has ended.
+/// The address at which this process listens for the connection that it has with `client`. `None`
+/// if that has ended.
 pub(super) fn own_listener_of(client: SocketAddr) -> io::Result<Option<SocketAddr>> {
     let mut rows = rows()?;
     let own = open_files(Path::new(OWN_PROCESS));

@@ -1,4 +1,5 @@
-//! The channel of the local token on Unix: a socket, whose two ends learn each other's user from the kernel.
+//! The channel of the local token on Unix: a socket, whose two ends learn each other's user from
+//! the kernel.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -25,7 +26,8 @@ const BACKLOG: i32 = 1024;
 /// The pause after a failed `accept`, most likely for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const ANSWER_BYTES_MAX: u64 = 256;
-/// The time for which root waits for a different user, who may have taken the name only to stall it.
+/// The time for which root waits for a different user, who may have taken the name only to stall
+/// it.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -42,7 +44,8 @@ impl Channel {
     pub(super) fn open(listener: SocketAddr) -> io::Result<Self> {
         let usual = usual_path(listener);
         if !HAS_ABSTRACT_NAMES {
-            // This process has the port, so the file is left from a crash. If it stays, `bind` fails.
+            // This process has the port, so the file is left from a crash. If it stays, `bind`
+            // fails.
             let _ = fs::remove_file(&usual);
         }
 
@@ -76,7 +79,8 @@ impl Channel {
             };
             let user = caller.peer_cred();
             if user.is_ok_and(|user| is_entitled(user.uid(), geteuid().as_raw())) {
-                // It fits into the socket's buffer, so no caller can stall this. One that has left needs no answer.
+                // It fits into the socket's buffer, so no caller can stall this. One that has left
+                // needs no answer.
                 let _ = caller.write_all(answer.as_bytes()).await;
             }
         }

@@ -11,8 +11,8 @@
 //! records of a group are written with its first `put`, and are never removed. So a missing one is
 //! corruption.
 //!
-//! The database of a lone node becomes that of a host in the host's first commit. Until then the lone node can still open
-//! it, for example after a host with the wrong id has rejected it.
+//! The database of a lone node becomes that of a host in the host's first commit. Until then the
+//! lone node can still open it, for example after a host with the wrong id has rejected it.
 
 mod catalog;
 mod member;

@@ -133,7 +133,8 @@ fn copy(
     stores.log.stage()
 }
 
-/// Gives the new store the finished snapshots of a group. They never change, so a hard link is as good as a copy.
+/// Gives the new store the finished snapshots of a group. They never change, so a hard link is as
+/// good as a copy.
 fn link_snapshots(from: &Path, to: &Path) -> Result<(), StoreError> {
     if !exists(from)? {
         return Ok(());
@@ -177,7 +178,8 @@ pub(crate) fn finish<F: Format>(directory: &Path) -> Result<(), StoreError> {
     sync_directory(directory)
 }
 
-/// Moves a file or a directory durably, if it exists. A pinned folder still exists after its move, and is empty.
+/// Moves a file or a directory durably, if it exists. A pinned folder still exists after its move,
+/// and is empty.
 fn rename_if_there(from: &Path, to: &Path) -> Result<(), StoreError> {
     if !exists(from)? || (is_pinned(from) && !holds_data(from)?) {
         return Ok(());

@@ -57,7 +57,8 @@ impl GroupSnapshots {
         let mut state = self.state.lock();
         let store = self.opened(&mut state)?;
         if !state.is_durable {
-            // A killed process, or the thread of a different group, may have made a directory without its fsync.
+            // A killed process, or the thread of a different group, may have made a directory
+            // without its fsync.
             let path = directory(&self.root, self.key);
             let made = path
                 .ancestors()
@@ -136,7 +137,8 @@ pub(super) fn remove(root: &Path, keys: &[GroupId]) -> Result<(), StoreError> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             done => done.map_err(StoreError::io(path.display().to_string(), "remove"))?,
         }
-        // Also if the directory was gone, because a killed process may have removed it without an fsync.
+        // Also if the directory was gone, because a killed process may have removed it without an
+        // fsync.
         if exists(parent)? {
             parents.insert(parent.to_owned());
         }

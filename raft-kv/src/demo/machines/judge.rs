@@ -147,8 +147,8 @@ fn before(operation: &Operation, at: Moment) -> Option<Operation> {
     })
 }
 
-/// The operations without the writes that were given up. An earlier read is kept only if its write was
-/// acknowledged, because the entry of any other write is unknown.
+/// The operations without the writes that were given up. An earlier read is kept only if its write
+/// was acknowledged, because the entry of any other write is unknown.
 fn after(
     operations: &[Operation],
     at: Moment,

@@ -191,7 +191,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Most keys are shared. A client's own key is written only once, so a lost write stays visible.
+    /// Most keys are shared. A client's own key is written only once, so a lost write stays
+    /// visible.
     fn key(&self, step: usize) -> Arc<str> {
         if step.is_multiple_of(OWN_EVERY) {
             return format!("client {}/{step}", self.number).into();
@@ -224,8 +225,8 @@ impl Worker {
         Ok(is_done)
     }
 
-    /// Reads through one server after the other. A server that is down, or has an earlier epoch, gives no
-    /// result.
+    /// Reads through one server after the other. A server that is down, or has an earlier epoch,
+    /// gives no result.
     async fn read(&self, key: &Arc<str>, step: usize) -> Result<(), Failure> {
         let servers = &self.load.servers;
         let Some(server) = servers.get((step + self.number) % servers.len()) else {

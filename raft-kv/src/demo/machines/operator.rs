@@ -19,7 +19,8 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    /// Runs `kv` with these arguments, shows the command, and returns its standard output. The clients go on meanwhile.
+    /// Runs `kv` with these arguments, shows the command, and returns its standard output. The
+    /// clients go on meanwhile.
     ///
     /// # Errors
     /// [`Failure`] if the command fails. It contains the command's output.
@@ -39,9 +40,9 @@ impl Operator {
         }
     }
 
-    /// Recovers the cluster on `survivor`, which is stopped. `members` are the new members, and those in
-    /// `new_disks` begin with empty disks. Carries out the steps that the command names for the others, and
-    /// returns the plan.
+    /// Recovers the cluster on `survivor`, which is stopped. `members` are the new members, and
+    /// those in `new_disks` begin with empty disks. Carries out the steps that the command names
+    /// for the others, and returns the plan.
     pub(super) async fn recover(
         &self,
         cluster: &LocalCluster,

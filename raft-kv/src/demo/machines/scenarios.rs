@@ -157,8 +157,8 @@ impl Scenarios {
         Ok(())
     }
 
-    /// Loses two machines while the third is off. The third continues alone, without the writes that it has
-    /// missed.
+    /// Loses two machines while the third is off. The third continues alone, without the writes
+    /// that it has missed.
     pub(super) async fn lose_majority(&mut self) -> Result<Recovery, Failure> {
         say(format_args!(
             "\n4. a majority is lost, and comes back after the recovery"
@@ -220,7 +220,8 @@ impl Scenarios {
         Ok(())
     }
 
-    /// Kills all nodes but the leader, at a moment at which the leader has every acknowledged write.
+    /// Kills all nodes but the leader, at a moment at which the leader has every acknowledged
+    /// write.
     async fn kill_all_followers(&mut self) -> Result<u64, Failure> {
         let deadline = Instant::now() + EVENT_WITHIN;
         loop {

@@ -24,7 +24,8 @@ pub(super) struct ForeignKey {
 /// A table that only statements write to.
 struct Table {
     may_have_keys: bool,
-    /// The columns that are computed when they are read. That may fail, and a new column may change their meaning.
+    /// The columns that are computed when they are read. That may fail, and a new column may change
+    /// their meaning.
     virtual_columns: BTreeSet<String>,
 }
 
@@ -51,7 +52,8 @@ pub(super) fn predictable(sql: &Connection) -> Result<Children, Error> {
 
     let mut children = Children::new();
     for shadow in &shadows {
-        // Such a trigger may write to any table. SQLite loads it only from an import that has it before the virtual table.
+        // Such a trigger may write to any table. SQLite loads it only from an import that has it
+        // before the virtual table.
         if has_trigger(sql, shadow)? {
             return Ok(children);
         }
@@ -98,13 +100,15 @@ fn has_trigger(sql: &Connection, table: &str) -> Result<bool, Error> {
     Ok(sql.prepare(ANY)?.exists([table])?)
 }
 
-/// SQLite finds a missing collation, and a reference to columns that are not a key, before it reads a row.
+/// SQLite finds a missing collation, and a reference to columns that are not a key, before it reads
+/// a row.
 fn can_be_checked(sql: &Connection, child: &str) -> bool {
     let check = format!("PRAGMA foreign_key_check({})", tables::quote(child));
     sql.prepare(&check).is_ok()
 }
 
-/// `None` if a key has a virtual column, or a parent that is not among the `tables`. Any table may get the name of a missing one.
+/// `None` if a key has a virtual column, or a parent that is not among the `tables`. Any table may
+/// get the name of a missing one.
 fn predictable_keys(
     sql: &Connection,
     name: &str,

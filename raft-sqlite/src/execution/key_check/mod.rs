@@ -42,7 +42,8 @@ pub(super) enum Reach {
 
 impl KeyCheck {
     pub(super) fn begin(runner: &Runner) -> Result<Self, Error> {
-        // The guard sees what a function or a module writes only while the statement runs, which is too late.
+        // The guard sees what a function or a module writes only while the statement runs, which is
+        // too late.
         let unaffected = match Extensions::of(&runner.options)?.may_write() {
             true => Children::new(),
             false => children::predictable(&runner.sql)?,
@@ -94,8 +95,9 @@ fn affected_by(
     let affected = children.iter().filter(|(child, keys)| {
         changes.tables.contains(*child)
             || keys.iter().any(|key| {
-                // A new index may take the place of the one that the key uses. For one column both have the same entries, but
-                // SQLite also takes an index on `(a, a)` for a key to `(a, b)`.
+                // A new index may take the place of the one that the key uses. For one column both
+                // have the same entries, but SQLite also takes an index on `(a, a)` for a key to
+                // `(a, b)`.
                 changes.tables.contains(&key.parent)
                     || (key.named_columns > 0 && losing_keys.contains(&key.parent))
                     || (key.named_columns > 1 && changes.indexed_tables.contains(&key.parent))

@@ -1,7 +1,7 @@
 //! Counts the violations of foreign keys, so that a migration fails only for those that it adds.
 //!
-//! SQLite does not enforce foreign keys by default, so an imported file often has some. A rebuild changes rowids and types, so the
-//! rows themselves cannot be compared.
+//! SQLite does not enforce foreign keys by default, so an imported file often has some. A rebuild
+//! changes rowids and types, so the rows themselves cannot be compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -20,7 +20,8 @@ pub(super) struct Complaint<'a> {
 struct Pattern {
     text: &'static str,
     kind: Kind,
-    /// Whether the SQL expects that the fact holds. Otherwise it expects that a column does not exist.
+    /// Whether the SQL expects that the fact holds. Otherwise it expects that a column does not
+    /// exist.
     expects: bool,
     names_table: bool,
 }
@@ -118,7 +119,8 @@ impl Complaint<'_> {
         self.pattern.text == NOT_NULL
     }
 
-    /// Whether the error fits the fact. Some errors do not name their table or their key, so several facts may fit.
+    /// Whether the error fits the fact. Some errors do not name their table or their key, so
+    /// several facts may fit.
     pub(super) fn may_concern(&self, fact: &Fact) -> bool {
         let has_table = || {
             let line = self.line.to_ascii_lowercase();

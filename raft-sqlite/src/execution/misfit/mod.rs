@@ -31,7 +31,8 @@ use crate::migrations::Script;
 use crate::migrations::gap::Gap;
 use crate::stamp::Requirement;
 
-/// Fails if the result of the transaction's latest work may differ on a member with a different release.
+/// Fails if the result of the transaction's latest work may differ on a member with a different
+/// release.
 pub(super) fn check<C: Command, W: Fn(&mut Runner) -> Result<C::Response, Error>>(
     transaction: &mut Transaction<'_, W>,
     entry: &Entry<C>,

@@ -16,7 +16,8 @@ use crate::schema::tables::quote;
 /// The most occurrences of a word that are probed, because each probe repeats the batch.
 const PLACES_MAX: usize = 16;
 
-/// Runs some work on the state from before the command, and undoes it. Returns the text of its result.
+/// Runs some work on the state from before the command, and undoes it. Returns the text of its
+/// result.
 pub(super) type Probe<'a> = dyn FnMut(&dyn Fn(&mut Runner) -> String) -> Result<String, Error> + 'a;
 
 /// Whether `word` in the statement comes from the command's own data, so that it is the same on
@@ -53,7 +54,8 @@ pub(super) fn comes_from_command<C: Command>(
     Ok(false)
 }
 
-/// Whether the statement gives the column no value at all. Otherwise it fails differently after a rename, and with a further column.
+/// Whether the statement gives the column no value at all. Otherwise it fails differently after a
+/// rename, and with a further column.
 pub(super) fn omits_column<C: Command>(
     entry: &Entry<C>,
     column: &Fact,

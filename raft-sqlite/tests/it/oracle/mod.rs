@@ -1,4 +1,5 @@
-//! Three members with different batches, restarts and snapshots have the results and the content of plain SQLite.
+//! Three members with different batches, restarts and snapshots have the results and the content of
+//! plain SQLite.
 
 pub(crate) mod generator;
 mod releases;

@@ -1,6 +1,8 @@
-//! A team releases migrations, edits them, adds a function and imports files, while its members run different programs.
+//! A team releases migrations, edits them, adds a function and imports files, while its members run
+//! different programs.
 //!
-//! Plain SQLite runs each migration once, with the text and the extensions of the program that first needs it.
+//! Plain SQLite runs each migration once, with the text and the extensions of the program that
+//! first needs it.
 
 use std::fs;
 use std::path::PathBuf;
@@ -148,7 +150,8 @@ impl Team {
         self.hosts.push(host);
     }
 
-    /// Adds a script or edits one. Each creates a table, by which a file shows that it has the script.
+    /// Adds a script or edits one. Each creates a table, by which a file shows that it has the
+    /// script.
     fn change_latest(&mut self) {
         let count = self.latest.scripts.len();
         let position = match self.generator.below(3) {

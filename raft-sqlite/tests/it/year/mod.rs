@@ -1,7 +1,9 @@
-//! A generated year of releases and operations, on lone nodes and on hosts. These properties hold throughout:
+//! A generated year of releases and operations, on lone nodes and on hosts. These properties hold
+//! throughout:
 //!
 //! 1. An acknowledged value is on every serving replica.
-//! 2. A script runs at most once for each time that it has landed, and a serving database has run all scripts of its program.
+//! 2. A script runs at most once for each time that it has landed, and a serving database has run
+//!    all scripts of its program.
 //! 3. With only safe edits, no request is rejected, and no member waits.
 //! 4. After a rejection, the former program still serves, and the message's advice works.
 //!

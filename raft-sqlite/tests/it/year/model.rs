@@ -1,4 +1,5 @@
-//! The content that a database must have. Unlike the library, the model knows which scripts are versions of each other.
+//! The content that a database must have. Unlike the library, the model knows which scripts are
+//! versions of each other.
 
 use super::host::OpenReplica;
 use super::release::{Change, Release, Script};
@@ -56,7 +57,8 @@ impl Model {
         versions.find(|it| it.id == script.id && it.landing >= script.landing)
     }
 
-    /// Whether the script is new and has a used number, has returned, or was renumbered in a way that a new script might have been.
+    /// Whether the script is new and has a used number, has returned, or was renumbered in a way
+    /// that a new script might have been.
     pub(super) fn may_reject(&self, script: Script, release: &Release) -> bool {
         let Some(applied) = self.applied_version(script) else {
             let mut known = self.scripts.iter();

@@ -14,7 +14,8 @@ pub(super) struct Script {
     pub(super) number: i64,
     /// Counts the changes of its name or its text.
     pub(super) revision: i64,
-    /// Whether revisions change the name instead of the text. With a new number, name and text, it would be a new script.
+    /// Whether revisions change the name instead of the text. With a new number, name and text, it
+    /// would be a new script.
     is_renamed: bool,
     /// Grows each time that it returns after a different script has undone it.
     pub(super) landing: i64,
@@ -256,7 +257,8 @@ impl Release {
         }
     }
 
-    /// Lets the undone script land again in the place of `new`. If there is none, `new` undoes a script, which is withdrawn.
+    /// Lets the undone script land again in the place of `new`. If there is none, `new` undoes a
+    /// script, which is withdrawn.
     fn undo_or_return(&mut self, mut new: Script) {
         if let Some(mut returning) = self.undone.take() {
             returning.number = new.number;
@@ -291,7 +293,8 @@ impl Release {
     }
 }
 
-/// The database of an application that has run these scripts, and has stored `value`. Prisma lists them in a table.
+/// The database of an application that has run these scripts, and has stored `value`. Prisma lists
+/// them in a table.
 pub(super) fn file_with(scripts: &[Script], value: i64, is_of_prisma: bool) -> Vec<u8> {
     let mut sql: String = scripts.iter().map(Script::text).collect();
     sql += &format!("INSERT INTO notes(value) VALUES ({value});");

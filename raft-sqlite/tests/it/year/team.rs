@@ -1,4 +1,5 @@
-//! The operations of a year. Each month has a release, one further operation, and requests to some tenants.
+//! The operations of a year. Each month has a release, one further operation, and requests to some
+//! tenants.
 
 use super::host::Host;
 use super::model::Model;
@@ -163,7 +164,8 @@ impl Team {
         self.import(tenant, &scripts, true).unwrap();
     }
 
-    /// The team corrects a wrong baseline after the rejection, or beforehand if no schema would show the mistake.
+    /// The team corrects a wrong baseline after the rejection, or beforehand if no schema would
+    /// show the mistake.
     fn import_by_baseline(&mut self, tenant: &mut Tenant) {
         let mut release = self.host.release.clone();
         let last = draw(&mut self.generator, &release.scripts).number;
@@ -202,7 +204,8 @@ impl Team {
         Ok(())
     }
 
-    /// Writes a value. After a rejection, the team rolls back, and then releases what the messages advise.
+    /// Writes a value. After a rejection, the team rolls back, and then releases what the messages
+    /// advise.
     fn request(&mut self, tenant: &mut Tenant) {
         let Err(mut reason) = self.write(tenant) else {
             return;

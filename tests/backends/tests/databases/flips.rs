@@ -1,5 +1,5 @@
-//! Flips bytes in copies of a store. Each flip must be noticed or harmless: the store never returns other data, fewer
-//! entries or an empty log, and never panics.
+//! Flips bytes in copies of a store. Each flip must be noticed or harmless: the store never returns
+//! other data, fewer entries or an empty log, and never panics.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read, Seek, SeekFrom, Write};
@@ -60,8 +60,8 @@ impl Flips {
         places.iter().filter(is_noticed).count()
     }
 
-    /// Flips each byte in an open copy, then reads, appends and opens it again. Returns the numbers of flips that the read
-    /// and the next opening have noticed.
+    /// Flips each byte in an open copy, then reads, appends and opens it again. Returns the numbers
+    /// of flips that the read and the next opening have noticed.
     pub(crate) fn while_open(&self, places: &[(&str, usize)]) -> (usize, usize) {
         let (mut at_once, mut later) = (0, 0);
         for &(name, at) in places {

@@ -1,4 +1,5 @@
-//! The error messages of a store whose files cannot grow. The disk suite tests that no data is lost then.
+//! The error messages of a store whose files cannot grow. The disk suite tests that no data is lost
+//! then.
 
 use std::env;
 use std::path::Path;
@@ -12,7 +13,8 @@ use crate::store::{FULL_DISK_FILE_KIB, MAIN, open_small};
 /// The data directory. It is set only in the child process.
 const DIRECTORY: &str = "RAFT_FULL_DISK_DIRECTORY";
 
-/// The limit on the size of files applies to a whole process, so this test starts itself again as a child.
+/// The limit on the size of files applies to a whole process, so this test starts itself again as a
+/// child.
 #[test]
 fn a_failed_write_names_the_file_and_the_next_one_names_the_failure() {
     if let Some(directory) = env::var_os(DIRECTORY) {

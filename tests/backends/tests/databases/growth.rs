@@ -1,5 +1,5 @@
-//! The disk space and the memory that a store takes while its log is appended to and purged, and the space
-//! that compaction gives back.
+//! The disk space and the memory that a store takes while its log is appended to and purged, and
+//! the space that compaction gives back.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -66,8 +66,8 @@ fn compaction_shrinks_the_database_and_changes_nothing() {
     let kept = entries_of(purged, 20);
     stores.log.append(&kept).expect("append");
     stores.log.sync().expect("sync");
-    // With the default buffers, RocksDB's next start writes all entries into one table. So neither the purge nor
-    // a merge in the background frees anything.
+    // With the default buffers, RocksDB's next start writes all entries into one table. So neither
+    // the purge nor a merge in the background frees anything.
     drop(stores);
     let mut stores = open(directory.path()).expect("open");
     stores.log.purge_prefix(purged).expect("purge");

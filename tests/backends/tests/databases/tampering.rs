@@ -1,4 +1,5 @@
-//! Entries are changed behind the store's back through the database itself, so that its own checksums hold.
+//! Entries are changed behind the store's back through the database itself, so that its own
+//! checksums hold.
 
 use raft_conformance::entries_after;
 use raft_core::entry::{Entry, HEADER_BYTES};

@@ -1,4 +1,5 @@
-//! The notices that a lone node or a host gets when a call ends. A follower campaigns at once if its leader is unreachable.
+//! The notices that a lone node or a host gets when a call ends. A follower campaigns at once if
+//! its leader is unreachable.
 
 use raft_core::transport::{Inbound, Transport};
 use raft_core::units::HumanDuration;

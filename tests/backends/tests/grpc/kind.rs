@@ -18,7 +18,8 @@ use crate::authority::any_cluster;
 thread_local! {
     /// The servers of the current test, by address. They stay while their nodes restart.
     static SERVERS: RefCell<BTreeMap<String, RaftService>> = RefCell::default();
-    /// The ports of servers that end with their transports. A restart may come before a server has noticed the stop.
+    /// The ports of servers that end with their transports. A restart may come before a server has
+    /// noticed the stop.
     static PORTS: RefCell<BTreeMap<String, Weak<std::net::TcpListener>>> = RefCell::default();
 }
 
@@ -39,7 +40,8 @@ pub(crate) fn mount(listen: &str, config: TransportConfig, local: Identity) -> i
     mount(&address, config, local)
 }
 
-/// Mounts a transport in a tonic server that frees its port when the transport ends. Start the transport before any await.
+/// Mounts a transport in a tonic server that frees its port when the transport ends. Start the
+/// transport before any await.
 pub(crate) fn mount_until_stop(
     listen: &str,
     config: TransportConfig,

@@ -1,4 +1,5 @@
-//! The integration tests of `raft-transport-grpc`. They are one program, because each program is compiled and linked separately.
+//! The integration tests of `raft-transport-grpc`. They are one program, because each program is
+//! compiled and linked separately.
 //!
 //! Some files of TCP's tests are used unchanged. The module `kind` has the differences.
 

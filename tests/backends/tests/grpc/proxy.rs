@@ -136,7 +136,8 @@ impl Proxy {
         }
     }
 
-    /// Replaces the workers of nginx or HAProxy. It must have served a call, or it may not handle signals yet.
+    /// Replaces the workers of nginx or HAProxy. It must have served a call, or it may not handle
+    /// signals yet.
     pub(crate) fn reload(&mut self) {
         let current = self.processes.last().unwrap();
         if self.program == Program::Nginx {
@@ -151,7 +152,8 @@ impl Proxy {
 impl Drop for Proxy {
     fn drop(&mut self) {
         for process in &mut self.processes {
-            // nginx has to end its workers, and misses a signal that comes while it starts. Others may wait for their calls.
+            // nginx has to end its workers, and misses a signal that comes while it starts. Others
+            // may wait for their calls.
             let is_nginx = self.program == Program::Nginx;
             while process.try_wait().unwrap().is_none() {
                 signal(process, if is_nginx { "TERM" } else { "KILL" });

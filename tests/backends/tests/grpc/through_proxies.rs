@@ -1,4 +1,5 @@
-//! The transport through real proxies. Needs `nginx` and `haproxy`, and one module needs `traefik` and `caddy`.
+//! The transport through real proxies. Needs `nginx` and `haproxy`, and one module needs `traefik`
+//! and `caddy`.
 
 use std::future::pending;
 use std::io::Cursor;

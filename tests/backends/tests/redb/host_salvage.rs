@@ -55,7 +55,8 @@ fn corrupt(text: &[u8]) -> TempDir {
     place
 }
 
-/// Rebuilds the store, and returns the groups that have a new incarnation. All others must be whole.
+/// Rebuilds the store, and returns the groups that have a new incarnation. All others must be
+/// whole.
 fn affected(place: &Path) -> Vec<u64> {
     let reader = salvage_host(place, &RedbConfig::default()).expect("open");
     assert!(reader.damage().is_some());

@@ -1,4 +1,5 @@
-//! The integration tests of `raft-store-redb`. They are one program, because each program is compiled and linked separately.
+//! The integration tests of `raft-store-redb`. They are one program, because each program is
+//! compiled and linked separately.
 
 #![expect(clippy::indexing_slicing, reason = "a test that fails panics")]
 

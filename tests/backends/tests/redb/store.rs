@@ -15,7 +15,8 @@ use crate::shared::used::Filled;
 pub(crate) const MAIN: &str = "raft.redb";
 /// The largest size of a file in the test of failing writes.
 pub(crate) const FULL_DISK_FILE_KIB: u64 = 512;
-/// The file is as large as it ever had to be: one round, the pages of the commits that wrote it, and redb's own pages.
+/// The file is as large as it ever had to be: one round, the pages of the commits that wrote it,
+/// and redb's own pages.
 pub(crate) const STORED_ROUNDS_MAX: usize = 3;
 /// The rounds of the quick test of growth: twice as many as the file may hold.
 pub(crate) const SAMPLED_ROUNDS: usize = 6;

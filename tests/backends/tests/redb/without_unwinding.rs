@@ -1,4 +1,5 @@
-//! A program with `panic = "abort"` survives a corrupt database, because no panic is raised, not even one that is caught.
+//! A program with `panic = "abort"` survives a corrupt database, because no panic is raised, not
+//! even one that is caught.
 
 use std::cell::Cell;
 use std::path::Path;
@@ -22,7 +23,8 @@ thread_local! {
     static PANICS: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Calls `check` on a copy of `files` for each used page and each way to corrupt it. It also gets the page's intact bytes.
+/// Calls `check` on a copy of `files` for each used page and each way to corrupt it. It also gets
+/// the page's intact bytes.
 fn with_each_corrupt_page(files: &Files, mut check: impl FnMut(&Path, &[u8])) {
     let previous = panic::take_hook();
     panic::set_hook(Box::new(move |info| {

@@ -10,8 +10,8 @@ use raft_conformance::directory;
 use raft_core::units::ByteSize;
 use raft_store_redb::{RedbConfig, open_with};
 
-/// Each commit writes the pages that it touches, and those on the path to them. This is little in a commit
-/// of many entries.
+/// Each commit writes the pages that it touches, and those on the path to them. This is little in a
+/// commit of many entries.
 #[test]
 fn many_entries_a_commit_are_written_less_than_two_and_a_half_times() {
     let load = Load {

@@ -13,8 +13,8 @@ use raft_test_support::sampled;
 use crate::databases::flips::Flips;
 use crate::shared::used::{Filled, append, identity, vote};
 
-/// A small store. It has entries of two terms after a purge, one of them large, and both records. Some are
-/// in table files, and some in the write-ahead log.
+/// A small store. It has entries of two terms after a purge, one of them large, and both records.
+/// Some are in table files, and some in the write-ahead log.
 fn small() -> Flips {
     let directory = directory();
     let mut stores = open(directory.path()).expect("open");
@@ -62,7 +62,8 @@ fn config() -> RocksdbConfig {
     }
 }
 
-/// Flips bytes of the files with `part` in their names. Returns the number of flips, and how many of them were noticed.
+/// Flips bytes of the files with `part` in their names. Returns the number of flips, and how many
+/// of them were noticed.
 fn flip_while_closed(part: &str, stride: usize) -> (usize, usize) {
     let flips = small();
     let places = flips.places(part, (0..).step_by(stride));
@@ -115,8 +116,8 @@ fn a_byte_that_flips_while_the_store_is_open_is_noticed_or_harmless() {
     assert!(at_once + later > 20, "{at_once} and {later} noticed");
 }
 
-/// The effect of a corrupt write-ahead log in each of RocksDB's modes, and why none is sufficient by
-/// itself. The crate's documentation has the table.
+/// The effect of a corrupt write-ahead log in each of RocksDB's modes, and why none is sufficient
+/// by itself. The crate's documentation has the table.
 mod modes {
     use std::fs;
     use std::path::{Path, PathBuf};
@@ -138,7 +139,8 @@ mod modes {
             ("garbage", |log, last| log[last + 30..].fill(0xa5)),
             ("flip in the last", |log, last| log[last + 50] ^= 4),
             ("flip in the middle", |log, last| log[last / 2] ^= 4),
-            // Some forty records before the last one. The record then seems to extend beyond the end.
+            // Some forty records before the last one. The record then seems to extend beyond the
+            // end.
             ("flip in a length", |log, last| {
                 let at = records(log).find(|at| *at >= last - 8_000);
                 log[at.expect("a record") + 5] ^= 0x40;
@@ -205,7 +207,8 @@ mod modes {
         std::iter::successors(Some(0), next)
     }
 
-    /// The first four bytes of a record are its checksum, the next two its length, and one its kind.
+    /// The first four bytes of a record are its checksum, the next two its length, and one its
+    /// kind.
     fn next_record(log: &[u8], at: usize) -> usize {
         let length = usize::from(log[at + 4]) + 256 * usize::from(log[at + 5]);
         let (next, block) = (at + 7 + length, 32 << 10);

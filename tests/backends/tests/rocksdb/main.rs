@@ -1,4 +1,5 @@
-//! The integration tests of `raft-store-rocksdb`. They are one program, because each program is compiled and linked separately.
+//! The integration tests of `raft-store-rocksdb`. They are one program, because each program is
+//! compiled and linked separately.
 
 // With `required-features`, Cargo would reject the patterns by which scripts/test.sh selects tests.
 #![cfg(feature = "rocksdb")]

@@ -11,13 +11,14 @@ use crate::shared::rebuild::{assert_not_rebuilt, depart, remembered};
 use crate::shared::used::{Filled, append, assert_corrupt, corrupt_an_entry, identity};
 use crate::store::{newest_file, open, open_or_rebuild};
 
-/// The marker of the move is also found if an older record is broken, in the same block of the write-ahead
-/// log or in an earlier one.
+/// The marker of the move is also found if an older record is broken, in the same block of the
+/// write-ahead log or in an earlier one.
 #[test]
 fn a_mark_behind_corruption_is_read_all_the_same() {
     for count in [40, 4_000] {
         let directory = directory();
-        // The database is opened once, because the next opening would begin another write-ahead log.
+        // The database is opened once, because the next opening would begin another write-ahead
+        // log.
         let mut stores = open(directory.path()).expect("open");
         identity().save(&mut *stores.stable).expect("save");
         let entries = entries_after(ChainLink::ORIGIN, 1, count);

@@ -1,7 +1,8 @@
 //! The number of bytes that a store writes for each byte of entries, and the memory that it takes
 //! meanwhile.
 //!
-//! `cargo test -p raft-test-backends --test rocksdb --features rocksdb written:: -- --nocapture` prints the figures.
+//! `cargo test -p raft-test-backends --test rocksdb --features rocksdb written:: -- --nocapture`
+//! prints the figures.
 
 #![cfg(target_os = "linux")]
 
@@ -10,8 +11,8 @@ use raft_conformance::directory;
 use raft_core::units::ByteSize;
 use raft_store_rocksdb::{RocksdbConfig, open_with};
 
-/// The write buffer is larger than the log ever is. Almost every entry is purged before it leaves the
-/// buffer, and only the write-ahead log is written.
+/// The write buffer is larger than the log ever is. Almost every entry is purged before it leaves
+/// the buffer, and only the write-ahead log is written.
 #[test]
 fn what_is_purged_in_the_write_buffer_is_written_once() {
     let load = Load {
@@ -25,8 +26,8 @@ fn what_is_purged_in_the_write_buffer_is_written_once() {
     assert!(cost.memory < 5 * (4 << 20), "{cost}");
 }
 
-/// The log is much longer than the buffer. Every entry is written to a table once more. Few tables are
-/// merged, because most are dropped as a whole.
+/// The log is much longer than the buffer. Every entry is written to a table once more. Few tables
+/// are merged, because most are dropped as a whole.
 #[test]
 fn a_log_longer_than_the_write_buffer_is_written_twice_and_hardly_merged() {
     let load = Load {

@@ -1,4 +1,5 @@
-//! Intact directories that the system does not let the store open. That is not corruption, which would start a repair.
+//! Intact directories that the system does not let the store open. That is not corruption, which
+//! would start a repair.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -173,7 +174,8 @@ fn a_denied_permission_is_not_corruption() {
             let count = tree(Used::new(owner).path()).len();
 
             let mut failures = 0;
-            // Without any permission, and read-only. The latter lets a folder be listed, but none of its files be opened.
+            // Without any permission, and read-only. The latter lets a folder be listed, but none
+            // of its files be opened.
             for (number, mode) in (0..count).flat_map(|number| [(number, 0o000), (number, 0o400)]) {
                 let used = Used::new(owner);
                 let Some(path) = tree(used.path()).into_iter().nth(number) else {

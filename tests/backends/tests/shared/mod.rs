@@ -1,7 +1,8 @@
-//! Tests that the WAL, redb and RocksDB stores share. Each of them includes this folder, and describes itself in its module
-//! `store`.
+//! Tests that the WAL, redb and RocksDB stores share. Each of them includes this folder, and
+//! describes itself in its module `store`.
 //!
-//! They are not among the public suites, because they know the files of a data directory and the texts of errors.
+//! They are not among the public suites, because they know the files of a data directory and the
+//! texts of errors.
 
 #[cfg(target_os = "linux")]
 mod commits;

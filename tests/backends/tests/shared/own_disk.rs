@@ -308,7 +308,8 @@ fn a_host_completes_its_rebuild_after_a_kill_between_any_two_moves() {
     }
 }
 
-/// Leaves a rebuild whose new log is complete, and whose old one is set aside. The watermark is still corrupt.
+/// Leaves a rebuild whose new log is complete, and whose old one is set aside. The watermark is
+/// still corrupt.
 fn undo_moves_of_wal(prepared: &Prepared) -> Vec<(PathBuf, PathBuf)> {
     drop(open_host_or_rebuild(prepared.path()).expect("rebuild"));
 
@@ -414,7 +415,8 @@ async fn a_node_rejects_writes_while_any_of_its_disks_is_full() {
     let [small, large] = places;
     let mut config = Config::default();
     config.disk_reserve = free(&small).midpoint(free(&large));
-    // Other programs change the free space, so only a clear difference shows which disk is measured.
+    // Other programs change the free space, so only a clear difference shows which disk is
+    // measured.
     if free(&small) == 0 || free(&small) > free(&large) / 2 {
         return;
     }

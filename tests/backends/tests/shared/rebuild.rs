@@ -12,7 +12,8 @@ use super::opening::roll_back;
 use super::used::{Filled, assert_corrupt, corrupt_an_entry, identity};
 use crate::store::{self, MAIN, open, open_or_rebuild, rebuild};
 
-/// Corrupts a store with 40 entries. The flag tells whether the node's identity is still readable afterwards.
+/// Corrupts a store with 40 entries. The flag tells whether the node's identity is still readable
+/// afterwards.
 pub(crate) type Corruption = (fn(&Filled), bool);
 
 /// The corruptions that apply to every store, and those of this one.
@@ -63,7 +64,8 @@ fn whatever_is_corrupt_the_stores_are_rebuilt_and_nothing_is_deleted() {
 
             let kept = contents(&path.join("damaged-1").join(MAIN));
             assert_eq!(kept.is_empty(), before.is_empty(), "{at}");
-            // A rebuild reads the corrupt store without changing it. A failed opening may write to it.
+            // A rebuild reads the corrupt store without changing it. A failed opening may write to
+            // it.
             assert!(
                 !is_explicit || (kept == before && former.reason == "rot"),
                 "{at}"

@@ -73,7 +73,8 @@ async fn start(network: &Network, id: u64, directory: &Path) -> (Node, Book) {
     let stores = open_or_rebuild(directory).expect("open");
     let members = (1..=3_u64).map(|id| (id, format!("memory:{id}")));
     let mut config = Config::default();
-    // The election timeout is long, so that the leader rarely changes. The test allows for a change.
+    // The election timeout is long, so that the leader rarely changes. The test allows for a
+    // change.
     config.election_timeout = Duration::from_secs(2);
     config.disk_stall_timeout = Duration::from_secs(20);
     let node = Node::builder(id, stores, network.transport(id), book.clone())
@@ -102,7 +103,8 @@ async fn leader(nodes: &BTreeMap<u64, (Node, Book)>) -> u64 {
     .await
 }
 
-/// Writes 30 lines. Adds each attempt to `attempts`, and whether it was acknowledged: the leader may change.
+/// Writes 30 lines. Adds each attempt to `attempts`, and whether it was acknowledged: the leader
+/// may change.
 async fn write(nodes: &BTreeMap<u64, (Node, Book)>, attempts: &mut Vec<(String, bool)>) {
     for _ in 0..30 {
         soon(async {

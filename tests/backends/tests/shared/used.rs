@@ -71,7 +71,8 @@ impl Filled {
         open(self.path()).expect("open")
     }
 
-    /// Opens the store and reads everything. Panics if the data differ from those that were written.
+    /// Opens the store and reads everything. Panics if the data differ from those that were
+    /// written.
     pub(crate) fn verify(&self) -> Result<(), StoreError> {
         self.verify_open(&open(self.path())?)
     }
@@ -125,7 +126,8 @@ pub(crate) fn assert_reports(error: &StoreError, words: &str) {
     );
 }
 
-/// Asserts that the store does not open because it is corrupt, and returns the errors of two attempts.
+/// Asserts that the store does not open because it is corrupt, and returns the errors of two
+/// attempts.
 #[track_caller]
 pub(crate) fn assert_corrupt(directory: &Path, words: &str) -> [String; 2] {
     let first = open(directory).expect_err("it is corrupt");
@@ -135,7 +137,8 @@ pub(crate) fn assert_corrupt(directory: &Path, words: &str) -> [String; 2] {
     [first.to_string(), second.to_string()]
 }
 
-/// Asserts that an error about a flipped byte reports corruption or an unknown format, and names `place`.
+/// Asserts that an error about a flipped byte reports corruption or an unknown format, and names
+/// `place`.
 #[track_caller]
 pub(crate) fn assert_names(error: &StoreError, place: &str, at: usize) {
     let text = error.to_string();

@@ -1,4 +1,5 @@
-//! The integration tests of `raft-transport-tcp`. They are one program, because each program is compiled and linked separately.
+//! The integration tests of `raft-transport-tcp`. They are one program, because each program is
+//! compiled and linked separately.
 
 #![expect(
     clippy::duplicate_mod,

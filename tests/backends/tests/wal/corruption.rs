@@ -80,8 +80,8 @@ fn a_bit_that_flips_while_the_store_is_open_is_corruption_or_harmless() {
     );
 }
 
-/// After a loss of power the watermark may lag behind. Then only a corrupt last commit looks like a torn
-/// one.
+/// After a loss of power the watermark may lag behind. Then only a corrupt last commit looks like a
+/// torn one.
 #[test]
 fn a_flipped_bit_before_the_last_commit_is_corruption_whatever_the_watermark_knows() {
     let mut used = used();

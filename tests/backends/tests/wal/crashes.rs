@@ -35,7 +35,8 @@ impl Torn {
         }
     }
 
-    /// Checks that the log ends with the commit before, if these bytes are found in place of the last one.
+    /// Checks that the log ends with the commit before, if these bytes are found in place of the
+    /// last one.
     #[track_caller]
     fn ends_before(&self, found: &[u8]) {
         if found == self.after {
@@ -67,8 +68,8 @@ fn a_commit_that_is_torn_anywhere_never_was() {
     torn.ends_before(&torn.before);
 }
 
-/// A file that is used again has old frames after the last new one. They neither count as the next commit,
-/// nor show that a torn one had been stored.
+/// A file that is used again has old frames after the last new one. They neither count as the next
+/// commit, nor show that a torn one had been stored.
 #[test]
 fn frames_that_a_file_held_before_do_not_count() {
     let mut used = Used::new(60);
@@ -92,8 +93,8 @@ fn frames_that_a_file_held_before_do_not_count() {
     }
 }
 
-/// The power fails twice, each time during a commit of several frames. Frames of the first commit never
-/// complete the second.
+/// The power fails twice, each time during a commit of several frames. Frames of the first commit
+/// never complete the second.
 #[test]
 fn what_a_torn_commit_left_never_completes_the_next_one() {
     const LARGE: usize = 70 << 10;
@@ -193,8 +194,8 @@ fn a_truncated_suffix_does_not_come_back() {
     assert_eq!(used.entries.last().map(Entry::index), Some(from.previous()));
 }
 
-/// A sync may have failed before the process ended. Then the system shows the last commit and believes that
-/// it has written it, although it is not on the disk.
+/// A sync may have failed before the process ended. Then the system shows the last commit and
+/// believes that it has written it, although it is not on the disk.
 #[cfg(target_os = "linux")]
 #[test]
 fn an_opening_reads_the_last_commit_from_the_disk_and_not_from_the_cache() {

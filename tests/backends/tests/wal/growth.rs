@@ -98,7 +98,8 @@ fn an_opening_gives_spare_files_back_to_a_disk_that_is_getting_full() {
     assert_eq!(files(&used), used.segments().len() + 1);
 }
 
-/// The space counts as used, so no other program can fill the disk so far that votes and purges fail.
+/// The space counts as used, so no other program can fill the disk so far that votes and purges
+/// fail.
 #[cfg(target_os = "linux")]
 #[test]
 fn the_newest_segment_and_a_spare_one_have_their_disk_space_from_the_start() {
@@ -196,7 +197,8 @@ fn votes_alone_take_no_more_of_the_disk_however_many_there_are() {
     assert_eq!(vote.as_deref(), Some(VOTE));
 }
 
-/// No snapshot replaces the entries of a node that only votes. The second log is larger than a segment.
+/// No snapshot replaces the entries of a node that only votes. The second log is larger than a
+/// segment.
 #[test]
 fn idle_entries_do_not_keep_the_segments_that_votes_fill() {
     for (count, segments_max) in [(1, 5), (100, 9)] {

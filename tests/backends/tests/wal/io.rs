@@ -14,7 +14,8 @@ pub(crate) fn written_bytes() -> usize {
     line.expect("it is there").parse().expect("a number")
 }
 
-/// Runs the ignored test `name` of this program in a process of its own, whose input is that of the test.
+/// Runs the ignored test `name` of this program in a process of its own, whose input is that of the
+/// test.
 pub(crate) fn run_alone(name: &str) {
     let mut child = std::process::Command::new(std::env::current_exe().expect("this program"));
     child.args([name, "--exact", "--ignored", "--nocapture"]);

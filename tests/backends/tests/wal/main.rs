@@ -1,4 +1,5 @@
-//! Tests for this store alone: its files, the effect of crashes and corruption on them, and their size.
+//! Tests for this store alone: its files, the effect of crashes and corruption on them, and their
+//! size.
 
 #![expect(clippy::indexing_slicing, reason = "a test that fails panics")]
 

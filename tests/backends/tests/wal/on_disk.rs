@@ -1,5 +1,5 @@
-//! The stores keep the contracts on a disk, too. The other tests use a file system in memory, which has no writes past the
-//! system's cache.
+//! The stores keep the contracts on a disk, too. The other tests use a file system in memory, which
+//! has no writes past the system's cache.
 
 #![cfg(target_os = "linux")]
 

@@ -43,8 +43,9 @@ fn child() {
     }
 }
 
-/// Entries are truncated, purged and appended while another thread reads. The reader gets consecutive
-/// entries, or an error that they were purged or are not there. None of this is corruption.
+/// Entries are truncated, purged and appended while another thread reads. The reader gets
+/// consecutive entries, or an error that they were purged or are not there. None of this is
+/// corruption.
 #[test]
 fn a_log_that_changes_under_a_reader_is_not_corrupt() {
     let mut used = Used::new(30);
@@ -83,7 +84,8 @@ fn a_log_that_changes_under_a_reader_is_not_corrupt() {
     assert!(whole > 10, "{whole} readings");
 }
 
-/// `tests/fixtures/wal/version-3` is the log of a `kv` node with one key, without the zeros after it. Never change it.
+/// `tests/fixtures/wal/version-3` is the log of a `kv` node with one key, without the zeros after
+/// it. Never change it.
 #[test]
 fn a_stored_log_of_version_3_opens_whole() {
     use raft_conformance::files::{read_files, write_files};

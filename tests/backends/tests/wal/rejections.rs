@@ -83,7 +83,8 @@ fn a_segment_that_is_missing_in_the_middle_is_corruption_and_its_entries_are_nam
         let whole = fs::read(segment).expect("read");
         fs::remove_file(segment).expect("remove");
         assert_open_fails(&used, "the segment with the entries 1 to ");
-        // The header tells which store a segment belongs to. Without it, the segment counts as missing.
+        // The header tells which store a segment belongs to. Without it, the segment counts as
+        // missing.
         fs::write(segment, &whole).expect("write");
         change(segment, |bytes| bytes[20] ^= 1);
         assert_open_fails(&used, "the segment with the entries 1 to ");

@@ -1,4 +1,5 @@
-//! This store, as the shared tests see it. Its segments are small, so that their entries fill several.
+//! This store, as the shared tests see it. Its segments are small, so that their entries fill
+//! several.
 
 use std::fs;
 use std::path::{Path, PathBuf};

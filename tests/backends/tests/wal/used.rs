@@ -34,14 +34,15 @@ pub(crate) fn open_small(directory: &Path) -> Result<Stores, StoreError> {
     open_with(directory, &small())
 }
 
-/// Opens with segments that the scripts of the conformance suites do not fill. The long tier has the default size. Those
-/// suites copy and replay whole segments hundreds of times.
+/// Opens with segments that the scripts of the conformance suites do not fill. The long tier has
+/// the default size. Those suites copy and replay whole segments hundreds of times.
 pub(crate) fn open_large(directory: &Path) -> Result<Stores, StoreError> {
     let segment = sampled(ByteSize(512 << 10), WalConfig::default().segment);
     open_with(directory, &segments_of(segment))
 }
 
-/// The distance between the bytes that a test alters. The sample's is a prime, so it meets every alignment.
+/// The distance between the bytes that a test alters. The sample's is a prime, so it meets every
+/// alignment.
 pub(crate) fn stride() -> usize {
     sampled(7, 1)
 }
@@ -113,7 +114,8 @@ impl Used {
         stores.log.sync().expect("sync");
     }
 
-    /// Opens the store and reads everything. Panics if the data differ from those that were written.
+    /// Opens the store and reads everything. Panics if the data differ from those that were
+    /// written.
     pub(crate) fn verify(&self) -> Result<(), StoreError> {
         assert_holds(&open_small(self.path())?, self.purged, &self.entries)
     }
@@ -159,8 +161,8 @@ pub(crate) fn segments(directory: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// The positions of a segment's frames according to the format: at multiples of 8, and the first of each commit at a
-/// multiple of 4096.
+/// The positions of a segment's frames according to the format: at multiples of 8, and the first of
+/// each commit at a multiple of 4096.
 pub(crate) fn frames(segment: &[u8]) -> Vec<std::ops::Range<usize>> {
     let salt = |at: usize| segment.get(at + 16..at + 24);
     let (mut at, mut frames) = (40, Vec::new());

@@ -38,8 +38,8 @@ fn single_entries_of_4_kib_take_two_blocks() {
     assert!((200..250).contains(&cost.written_per_hundred), "{cost}");
 }
 
-/// The opposite case: a commit of one small entry is a whole block of the disk, and a mark in the watermark. Disks
-/// write nothing smaller.
+/// The opposite case: a commit of one small entry is a whole block of the disk, and a mark in the
+/// watermark. Disks write nothing smaller.
 #[test]
 fn a_small_entry_by_itself_is_little_more_than_a_block() {
     let load = Load {

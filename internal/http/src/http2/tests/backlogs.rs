@@ -1,4 +1,5 @@
-//! A connection that waits for its turn to be read. It has no socket, so the paused clock advances only when all is quiet.
+//! A connection that waits for its turn to be read. It has no socket, so the paused clock advances
+//! only when all is quiet.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! A client that reads and writes single frames. It has no socket, so the paused clock advances only when all is quiet.
+//! A client that reads and writes single frames. It has no socket, so the paused clock advances
+//! only when all is quiet.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -101,7 +102,8 @@ impl FrameClient {
         client
     }
 
-    /// Fails if the server has dropped the connection. A socket would then be reset, and lose its unsent data.
+    /// Fails if the server has dropped the connection. A socket would then be reset, and lose its
+    /// unsent data.
     pub(super) async fn send(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).await.unwrap();
     }

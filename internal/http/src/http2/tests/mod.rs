@@ -284,7 +284,8 @@ async fn begin_upload(
     (upload, response.await.unwrap().into_body())
 }
 
-/// Stops the clock until the result is dropped. Tokio does not advance a paused one while a blocking task runs.
+/// Stops the clock until the result is dropped. Tokio does not advance a paused one while a
+/// blocking task runs.
 fn stop_clock() -> impl Sized {
     let (running, ended) = std::sync::mpsc::channel::<()>();
     tokio::task::spawn_blocking(move || ended.recv());

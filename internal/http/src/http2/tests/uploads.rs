@@ -20,8 +20,8 @@ use super::{DEADLINE, Server};
 const WINDOW: usize = 1 << 20;
 const SEND_BUFFER: usize = 256 << 10;
 
-/// A connection to a server whose handlers of `/import` each need a permit before they read. They return the bytes and the
-/// parts that they have read.
+/// A connection to a server whose handlers of `/import` each need a permit before they read. They
+/// return the bytes and the parts that they have read.
 async fn connect() -> (Server, SendRequest<Bytes>, Arc<Semaphore>) {
     let permits = Arc::new(Semaphore::new(0));
     let awaited = Arc::clone(&permits);

@@ -7,7 +7,8 @@ pub(super) struct Generator(Pcg64);
 
 const TABLES: [&str; 5] = ["t0", "t1", "T2", "t3", "t4"];
 
-/// In these templates `{a/b}` is a choice, `#` a small number, `@` a table that exists at first, and `?` the name of any table.
+/// In these templates `{a/b}` is a choice, `#` a small number, `@` a table that exists at first,
+/// and `?` the name of any table.
 const DEFINITION: &str = "(id {INTEGER PRIMARY KEY/INTEGER PRIMARY KEY/INT PRIMARY KEY/TEXT PRIMARY KEY},
     a {/TEXT/COLLATE NOCASE} {/UNIQUE/UNIQUE/UNIQUE ON CONFLICT REPLACE},
     b {/REFERENCES @/REFERENCES @(id)/REFERENCES @(a)/REFERENCES @ ON DELETE {CASCADE/SET NULL/SET DEFAULT} ON UPDATE CASCADE DEFAULT #/

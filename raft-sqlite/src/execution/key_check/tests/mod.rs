@@ -1,4 +1,5 @@
-//! Compares the verdicts with those of counting the violations of all tables before and after the scripts.
+//! Compares the verdicts with those of counting the violations of all tables before and after the
+//! scripts.
 
 mod generator;
 

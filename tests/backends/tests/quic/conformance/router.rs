@@ -1,5 +1,5 @@
-//! A router for datagrams. A cut drops them, and a disturbance drops, repeats, delays, reorders and corrupts
-//! them.
+//! A router for datagrams. A cut drops them, and a disturbance drops, repeats, delays, reorders and
+//! corrupts them.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

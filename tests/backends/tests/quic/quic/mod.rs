@@ -1,5 +1,5 @@
-//! The transport over real sockets on loopback. The tests of TCP with TLS run here too, with others for
-//! QUIC alone. No test sleeps.
+//! The transport over real sockets on loopback. The tests of TCP with TLS run here too, with others
+//! for QUIC alone. No test sleeps.
 //!
 //! The files of TCP's tests are used unchanged. The module `kind` has the differences.
 

@@ -1,5 +1,5 @@
-//! A router between one dialer and a node. It translates addresses, can lose its translations, and can hold
-//! packets back.
+//! A router between one dialer and a node. It translates addresses, can lose its translations, and
+//! can hold packets back.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -72,7 +72,8 @@ enum Kind {
 const PASSING_POWER_MAX: u64 = 23;
 /// The largest number of bytes between an altered byte and the end.
 const SOON_BYTES: usize = 64 << 10;
-/// The longest pause after an altered byte. If it was part of a length, both ends wait, and no more bytes come.
+/// The longest pause after an altered byte. If it was part of a length, both ends wait, and no more
+/// bytes come.
 const SOON: Duration = Duration::from_millis(500);
 
 /// Copies bytes in one direction, until they end or the fault happens.

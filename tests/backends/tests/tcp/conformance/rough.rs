@@ -51,8 +51,8 @@ impl Rough {
         }
     }
 
-    /// The way to a node that is about to start, at the address of an earlier one or a new one, and the
-    /// address that it will lead to.
+    /// The way to a node that is about to start, at the address of an earlier one or a new one, and
+    /// the address that it will lead to.
     fn way(&mut self, node: NodeId, listen: Option<&str>) -> (String, Arc<Mutex<String>>) {
         let known = self.reached.iter();
         let mut known = known.filter(|reached| listen == Some(&reached.address));

@@ -28,7 +28,8 @@ use super::kind::{self, Carrier, TransportConfig, TransportStats};
 /// Long enough for a busy machine. Only a failing test waits for it.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Lets a connection attempt outlast a stall of the machine. Otherwise the stall would drop the messages that wait for it.
+/// Lets a connection attempt outlast a stall of the machine. Otherwise the stall would drop the
+/// messages that wait for it.
 pub(crate) fn unhurried(mut config: TransportConfig) -> TransportConfig {
     config.connect_timeout = HumanDuration(TIMEOUT / 2);
     config.handshake_timeout = HumanDuration(TIMEOUT / 2);

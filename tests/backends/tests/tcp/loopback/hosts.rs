@@ -1,4 +1,5 @@
-//! Real hosts: many groups share a port and its connections, and lone nodes become hosts one at a time.
+//! Real hosts: many groups share a port and its connections, and lone nodes become hosts one at a
+//! time.
 
 use std::time::Duration;
 
@@ -18,7 +19,8 @@ use super::kind::Carrier;
 
 fn config() -> Config {
     let mut config = Config::default();
-    // On an overloaded machine every round trip may take longer than the default, and then no election ends.
+    // On an overloaded machine every round trip may take longer than the default, and then no
+    // election ends.
     config.election_timeout = Duration::from_secs(1);
     config.trailing_entries = 0;
     config
@@ -137,7 +139,8 @@ async fn lone_nodes_become_hosts_one_at_a_time_while_their_group_commits() {
         nodes[at] = replica(&host, group).await;
         hosts.push(host);
 
-        // Each member leads once, so that entries pass in both directions between hosts and lone nodes.
+        // Each member leads once, so that entries pass in both directions between hosts and lone
+        // nodes.
         for node in &nodes {
             eventually("the member leads", async || {
                 for other in &nodes {

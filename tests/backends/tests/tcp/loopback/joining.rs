@@ -120,8 +120,8 @@ async fn start_on(
     builder.start().await.unwrap()
 }
 
-/// Starts a group over these transports. The first node leads, and only a failure lets the group elect
-/// another.
+/// Starts a group over these transports. The first node leads, and only a failure lets the group
+/// elect another.
 pub(crate) async fn group(transports: &[Carrier], election_timeout: Duration) -> Vec<Node> {
     let addresses = transports
         .iter()
@@ -141,8 +141,8 @@ pub(crate) async fn group(transports: &[Carrier], election_timeout: Duration) ->
     }
     let leader = nodes.first().unwrap();
     let mut leadership = leader.watch();
-    // A campaign is lost if it comes before the members are connected. The wait doubles, so that on a slow machine an
-    // election can end before the next one begins.
+    // A campaign is lost if it comes before the members are connected. The wait doubles, so that on
+    // a slow machine an election can end before the next one begins.
     for power in 4..=16 {
         leader.campaign();
         let led = leadership.wait_for(|now| now.role == RoleName::Leader);
@@ -168,7 +168,8 @@ pub(crate) async fn stop(nodes: &[Node]) {
 #[tokio::test]
 async fn an_empty_node_joins_a_group_and_leads_it() {
     let transports: Vec<Carrier> = (1..=3).map(|id| bind(id, "127.0.0.1:0")).collect();
-    // Long enough for a stall of the test machine. A leader repeats some lost messages only after this time.
+    // Long enough for a stall of the test machine. A leader repeats some lost messages only after
+    // this time.
     let election_timeout = Duration::from_secs(5);
     let nodes = group(&transports, election_timeout).await;
 

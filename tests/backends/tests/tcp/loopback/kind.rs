@@ -16,8 +16,8 @@ pub(crate) type Carrier = TcpTransport;
 
 /// Whether the other end proves its identity before it sends a frame.
 pub(crate) const PROVES_NAMES: bool = false;
-/// Whether the port can be bound again as soon as stopping has begun. Otherwise it can when stopping has
-/// ended.
+/// Whether the port can be bound again as soon as stopping has begun. Otherwise it can when
+/// stopping has ended.
 pub(crate) const PORT_IS_FREE_AT_ONCE: bool = true;
 
 pub(crate) fn bind(listen: &str, config: TransportConfig, _: Identity) -> io::Result<Carrier> {

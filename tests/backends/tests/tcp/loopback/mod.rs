@@ -1,5 +1,5 @@
-//! The transport over real sockets on loopback, in plain text. No test sleeps: every wait ends with the
-//! expected event, or fails after a long time.
+//! The transport over real sockets on loopback, in plain text. No test sleeps: every wait ends with
+//! the expected event, or fails after a long time.
 //!
 //! The same files run over TLS (`secure`) and over QUIC (`../quic`). Their modules `kind` have the
 //! differences.

@@ -1,6 +1,7 @@
 //! A pod that vanishes, and returns under its name at a different address.
 //!
-//! No connection times out within an hour here. So whatever follows the pod does so because the control lane has.
+//! No connection times out within an hour here. So whatever follows the pod does so because the
+//! control lane has.
 
 #![cfg(target_os = "linux")] // Other systems have only one loopback address.
 
@@ -27,7 +28,8 @@ struct Pods {
     peer: Peer,
     record: Record,
     port: u16,
-    /// The pod sends nothing more once its runtime has stopped, and it closes no socket before this is dropped.
+    /// The pod sends nothing more once its runtime has stopped, and it closes no socket before this
+    /// is dropped.
     _frozen: mpsc::Sender<()>,
 }
 

@@ -56,8 +56,8 @@ async fn a_peer_that_names_a_wrong_address_is_reached_where_the_membership_says(
     two.reaches(&mut one, 8).await;
 }
 
-/// A learner that was moved while there was no leader has nothing to send, and the other nodes know only
-/// its old address.
+/// A learner that was moved while there was no leader has nothing to send, and the other nodes know
+/// only its old address.
 #[tokio::test]
 async fn a_peer_that_has_moved_and_has_nothing_to_send_is_found() {
     let one = End::start_with(1, |config| config.advertise = "elsewhere:1".into());

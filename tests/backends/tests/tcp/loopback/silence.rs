@@ -11,7 +11,8 @@ use tokio::task::JoinSet;
 
 use super::{End, TIMEOUT};
 
-/// A way to a node on which only some connections carry data. The others stay open and keep the data.
+/// A way to a node on which only some connections carry data. The others stay open and keep the
+/// data.
 struct Way {
     address: String,
     /// The number of connections so far.

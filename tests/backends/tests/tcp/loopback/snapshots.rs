@@ -1,4 +1,5 @@
-//! The files and error messages that a failed snapshot leaves. The conformance suite tests the transfer itself.
+//! The files and error messages that a failed snapshot leaves. The conformance suite tests the
+//! transfer itself.
 
 use std::io::{self, Cursor, Read};
 use std::path::Path;

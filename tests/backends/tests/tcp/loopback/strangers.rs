@@ -88,8 +88,8 @@ pub(crate) fn hello(lane: Lane) -> Hello {
     Hello::new(identity(1, "test", 0), NodeId::new(2), lane)
 }
 
-/// Node 1, with its own settings, dials node 2. Both count `reason`, node 1 is told, and node 2 still hears
-/// others.
+/// Node 1, with its own settings, dials node 2. Both count `reason`, node 1 is told, and node 2
+/// still hears others.
 async fn is_refused(caller: Setup, called: u64, reason: RefusalReason) {
     let mut one = End::start_as(1, caller);
     let mut two = End::start(2);

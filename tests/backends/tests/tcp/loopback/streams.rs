@@ -1,5 +1,5 @@
-//! Streams of snapshots: they are continued, slowed down, limited in number and ended early, and never
-//! delay other lanes.
+//! Streams of snapshots: they are continued, slowed down, limited in number and ended early, and
+//! never delay other lanes.
 
 use std::io::{Cursor, Read};
 use std::time::Duration;
@@ -169,7 +169,8 @@ async fn heartbeats_pass_while_a_large_snapshot_is_slowed_down() {
     // All parts except the first have waited for their turn. A slow machine only adds to this time.
     let least = Duration::from_millis(800);
     assert!(began.elapsed() > least, "sent in {:?}", began.elapsed());
-    // Heartbeats that waited for the snapshot's pace would each see a part arrive. A slow machine needs more tries.
+    // Heartbeats that waited for the snapshot's pace would each see a part arrive. A slow machine
+    // needs more tries.
     for rounds in (1..).step_by(3) {
         let before = two.transport.stats().bytes_received;
         assert!(before < (BYTES / 2) as u64, "{before} bytes");

@@ -155,8 +155,8 @@ impl Files {
         config
     }
 
-    /// Settings with which the files are read only when the test asks for it, and connections are replaced
-    /// at once.
+    /// Settings with which the files are read only when the test asks for it, and connections are
+    /// replaced at once.
     pub(crate) fn config(&self) -> TlsConfig {
         let path = |name| self.path(name);
         let mut config =
@@ -189,15 +189,15 @@ pub(crate) fn name_in(cluster: &str, node: u64) -> String {
     NamePattern::default().name(NodeId::new(node), ClusterId::from_name(cluster))
 }
 
-/// The files of a node whose name does not contain its cluster, from one authority for all. For tests that
-/// are not about certificates.
+/// The files of a node whose name does not contain its cluster, from one authority for all. For
+/// tests that are not about certificates.
 pub(crate) fn any_cluster(node: NodeId) -> TlsConfig {
     static AUTHORITY: OnceLock<Authority> = OnceLock::new();
     static WRITTEN: Mutex<()> = Mutex::new(());
     let authority = AUTHORITY.get_or_init(|| Authority::new("all tests"));
     let pattern = "node-{node}.raft.test";
-    // The content of a static is never dropped, so it is in the target directory and not in that of the
-    // system.
+    // The content of a static is never dropped, so it is in the target directory and not in that of
+    // the system.
     static DIRECTORY: OnceLock<TempDir> = OnceLock::new();
     let dir = DIRECTORY.get_or_init(|| tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap());
     let path = |name: &str| dir.path().join(format!("{node}-{name}"));
@@ -214,7 +214,8 @@ pub(crate) fn any_cluster(node: NodeId) -> TlsConfig {
     config
 }
 
-/// The TLS settings of a node with the files of [`any_cluster`], and the name that it expects of `called`.
+/// The TLS settings of a node with the files of [`any_cluster`], and the name that it expects of
+/// `called`.
 pub(crate) fn dialing(caller: Identity, called: NodeId) -> (ClientConfig, String) {
     let tls = any_cluster(caller.node);
     let name = tls.names.name(called, caller.cluster);

@@ -1,4 +1,5 @@
-//! Revocation and expiry apply to the whole chain and to open connections, and a node verifies its own chain.
+//! Revocation and expiry apply to the whole chain and to open connections, and a node verifies its
+//! own chain.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -25,8 +26,8 @@ fn patient(id: u64, tls: TlsConfig) -> End {
     secured(id, setup, tls)
 }
 
-/// Nodes 1 and 2 have connections in both directions until node 2 reloads what `change` has written. Then both end,
-/// and neither can be made again.
+/// Nodes 1 and 2 have connections in both directions until node 2 reloads what `change` has
+/// written. Then both end, and neither can be made again.
 async fn is_cut_off(mut one: End, mut two: End, reason: AuthFailure, change: impl FnOnce(&End)) {
     one.beat(&two.peer(), 1);
     two.beat(&one.peer(), 1);
@@ -45,7 +46,8 @@ async fn is_cut_off(mut one: End, mut two: End, reason: AuthFailure, change: imp
     assert!(stats.distrusted.contains_key(&reason), "{stats:?}");
 }
 
-/// Node 1 has a certificate below `root`. Node 2 has a list of `root` that revokes nothing, and then `list` is appended.
+/// Node 1 has a certificate below `root`. Node 2 has a list of `root` that revokes nothing, and
+/// then `list` is appended.
 async fn an_appended_list_revokes(root: &Authority, issued: &Issued, list: &str) {
     let (files, empty) = (proper(root, 2), root.revoke(&[]));
     let config = files.config_with_revocations(&empty);

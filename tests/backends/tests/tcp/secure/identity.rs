@@ -1,4 +1,5 @@
-//! Each kind of stranger is refused for a reason of its own, on both ends, before any of its data is read.
+//! Each kind of stranger is refused for a reason of its own, on both ends, before any of its data
+//! is read.
 
 use std::sync::Arc;
 
@@ -66,8 +67,9 @@ async fn finds_a_stranger(one: &End, two: &End, reason: AuthFailure) {
     assert_eq!((stats.accepted, stats.bytes_received), (0, 0));
 }
 
-/// The certificate of node 1 has a fault, so the node does not start. A program with that certificate is refused when
-/// it dials, and is not trusted when it is dialed. A different node is still heard.
+/// The certificate of node 1 has a fault, so the node does not start. A program with that
+/// certificate is refused when it dials, and is not trusted when it is dialed. A different node is
+/// still heard.
 async fn no_certificate_like_this_passes(
     reason: AuthFailure,
     remedy: &str,

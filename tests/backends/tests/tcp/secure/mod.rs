@@ -1,5 +1,5 @@
-//! The transport over real sockets on loopback, with mutual TLS. The tests for plain text run here too,
-//! with others for the identity of nodes and the replacement of certificates. No test sleeps.
+//! The transport over real sockets on loopback, with mutual TLS. The tests for plain text run here
+//! too, with others for the identity of nodes and the replacement of certificates. No test sleeps.
 
 #![expect(
     clippy::unwrap_used,

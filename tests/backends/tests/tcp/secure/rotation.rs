@@ -20,8 +20,8 @@ use super::strangers::{Raw, hello};
 use super::streams::whole;
 use super::{Setup, TIMEOUT};
 
-/// The contents of every node's files in the steps of a change of the authority: the old authority; both
-/// authorities trusted; certificates of the new one; only the new one trusted.
+/// The contents of every node's files in the steps of a change of the authority: the old authority;
+/// both authorities trusted; certificates of the new one; only the new one trusted.
 struct Rotation {
     old: Authority,
     new: Authority,

@@ -65,8 +65,8 @@ async fn the_plain_node_that_is_called_with_tls_says_so() {
 #[tokio::test]
 async fn an_offer_of_tls_1_2_alone_is_refused_on_both_ends() {
     let two = node(2, &proper(&Authority::new("ours"), 2));
-    // A TLS 1.2 hello: version, random, no session, one suite, no compression, and the extension with
-    // signature algorithms.
+    // A TLS 1.2 hello: version, random, no session, one suite, no compression, and the extension
+    // with signature algorithms.
     let extensions = [&[0, 13, 0, 4, 0, 2, 4, 3][..]].concat();
     let mut body = vec![3, 3];
     body.extend([7; 32]);

@@ -1,6 +1,7 @@
 //! The input is the segments of a host's log, in the form that `segments.rs` describes.
 //!
-//! The tools read it, and must foretell the opening and the rebuild. The store then takes further writes.
+//! The tools read it, and must foretell the opening and the rebuild. The store then takes further
+//! writes.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -1,4 +1,5 @@
-//! The bodies of the fuzz targets `wal` and `host_wal` in `tests/fuzz/`, their seeds, and the replay of their inputs.
+//! The bodies of the fuzz targets `wal` and `host_wal` in `tests/fuzz/`, their seeds, and the
+//! replay of their inputs.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
@@ -34,7 +35,8 @@ fn the_inputs_of_segments_find_no_fault() {
         stores.log.purge_prefix(first).unwrap();
         append(&mut stores, 2);
     });
-    // `seed-groups` is a shared log with a removed group. Nothing writes one, so only its file is replayed.
+    // `seed-groups` is a shared log with a removed group. Nothing writes one, so only its file is
+    // replayed.
     let seeds = vec![
         ("entries".to_owned(), entries),
         ("truncated-and-purged".to_owned(), cut),

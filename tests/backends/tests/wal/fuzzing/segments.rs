@@ -4,7 +4,8 @@
 //! | position (2) | bits (1) | segment | segment ... |
 //! ```
 //!
-//! All checksums are repaired. Then the bits are flipped at the position, as a crash or a disk would do.
+//! All checksums are repaired. Then the bits are flipped at the position, as a crash or a disk
+//! would do.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -99,7 +100,8 @@ fn check_shared(directory: &Path, first: LogBounds) -> bool {
     let mut host = match open_host(directory, &config()) {
         Ok(host) => host,
         Err(error) => {
-            // The adoption reads every entry and every identity, so it can reject more than a reader does.
+            // The adoption reads every entry and every identity, so it can reject more than a
+            // reader does.
             assert!(!matches!(error, StoreError::Io { .. }), "{error}");
             return false;
         }

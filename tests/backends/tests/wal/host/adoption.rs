@@ -190,7 +190,8 @@ fn a_later_format_is_not_rebuilt() {
     assert!(matches!(open(), Err(StoreError::Format { found, .. }) if found == "4"));
 }
 
-/// `tests/fixtures/wal/version-4` was written by these calls, and has every kind of record. Never change it.
+/// `tests/fixtures/wal/version-4` was written by these calls, and has every kind of record. Never
+/// change it.
 #[test]
 fn a_stored_log_of_version_4_opens_whole() {
     let mut model = Model::new(16 << 10);

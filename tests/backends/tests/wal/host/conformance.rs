@@ -19,10 +19,11 @@ use crate::used::segments_of;
 
 const TESTED: GroupId = GroupId::new(7);
 
-/// Copies the stored shared log, durably. The log gets its name last, so an interrupted copy is repeated.
+/// Copies the stored shared log, durably. The log gets its name last, so an interrupted copy is
+/// repeated.
 ///
-/// The snapshot files are left out. The suite lets a crash leave a moved directory under both its names, which a journaling
-/// file system does not, and the adoption then fails.
+/// The snapshot files are left out. The suite lets a crash leave a moved directory under both its
+/// names, which a journaling file system does not, and the adoption then fails.
 fn put_shared_log(directory: &Path) -> Result<(), StoreError> {
     let mut files = stored_files("shared");
     files.retain(|name, _| !name.ends_with(".snap"));
@@ -45,7 +46,8 @@ fn put_shared_log(directory: &Path) -> Result<(), StoreError> {
 mod while_an_idle_group_is_adopted_and_copied {
     use super::*;
 
-    /// Every opening adopts or verifies the idle groups, and then writes until they were copied and their segment released.
+    /// Every opening adopts or verifies the idle groups, and then writes until they were copied and
+    /// their segment released.
     fn beside_idle_group(directory: &Path) -> Result<Stores, StoreError> {
         let exists = |name| directory.join(name).exists();
         if !exists("raft-format-3") && !exists("raft.wal") {

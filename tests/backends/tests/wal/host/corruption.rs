@@ -50,7 +50,8 @@ fn flip(model: &Model, text: &[u8]) {
     change(&path, |bytes| bytes[at] ^= 1);
 }
 
-/// Checks the error, rebuilds the log, and returns the groups that have a new incarnation. All others must be whole.
+/// Checks the error, rebuilds the log, and returns the groups that have a new incarnation. All
+/// others must be whole.
 #[track_caller]
 fn affected(model: &mut Model) -> Vec<u64> {
     model.close();
@@ -130,7 +131,8 @@ fn several_lost_commits_spare_the_groups_that_were_restated_and_have_their_entri
     model.vote(1, "second vote");
     model.commit();
     model.append(2, 1, 1, 10);
-    // The bounds of this log stay the same but for a checksum, and its old entries are still in the segment.
+    // The bounds of this log stay the same but for a checksum, and its old entries are still in the
+    // segment.
     model.truncate(3, 1);
     model.append(3, 2, 2, 100);
     model.commit();

@@ -27,7 +27,8 @@ async fn start(id: u64, directory: &Path, network: &Network) -> Host {
     soon(host.start()).await.expect("it starts")
 }
 
-/// Proposes a command until it is applied, and returns all commands of the group. It may be applied more than once.
+/// Proposes a command until it is applied, and returns all commands of the group. It may be applied
+/// more than once.
 async fn propose(host: &Host, group: u64, command: &'static str) -> String {
     soon(async {
         let (group, mut events) = (GroupId::new(group), host.events());

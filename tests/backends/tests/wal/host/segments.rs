@@ -23,7 +23,8 @@ fn a_group_that_is_erased_and_created_again_survives_being_copied() {
     model.verify();
 }
 
-/// The log has several segments of its own, so at times its beginning is in a later segment than its end.
+/// The log has several segments of its own, so at times its beginning is in a later segment than
+/// its end.
 #[test]
 fn a_long_idle_log_is_copied_in_parts_and_is_whole_after_each() {
     let mut model = Model::new(SMALL);
@@ -116,7 +117,8 @@ fn the_groups_with_the_oldest_entries_are_named_above_the_limit() {
     let mut oldest = |limit| model.store().oldest_groups(limit);
     assert_eq!(oldest(1 << 20), []);
     assert_eq!(oldest(330 << 10), [1, 2].map(GroupId::new));
-    // The host takes snapshots, and keeps some entries. The rest is copied, though little of the log is waste.
+    // The host takes snapshots, and keeps some entries. The rest is copied, though little of the
+    // log is waste.
     model.snapshot(1, 10);
     model.purge(1, 0);
     for _ in 0..3 {

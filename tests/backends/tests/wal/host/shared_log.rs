@@ -1,4 +1,5 @@
-//! Logs that several lone nodes have shared. `tests/fixtures/README.md` of the workspace describes the stored ones.
+//! Logs that several lone nodes have shared. `tests/fixtures/README.md` of the workspace describes
+//! the stored ones.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
