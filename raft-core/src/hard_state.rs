@@ -1,5 +1,7 @@
 //! What a node must never forget besides its log: its term and vote, and its own identity.
 
+pub(crate) mod former_incarnations;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};

@@ -142,21 +142,17 @@ pub mod typed;
 pub mod units;
 pub mod wire;
 
-mod build_id;
-mod former_incarnations;
+mod collections;
 mod hard_state;
-mod lineage;
 mod machine_error;
-mod node_map;
 mod old_formats;
-mod queue;
 mod remedy;
+mod replica;
 mod shape;
-mod waiting_line;
 
 pub use change::MembershipChange;
 pub use config::{Config, ConfigError};
-pub use former_incarnations::FormerIncarnations;
+pub use hard_state::former_incarnations::FormerIncarnations;
 pub use hard_state::{HardState, Identity};
 pub use host::Host;
 pub use id::NodeId;

@@ -1,5 +1,7 @@
 //! The metadata of a snapshot: where it ends in the log, its membership, its size and its checksum.
 
+pub(crate) mod lineage;
+
 use std::fmt;
 use std::io::{self, Read, Write};
 use std::sync::Arc;

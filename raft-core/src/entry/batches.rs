@@ -6,8 +6,8 @@ use std::hash::{Hash, Hasher};
 use std::ops::Range;
 
 use super::{Entries, Entry};
+use crate::collections::queue::{ShortQueue, pop_front_if};
 use crate::id::LogIndex;
-use crate::queue::{ShortQueue, pop_front_if};
 
 /// Consecutive entries, in the batches in which they were appended. A reader usually wants exactly one of
 /// them, and then shares its memory.

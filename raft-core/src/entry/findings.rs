@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::build_id::BuildId;
+use super::build_id::BuildId;
 use crate::id::{Incarnation, LogIndex, NodeId};
 
 /// The result of a verification: the members whose state may be wrong, and what is done about them.

@@ -7,10 +7,10 @@
 
 use bytes::Bytes;
 
+use super::build_id::BuildId;
 use super::findings::Findings;
 use super::first_state::FirstStatePart;
 use super::{Entry, Payload};
-use crate::build_id::BuildId;
 use crate::codec;
 use crate::id::LogIndex;
 use crate::membership::Membership;

@@ -32,6 +32,7 @@
 //! `committed` tells a restarted node what was committed, without an additional record or fsync.
 
 mod batches;
+pub(crate) mod build_id;
 mod entries;
 mod error;
 mod findings;

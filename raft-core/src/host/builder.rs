@@ -16,8 +16,8 @@ use super::shell::start::{Contents, Launch, start, start_in_place};
 use crate::config::Config;
 use crate::id::{ClusterId, NodeId};
 use crate::node::StartError;
-use crate::node::builds::ledger::BuildLedger;
-use crate::node::requests::check_config::check_transport;
+use crate::replica::builds::ledger::BuildLedger;
+use crate::replica::requests::check_config::check_transport;
 use crate::store::HostStore;
 use crate::transport::{HostIdentity, Transport};
 

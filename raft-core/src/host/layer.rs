@@ -14,8 +14,8 @@ use super::handle::Host;
 use super::machines::{GroupInfo, INTERNAL_LABEL};
 use crate::id::{FoundingId, GroupId};
 use crate::membership::{Membership, Peer};
-use crate::node::requests::loss_hook::LossHook;
 use crate::node::{Node, StopReason};
+use crate::replica::requests::loss_hook::LossHook;
 
 /// A host, with the calls that only the cluster layer may make.
 #[derive(Clone, Debug)]

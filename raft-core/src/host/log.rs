@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 use self::share::Share;
 use super::work::{LogJob, Opening, Report};
+use crate::collections::queue::ShortQueue;
 use crate::consensus::{Sequence, Write};
-use crate::node::requests::request::ReplicaKey;
-use crate::node::startup::stores::stage_if_empty;
-use crate::node::workers::completion::Completion;
-use crate::node::workers::log_writer::{LogWriter, Persisted};
 use crate::node::{StartError, StopReason};
-use crate::queue::ShortQueue;
+use crate::replica::requests::request::ReplicaKey;
+use crate::replica::startup::stores::stage_if_empty;
+use crate::replica::workers::completion::Completion;
+use crate::replica::workers::log_writer::{LogWriter, Persisted};
 use crate::store::{HostStore, SpaceUse, StoreError, Stores};
 use crate::time::Timestamp;
 

@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use crate::id::GroupId;
-use crate::node::error::panic_message;
+use crate::replica::api::error::panic_message;
 use crate::state_machine::{StateMachine, StateMachineError};
 
 /// Opens and deletes the state machines of a host's groups.

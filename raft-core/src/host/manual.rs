@@ -9,17 +9,17 @@ use tokio::sync::mpsc;
 
 use super::groups::Parts;
 use crate::config::ConfigError;
-use crate::node::clock::Clock;
-use crate::node::events::Signals;
 use crate::node::handle::{Shared, Surroundings};
-use crate::node::program::HookSlot;
-use crate::node::replica::Replica;
-use crate::node::replica::dispatch::ForDriver;
-use crate::node::requests::loss_hook::LossHookSlot;
-use crate::node::requests::reply_queue::ReplyQueues;
-use crate::node::requests::request::{ProposalLimit, ReplicaKey, Request};
-use crate::node::workers::loan::Loan;
 use crate::node::{Node, StopReason};
+use crate::replica::Replica;
+use crate::replica::api::events::Signals;
+use crate::replica::clock::Clock;
+use crate::replica::handlers::dispatch::ForDriver;
+use crate::replica::program::HookSlot;
+use crate::replica::requests::loss_hook::LossHookSlot;
+use crate::replica::requests::reply_queue::ReplyQueues;
+use crate::replica::requests::request::{ProposalLimit, ReplicaKey, Request};
+use crate::replica::workers::loan::Loan;
 
 /// A [`Node`] of one run of a replica. Its requests queue up until the owner calls
 /// [`Self::pass_on`].

@@ -11,7 +11,7 @@ use std::{fmt, io};
 use parking_lot::{Mutex, RwLock};
 
 use crate::id::{LogId, LogIndex};
-use crate::node::workers::loan::stopped;
+use crate::replica::workers::loan::stopped;
 use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 

@@ -1,8 +1,8 @@
 //! Lets the service batch its calls: calls of tasks that are ready at the same time reach the event
 //! loop together, so that they share one write or one round of heartbeats.
 
-use crate::node::requests::call_batch::Handover;
 use crate::node::{Node, ProposeOptions, ReadError, ReadMode, ReadPoint};
+use crate::replica::requests::call_batch::Handover;
 
 /// The same options, for a proposal that joins a batch.
 pub fn in_batch(mut options: ProposeOptions) -> ProposeOptions {

@@ -1,10 +1,10 @@
 //! What the service needs to keep its callers' commands in order.
 
+pub use crate::replica::requests::waiting_line::Origin;
 pub use crate::sessions::client::{PAUSE_MAX, PAUSE_MIN};
 pub use crate::sessions::exchange::{Exchange, Progress};
 pub use crate::sessions::named_call::read_time;
 pub use crate::sessions::window::{Ticket, Window};
-pub use crate::waiting_line::Origin;
 
 use crate::id::FoundingId;
 use crate::node::{Node, ProposeOptions};

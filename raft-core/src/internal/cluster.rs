@@ -7,11 +7,11 @@ use crate::id::LogId;
 use crate::node::{BackupDescription, Node, SnapshotError};
 use crate::store::{SnapshotRead, SnapshotStore as _};
 
-pub use crate::build_id::BuildId;
 pub use crate::consensus::health::verdict::{
     BEHIND_MILLIS, Evidence, Fault, LAG_MAX, MemberLag, SILENT_MILLIS, SLOW_MACHINE_MILLIS,
     commits, serves, spare_voters,
 };
+pub use crate::entry::build_id::BuildId;
 pub use crate::entry::kind::EntryKind;
 pub use crate::host::builder::{host_with_ledger, with_internal_machines};
 pub use crate::host::groups::{FormerReplica, Holding, ReplicaView, Survey};
@@ -19,10 +19,10 @@ pub use crate::host::layer::HostLayer;
 pub use crate::host::lone::node_with_ledger;
 pub use crate::host::machines::INTERNAL_LABEL;
 pub use crate::machine_error::corrupt_paths;
-pub use crate::node::builds::executable::fingerprint;
-pub use crate::node::builds::ledger::{BuildLedger, UnreadableLedger};
-pub use crate::node::requests::loss_hook::{LOSS_HOOK_WITHIN, LossHook, StateLoss};
-pub use crate::node::startup::state_repair::{BadState, REPAIRS_MAX, StateRepair};
+pub use crate::replica::builds::executable::fingerprint;
+pub use crate::replica::builds::ledger::{BuildLedger, UnreadableLedger};
+pub use crate::replica::requests::loss_hook::{LOSS_HOOK_WITHIN, LossHook, StateLoss};
+pub use crate::replica::startup::state_repair::{BadState, REPAIRS_MAX, StateRepair};
 
 /// Whether a log that ends with `last` is at least as up-to-date as one that ends with `other`, as a voter judges it.
 pub fn is_as_recent(last: LogId, other: LogId) -> bool {

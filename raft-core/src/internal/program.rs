@@ -6,13 +6,13 @@ use crate::host::Host;
 use crate::id::NodeId;
 use crate::membership::Membership;
 use crate::node::Node;
-use crate::node::requests::request::Request;
+use crate::replica::requests::request::Request;
 use crate::state_machine::CommandVersions;
 
 pub use crate::codec::stack::StackLimited;
 pub use crate::codec::variant_sum::BY_NAME;
 pub use crate::machine_error::not_understood;
-pub use crate::node::program::{Admission, HookSlot, LastVersions, ProgramHooks};
+pub use crate::replica::program::{Admission, HookSlot, LastVersions, ProgramHooks};
 pub use crate::shape::{
     Comparison, Gaps, Mismatch, NamedPart, RealSamples, TypeReader, TypeShape, VariantId, Variants,
     filter_panic_hook, try_made_up,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::node::error::panic_message;
+use crate::replica::api::error::panic_message;
 
 /// The cause of a panic may last, so an immediate start could spin.
 const RESTART_AFTER: Duration = Duration::from_secs(5);

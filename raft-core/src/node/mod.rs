@@ -14,42 +14,35 @@
 //! log closed, and then [`Node::stopped`] resolves. The last handle closes the snapshots. If the handles were
 //! dropped, all this happens in the background.
 
-mod backup;
-pub(crate) mod builds;
-mod calls;
-pub(crate) mod clock;
-pub(crate) mod error;
-pub(crate) mod events;
+mod caught_up;
+mod found;
 pub(crate) mod handle;
-pub(crate) mod latency;
-pub(crate) mod peer_request;
-pub(crate) mod program;
-pub(crate) mod replica;
-pub(crate) mod requests;
-pub(crate) mod restore;
-pub(crate) mod results;
-pub(crate) mod startup;
-mod status;
-pub(crate) mod verification;
-pub(crate) mod watched;
-pub(crate) mod workers;
+mod leader;
+mod members;
+mod propose;
+mod restore;
+mod stamped;
+mod subscription;
+mod verify;
 
 pub use crate::host::lone::NodeBuilder;
-pub use crate::state_machine::meter::{SessionMeter, SessionUsage};
-pub use backup::{BackupDescription, BackupMeta, BackupRejection, ForeignBackup};
-pub use calls::propose::ProposeOptions;
-pub use calls::subscription::Subscription;
-pub use error::{
+pub use crate::replica::api::backup::{
+    BackupDescription, BackupMeta, BackupRejection, ForeignBackup,
+};
+pub use crate::replica::api::error::{
     ChangeMembershipError, FoundError, Outcome, ProposeError, ReadError, RestoreError,
     SnapshotError, StartError, StopReason, SubscriptionError, TransferLeadershipError,
 };
-pub use events::{EventStream, NodeEvent};
+pub use crate::replica::api::events::{EventStream, NodeEvent};
+pub use crate::replica::api::latency::{Histogram, Latencies};
+pub use crate::replica::api::results::{Applied, ReadMode, ReadPoint};
+pub use crate::replica::api::status::{Counters, RestorePhase, RestoreStatus, Status};
+pub use crate::replica::api::verification::{Agreement, Verification, VerifiedMember};
+pub use crate::replica::requests::check_config::SetConfigError;
+pub use crate::replica::requests::restore_order::Restored;
+pub use crate::state_machine::meter::{SessionMeter, SessionUsage};
 pub use handle::Node;
-pub use latency::{Histogram, Latencies};
-pub use requests::check_config::SetConfigError;
-pub use requests::restore_order::Restored;
-pub use results::{Applied, ReadMode, ReadPoint};
-pub use status::{Counters, RestorePhase, RestoreStatus, Status};
-pub use verification::report::{Agreement, Verification, VerifiedMember};
+pub use propose::ProposeOptions;
+pub use subscription::Subscription;
 
 pub use crate::entry::Healed;

@@ -7,7 +7,7 @@ use super::plan::{RecoveryPlan, earliest_epoch};
 use super::print::nodes;
 use super::survey::{Found, survey};
 use crate::checkpoint::stub::Stub;
-use crate::former_incarnations::FormerIncarnations;
+use crate::hard_state::former_incarnations::FormerIncarnations;
 use crate::hard_state::{HardState, Identity};
 use crate::id::{Incarnation, NodeId, RecoveryEpoch};
 use crate::restoration::Restoration;

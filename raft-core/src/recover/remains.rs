@@ -8,7 +8,7 @@ use super::chain::{Candidates, Chain};
 use super::scan::{Records, list};
 use super::snapshots::Snapshots;
 use super::strays::{extend_end, fill_gaps};
-use crate::former_incarnations::FormerIncarnations;
+use crate::hard_state::former_incarnations::FormerIncarnations;
 use crate::hard_state::{HardState, Identity};
 use crate::id::{GroupId, LogIndex};
 use crate::store::salvage::unless_corrupt;

@@ -2,7 +2,7 @@
 //!
 //! It is a sliding window of sequence numbers. A command is *settled* when its client will not
 //! retry it, and the window advances past the settled commands at its start. Callers that find it
-//! full wait in a [queue](crate::waiting_line).
+//! full wait in a [queue](crate::replica::requests::waiting_line).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use tokio::time::Instant;
 
 use super::request::Call;
 use super::{Sequence, SessionId};
+use crate::replica::requests::waiting_line::{Origin, Place, WaitingLine};
 use crate::time::Timestamp;
-use crate::waiting_line::{Origin, Place, WaitingLine};
 
 /// The client's side of the window of one session.
 #[derive(Debug)]

@@ -3,8 +3,8 @@
 
 use super::rng::entropy;
 use super::{StableRecord, StableStore, StoreError};
-use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::Identity;
+use crate::hard_state::former_incarnations::FormerIncarnations;
 use crate::id::Incarnation;
 
 /// Ends the incarnation that these stores belong to, and begins another one. The log, the

@@ -42,7 +42,7 @@ use super::support::records::StableRecords;
 use super::support::reserve::{WriteSize, with_reserve};
 use super::{MigrationMarker, SnapshotStore, StableKey, StableRecord, StoreError};
 use crate::codec;
-use crate::former_incarnations::FormerIncarnations;
+use crate::hard_state::former_incarnations::FormerIncarnations;
 use crate::old_formats::rebuild_marker;
 use crate::remedy::without_remedy;
 use crate::snapshot::SnapshotMeta;

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 
 use super::{StableKey, StableStore, StoreError};
 use crate::codec;
-use crate::former_incarnations::FormerIncarnations;
+use crate::hard_state::former_incarnations::FormerIncarnations;
 use crate::hard_state::{HardState, Identity};
 
 /// A value that a node keeps under a [`StableKey`], verified on every read.

@@ -8,8 +8,8 @@ use super::log::LogStore;
 use super::snapshot::SnapshotStore;
 use super::stable::StableStore;
 use super::stable_record::StableRecord;
-use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::HardState;
+use crate::hard_state::former_incarnations::FormerIncarnations;
 use crate::id::ChainLink;
 use crate::snapshot::SnapshotMeta;
 

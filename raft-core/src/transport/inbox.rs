@@ -12,9 +12,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::hard_state::Identity;
 use crate::id::{FoundingId, GroupId, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
-use crate::lineage::Lineage;
 use crate::message::Message;
 use crate::snapshot::SnapshotMeta;
+use crate::snapshot::lineage::Lineage;
 use crate::store::SnapshotStore;
 
 /// The handle through which a transport delivers messages, snapshots and notices to its node.

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::ser::{self, Impossible, Serialize, Serializer};
 
 use crate::codec;
-use crate::node::error::panic_message;
+use crate::replica::api::error::panic_message;
 use crate::state_machine::Committed;
 
 /// Calls `apply`, which applies the command of type `C` in `committed`. A panic continues with the longer message.

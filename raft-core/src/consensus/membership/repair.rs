@@ -19,7 +19,7 @@
 use crate::consensus::effect::{Effect, Effects};
 use crate::consensus::state::role::Leader;
 use crate::consensus::state::{NodeState, Repair};
-use crate::former_incarnations::FormerIncarnations;
+use crate::hard_state::former_incarnations::FormerIncarnations;
 use crate::id::{Incarnation, LogId, NodeId};
 
 impl Repair {

@@ -12,10 +12,10 @@
 
 use std::time::Duration;
 
+use crate::collections::queue::pop_front_if;
 use crate::consensus::state::NodeState;
 use crate::consensus::state::role::Leader;
 use crate::id::NodeId;
-use crate::queue::pop_front_if;
 use crate::time::Timestamp;
 
 impl NodeState {

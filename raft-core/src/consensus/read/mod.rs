@@ -24,9 +24,9 @@ use super::replication::heartbeat;
 use super::state::role::{Leader, ReadOrigin, UnconfirmedRead, UnconfirmedReads};
 use super::state::timer::Timer;
 use super::state::{Freshness, NodeState, ReadBatch, Reads, Replica};
+use crate::collections::queue::pop_front_if;
 use crate::id::{LogIndex, NodeId};
 use crate::message::{Body, ReadId, Round};
-use crate::queue::pop_front_if;
 
 /// The longest time that a read waits for the state machine, in multiples of the time that it waits for the
 /// leader's answer.

@@ -12,9 +12,9 @@ use crate::consensus::state::timer::Timer;
 use crate::consensus::state::{Integrity, NodeState};
 use crate::entry::{Entries, Entry};
 use crate::id::{ChainLink, LogId, LogIndex, NodeId, Term};
-use crate::lineage::{Lineage, Objection, OwnMembership};
 use crate::message::{Acknowledged, Body, Round};
 use crate::snapshot::SnapshotMeta;
+use crate::snapshot::lineage::{Lineage, Objection, OwnMembership};
 use crate::time::ClusterTime;
 
 impl Raft {

@@ -13,7 +13,7 @@
 //!
 //! If a snapshot ended between begin and end, the first chunks could be purged. A member that starts from
 //! that snapshot could then not restore the backup. Only a placeholder may end there, because its node has the
-//! chunks elsewhere (`node/workers/spooling.rs`).
+//! chunks elsewhere (`replica/workers/spooling.rs`).
 
 use bytes::Bytes;
 

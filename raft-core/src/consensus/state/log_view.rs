@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
+use crate::collections::queue::{pop_back_if, pop_front_if};
 use crate::consensus::event::IndexRange;
 use crate::entry::{Batches, Entries, Entry, OutlinedEntry};
 use crate::id::{ChainLink, LogId, LogIndex, Term};
-use crate::queue::{pop_back_if, pop_front_if};
 use crate::time::ClusterTime;
 
 /// The log in memory. It has the term, checksum and size of every entry that is not purged, which takes eight

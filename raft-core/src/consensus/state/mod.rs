@@ -33,14 +33,14 @@ use self::progress::Progress;
 use self::snapshot_cost::SnapshotCost;
 use self::timer::Timers;
 use super::reasons::{LeadershipReason, Obstacle};
+use crate::collections::queue::ShortQueue;
 use crate::config::Config;
 use crate::entry::{Entry, Findings};
-use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::HardState;
+use crate::hard_state::former_incarnations::FormerIncarnations;
 use crate::id::{ChainLink, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::membership::Membership;
 use crate::message::{ForwardId, ReadId};
-use crate::queue::ShortQueue;
 use crate::time::Timestamp;
 
 /// The state of a node in every role.

@@ -6,13 +6,13 @@
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
 
+use crate::collections::queue::{ShortQueue, pop_front_if};
 use crate::consensus::effect::Write;
 use crate::consensus::event::Sequence;
 use crate::entry::Entries;
 use crate::hard_state::HardState;
 use crate::id::{ChainLink, LogIndex, RecoveryEpoch, Term};
 use crate::message::{Body, Message};
-use crate::queue::{ShortQueue, pop_front_if};
 use crate::time::Timestamp;
 
 /// The stream of writes. The changes that one step stages become one [`Write`].

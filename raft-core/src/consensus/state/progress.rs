@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use super::disk_speed::Unhashed;
+use crate::collections::queue::ShortQueue;
 use crate::id::{Incarnation, LogIndex};
 use crate::message::Round;
-use crate::queue::ShortQueue;
 use crate::time::Timestamp;
 
 /// One follower, as its leader sees it.

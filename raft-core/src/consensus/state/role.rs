@@ -8,11 +8,11 @@ use super::append_times::AppendTimes;
 use super::disk_speed::{DiskRace, Unhashed};
 use super::progress::Progress;
 use super::snapshot_attempts::SnapshotAttempts;
+use crate::collections::node_map::NodeMap;
+use crate::collections::queue::ShortQueue;
 use crate::consensus::effect::RoleName;
 use crate::id::{Incarnation, LogId, LogIndex, NodeId, Term};
 use crate::message::{ReadId, Round};
-use crate::node_map::NodeMap;
-use crate::queue::ShortQueue;
 use crate::time::{ClusterTime, Timestamp};
 
 /// A node's role. Its data is dropped when the node leaves the role.

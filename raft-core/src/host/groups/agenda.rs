@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use crate::id::GroupId;
 use crate::membership::Membership;
-use crate::node::requests::request::ReplicaKey;
-use crate::node::startup::state_repair::StateRepair;
+use crate::replica::requests::request::ReplicaKey;
+use crate::replica::startup::state_repair::StateRepair;
 use crate::time::Timestamp;
 
 #[derive(Debug, Default)]

@@ -13,7 +13,7 @@ use crate::consensus::RoleName;
 use crate::host::limits::HostLimits;
 use crate::host::status::GroupState;
 use crate::id::NodeId;
-use crate::node::replica::output::Output;
+use crate::replica::output::Output;
 use crate::time::Timestamp;
 
 impl<D: Driver> Groups<D> {

@@ -52,7 +52,7 @@ pub(super) enum Contents {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Evidence {
     Removal(Removal, RemovalSource),
-    /// The leader's snapshot [leaves the replica out](crate::lineage::Objection::LeftOut). The leader creates it again.
+    /// The leader's snapshot [leaves the replica out](crate::snapshot::lineage::Objection::LeftOut). The leader creates it again.
     LeftOut,
     /// The replica's own log has a committed destruction.
     LoggedDestruction {

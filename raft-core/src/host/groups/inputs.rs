@@ -9,9 +9,9 @@ use crate::host::work::Report;
 use crate::id::{GroupId, RecoveryEpoch};
 use crate::message::{Body, Message};
 use crate::node::StopReason;
-use crate::node::replica::Replica;
-use crate::node::requests::request::ReplicaKey;
-use crate::node::workers::completion::Completion;
+use crate::replica::Replica;
+use crate::replica::requests::request::ReplicaKey;
+use crate::replica::workers::completion::Completion;
 use crate::transport::Inbound;
 
 impl<D: Driver> Groups<D> {

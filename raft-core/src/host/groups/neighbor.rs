@@ -9,8 +9,8 @@ use crate::host::link::delay::DelayMeter;
 use crate::host::status::LinkState;
 use crate::id::NodeId;
 use crate::membership::Peer;
-use crate::node::replica::output::Output;
-use crate::node::requests::request::ReplicaKey;
+use crate::replica::output::Output;
+use crate::replica::requests::request::ReplicaKey;
 use crate::time::Timestamp;
 
 pub(super) struct Neighbor {

@@ -16,7 +16,7 @@ use crate::consensus::{Event, RoleName};
 use crate::host::catalog::INITIAL;
 use crate::host::status::{HostEvent, LinkState};
 use crate::id::NodeId;
-use crate::node::requests::request::ReplicaKey;
+use crate::replica::requests::request::ReplicaKey;
 use crate::time::Timestamp;
 
 /// After this many election timeouts without a leader, a replica campaigns at the slow rate.

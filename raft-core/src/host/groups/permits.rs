@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::node::requests::request::ReplicaKey;
+use crate::replica::requests::request::ReplicaKey;
 use crate::time::Timestamp;
 
 /// A pool of permits. Each holder stores the time at which its permit expires.

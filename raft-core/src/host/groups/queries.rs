@@ -12,8 +12,8 @@ use crate::host::status::{
     GroupCounts, GroupPage, GroupQuery, GroupSummary, HostCounters, HostStatus, PeerHost,
 };
 use crate::id::{GroupId, LogIndex};
-use crate::node::replica::Replica;
-use crate::node::requests::request::ReplicaKey;
+use crate::replica::Replica;
+use crate::replica::requests::request::ReplicaKey;
 use crate::time::Timestamp;
 
 /// The number of groups that one call of [`Groups::list`] looks at.

@@ -19,9 +19,9 @@ use crate::id::{FoundingId, GroupId, Incarnation, LogId, NodeId, RecoveryEpoch, 
 use crate::membership::Peer;
 use crate::message::Message;
 use crate::node::StopReason;
-use crate::node::replica::Replica;
-use crate::node::requests::request::ReplicaKey;
-use crate::node::results::ReadResult;
+use crate::replica::Replica;
+use crate::replica::api::results::ReadResult;
+use crate::replica::requests::request::ReplicaKey;
 use crate::state_machine::StateMachine;
 use crate::time::Timestamp;
 

@@ -24,11 +24,11 @@ use crate::host::limits::HostLimits;
 use crate::host::status::HostCounters;
 use crate::id::{GroupId, NodeId};
 use crate::node::StopReason;
-use crate::node::builds::ledger::BuildLedger;
-use crate::node::latency::SharedLatencies;
-use crate::node::program::HookSlot;
-use crate::node::replica::Queues;
-use crate::node::requests::request::ReplicaKey;
+use crate::replica::Queues;
+use crate::replica::api::latency::SharedLatencies;
+use crate::replica::builds::ledger::BuildLedger;
+use crate::replica::program::HookSlot;
+use crate::replica::requests::request::ReplicaKey;
 use crate::time::Timestamp;
 use crate::transport::HostIdentity;
 

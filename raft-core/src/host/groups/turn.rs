@@ -10,10 +10,10 @@ use super::state::Groups;
 use crate::consensus::{Event, Reader};
 use crate::host::status::HostEvent;
 use crate::host::work::LogJob;
-use crate::node::error::panic_message;
-use crate::node::replica::output::Output;
-use crate::node::requests::request::ReplicaKey;
 use crate::node::{NodeEvent, StopReason};
+use crate::replica::api::error::panic_message;
+use crate::replica::output::Output;
+use crate::replica::requests::request::ReplicaKey;
 use crate::time::{Timestamp, earliest};
 
 impl<D: Driver> Groups<D> {

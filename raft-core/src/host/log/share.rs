@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::node::requests::request::ReplicaKey;
+use crate::replica::requests::request::ReplicaKey;
 use crate::time::Timestamp;
 
 /// About as long to write as an empty commit takes on a fast disk.

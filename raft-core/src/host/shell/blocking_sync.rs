@@ -24,7 +24,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 
 use crate::config::Config;
-use crate::node::clock::Clock;
+use crate::replica::clock::Clock;
 use crate::time::Timestamp;
 
 /// The node's own runtime, which the node's thread and the log thread run in turns.

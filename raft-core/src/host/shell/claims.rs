@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::node::requests::request::ReplicaKey;
+use crate::replica::requests::request::ReplicaKey;
 
 /// The bytes that each replica needs. Clones share them.
 #[derive(Clone, Debug, Default)]

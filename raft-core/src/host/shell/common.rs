@@ -11,8 +11,8 @@ use crate::host::groups::Settings;
 use crate::host::status::HostEvent;
 use crate::id::{FoundingId, GroupId};
 use crate::node::StopReason;
-use crate::node::events::Signals;
 use crate::node::handle::{Shared, Surroundings};
+use crate::replica::api::events::Signals;
 
 pub(in crate::host) struct Common {
     pub(in crate::host) settings: Settings,

@@ -9,7 +9,7 @@ use super::disk_space::WrittenBytes;
 use super::threads::{Reports, Threads};
 use crate::host::log::HostLog;
 use crate::host::work::{LogJob, Report};
-use crate::node::clock::Clock;
+use crate::replica::clock::Clock;
 use crate::store::support::fsync_count::FsyncCount;
 
 pub(super) enum Log {

@@ -13,12 +13,12 @@ use super::threads::Reports;
 use crate::host::snapshot_gate::GateGuard;
 use crate::host::work::Report;
 use crate::node::StopReason;
-use crate::node::error::panic_message;
 use crate::node::handle::Shared;
-use crate::node::workers::applier::Applier;
-use crate::node::workers::completion::Completion;
-use crate::node::workers::jobs::Job;
-use crate::node::workers::log_reader::{self, ReadJob};
+use crate::replica::api::error::panic_message;
+use crate::replica::workers::applier::Applier;
+use crate::replica::workers::completion::Completion;
+use crate::replica::workers::jobs::Job;
+use crate::replica::workers::log_reader::{self, ReadJob};
 use crate::store::LogReader;
 use crate::transport::Inbox;
 

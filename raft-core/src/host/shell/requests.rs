@@ -11,11 +11,11 @@ use crate::config::{Config, ConfigError, SettingChange};
 use crate::consensus::ChangeRefusal;
 use crate::host::groups::{Groups, MEMBERS_MAX};
 use crate::membership::Membership;
-use crate::node::replica::Replica;
-use crate::node::replica::dispatch::ForDriver;
-use crate::node::requests::check_config::{check_change, inbox_bytes_max};
-use crate::node::requests::request::{ReplicaKey, Request};
 use crate::node::{ChangeMembershipError, FoundError, NodeEvent, SetConfigError};
+use crate::replica::Replica;
+use crate::replica::handlers::dispatch::ForDriver;
+use crate::replica::requests::check_config::{check_change, inbox_bytes_max};
+use crate::replica::requests::request::{ReplicaKey, Request};
 
 /// The settings that are the same for all groups of a host.
 const OF_THE_HOST: [&str; 5] = [

@@ -10,9 +10,9 @@ use super::timer::Timer;
 use super::wake_flag::WakeFlag;
 use crate::host::work::Report;
 use crate::message::Body;
-use crate::node::clock::Clock;
-use crate::node::requests::call_batch::BatchReceiver;
-use crate::node::requests::request::{ReplicaKey, Request};
+use crate::replica::clock::Clock;
+use crate::replica::requests::call_batch::BatchReceiver;
+use crate::replica::requests::request::{ReplicaKey, Request};
 use crate::time::Timestamp;
 use crate::transport::{Inbound, InboxReceiver};
 

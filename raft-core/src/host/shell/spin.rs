@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::node::clock::stopwatch;
+use crate::replica::clock::stopwatch;
 
 /// Spins as long as that pays.
 pub(super) struct Spin {

@@ -12,7 +12,7 @@ use tracing::Span;
 use crate::host::work::Report;
 use crate::id::NodeId;
 use crate::node::StopReason;
-use crate::node::error::panic_message;
+use crate::replica::api::error::panic_message;
 
 pub(super) type Reports = mpsc::UnboundedSender<Report>;
 

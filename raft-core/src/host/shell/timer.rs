@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::{Sleep, sleep_until};
 
 use self::system::SystemTimer;
-use crate::node::clock::Clock;
+use crate::replica::clock::Clock;
 use crate::time::Timestamp;
 
 /// A follower's deadline moves with every message, by a random distance. The timer follows it to later times only now and

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::id::{ChainLink, LogId, LogIndex, Term};
 use crate::membership::Membership;
-use crate::node::backup::BackupDescription;
+use crate::replica::api::backup::BackupDescription;
 use crate::restoration::IMPORT_INDEX_MAX;
 use crate::snapshot::{Digesting, SnapshotHeader, SnapshotMeta};
 use crate::time::ClusterTime;

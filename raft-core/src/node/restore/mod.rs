@@ -17,13 +17,8 @@
 //!
 //! The initial state of a new group passes the same check as a staged backup (`initial_state.rs`).
 
-mod conversion;
-mod identifiers;
 mod import;
-mod initial_state;
 mod reading;
-
-pub(crate) use initial_state::InitialState;
 
 use std::io::{self, Read};
 use std::thread;
@@ -32,13 +27,13 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
 use self::reading::BackupReader;
-use super::backup::{BackupDescription, BackupRejection, check_space};
-use super::error::{Outcome, RestoreError};
 use super::handle::Node;
-use super::requests::loss_hook::{LOSS_HOOK_WITHIN, StateLoss};
-use super::requests::request::Request;
-use super::requests::restore_order::{RestoreOrder, RestoreResult, Restored};
 use crate::id::NodeId;
+use crate::replica::api::backup::{BackupDescription, BackupRejection, check_space};
+use crate::replica::api::error::{Outcome, RestoreError};
+use crate::replica::requests::loss_hook::{LOSS_HOOK_WITHIN, StateLoss};
+use crate::replica::requests::request::Request;
+use crate::replica::requests::restore_order::{RestoreOrder, RestoreResult, Restored};
 use crate::store::SnapshotStore;
 use crate::time::Timestamp;
 

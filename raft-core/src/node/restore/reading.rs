@@ -5,14 +5,14 @@ use std::io::{self, Read};
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use super::conversion::{convert, rewrite_import};
-use super::identifiers::{check_index, without_sessions};
-use crate::node::backup::BackupDescription;
-use crate::node::error::RestoreError;
 use crate::node::handle::Node;
-use crate::node::requests::request::Request;
-use crate::node::requests::restore_order::{Demand, OpenedBackup};
-use crate::node::workers::checking::next_piece;
+use crate::replica::api::backup::BackupDescription;
+use crate::replica::api::error::RestoreError;
+use crate::replica::requests::request::Request;
+use crate::replica::requests::restore_order::{Demand, OpenedBackup};
+use crate::replica::restore::conversion::{convert, rewrite_import};
+use crate::replica::restore::identifiers::{check_index, without_sessions};
+use crate::replica::workers::checking::next_piece;
 use crate::snapshot::ContentDigest;
 
 /// The most bytes of a checkpoint between two chances to purge the log.

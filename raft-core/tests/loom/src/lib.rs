@@ -4,7 +4,7 @@
 
 #![cfg(test)]
 
-#[path = "../../../src/node/replica/published/seqlock.rs"]
+#[path = "../../../src/replica/published/seqlock.rs"]
 mod seqlock;
 
 use loom::sync::Arc;

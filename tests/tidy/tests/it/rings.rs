@@ -8,22 +8,18 @@ type Ring = &'static [&'static str];
 /// The words of the protocol. They know only each other.
 const WORDS: Ring = &[
     "address",
-    "build_id",
     "change",
     "codec",
+    "collections",
     "shape",
     "config",
     "entry",
-    "former_incarnations",
     "hard_state",
     "id",
-    "lineage",
     "machine_error",
     "membership",
     "message",
-    "node_map",
     "old_formats",
-    "queue",
     "remedy",
     "restoration",
     "snapshot",
@@ -34,8 +30,8 @@ const WORDS: Ring = &[
 const CORE: Ring = &["consensus"];
 /// The traits that backends and state machines implement, and their building blocks.
 const CONTRACTS: Ring = &["store", "transport", "state_machine", "checkpoint"];
-/// One replica, the host that runs it, and the line of their callers. The check for cycles keeps the node from importing the host.
-const SHELL: Ring = &["node", "host", "waiting_line"];
+/// One replica, its handle, and the host that runs it. The check for cycles keeps each from importing the next.
+const SHELL: Ring = &["replica", "node", "host"];
 
 /// Each module, and the rings it may import besides itself. `None`: everything.
 const TABLE: &[(Ring, Option<&[Ring]>)] = &[
@@ -58,7 +54,7 @@ const TABLE: &[(Ring, Option<&[Ring]>)] = &[
 
 /// The items that the crate's root re-exports, with their modules.
 const ROOT_NAMES: &[(&str, &str)] = &[
-    ("FormerIncarnations", "former_incarnations"),
+    ("FormerIncarnations", "hard_state"),
     ("HardState", "hard_state"),
     ("Identity", "hard_state"),
 ];

@@ -31,7 +31,7 @@ use crate::host::set_aside::storage::Name;
 use crate::host::status::HostEvent;
 use crate::host::work::{LifecycleJob, LifecycleStep, LogJob};
 use crate::id::GroupId;
-use crate::node::requests::request::ReplicaKey;
+use crate::replica::requests::request::ReplicaKey;
 use crate::store::{StoreError, Stores};
 
 const PAGE_MAX: usize = 1_000;

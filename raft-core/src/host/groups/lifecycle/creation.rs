@@ -20,7 +20,7 @@ use crate::host::link::notice::Notice;
 use crate::host::machines::{GroupInfo, INTERNAL_LABEL, is_valid_label};
 use crate::id::{GroupId, NodeId, RecoveryEpoch};
 use crate::membership::Membership;
-use crate::node::replica::check_initial_membership;
+use crate::replica::check_initial_membership;
 
 impl<D: Driver> Groups<D> {
     /// Begins to create a group, whose first leader this host becomes.

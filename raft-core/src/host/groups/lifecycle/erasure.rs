@@ -24,7 +24,7 @@ use crate::host::status::HostEvent;
 use crate::host::work::{LifecycleJob, LifecycleStep, LogJob};
 use crate::id::GroupId;
 use crate::node::StopReason;
-use crate::node::requests::request::ReplicaKey;
+use crate::replica::requests::request::ReplicaKey;
 use crate::state_machine::StateMachineError;
 use crate::store::{StoreError, Stores};
 

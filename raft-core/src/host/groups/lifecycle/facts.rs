@@ -9,7 +9,7 @@ use crate::host::groups::lifecycle::identity::is_foreign;
 use crate::host::groups::slots::{Hosted, Slot};
 use crate::host::groups::state::Groups;
 use crate::id::GroupId;
-use crate::node::requests::request::ReplicaKey;
+use crate::replica::requests::request::ReplicaKey;
 
 impl<D: Driver> Groups<D> {
     /// Begins to delete this host's replica, as if its disk were lost.

@@ -23,7 +23,7 @@ use crate::host::status::HostEvent;
 use crate::host::work::LogJob;
 use crate::id::{FoundingId, GroupId, NodeId, RecoveryEpoch, Term};
 use crate::message::Message;
-use crate::node::requests::request::ReplicaKey;
+use crate::replica::requests::request::ReplicaKey;
 
 /// The number of one member's messages that wait for the comparison. An election begins with two.
 const HELD_MAX: usize = 4;

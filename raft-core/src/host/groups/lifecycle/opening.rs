@@ -14,8 +14,8 @@ use crate::host::groups::driver::Driver;
 use crate::host::groups::slots::Stage;
 use crate::host::groups::state::Groups;
 use crate::host::machines::GroupInfo;
-use crate::node::requests::request::ReplicaKey;
 use crate::node::{StartError, StopReason};
+use crate::replica::requests::request::ReplicaKey;
 use crate::store::StoreError;
 use crate::time::Timestamp;
 

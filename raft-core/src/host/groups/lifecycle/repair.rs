@@ -1,5 +1,5 @@
 //! Replaces a replica whose data is corrupt: the host deletes it, and the group's leader creates it again. If only the state
-//! is corrupt, the host first tries to replace that alone (`node/startup/state_repair.rs`).
+//! is corrupt, the host first tries to replace that alone (`replica/startup/state_repair.rs`).
 //!
 //! The replica may be deleted only if the group has a quorum without it. It answers messages with
 //! `Unknown`, and the leader sends `Create`. That invitation proves nothing, because a leader keeps
@@ -20,8 +20,8 @@ use crate::host::machines::GroupInfo;
 use crate::host::work::LifecycleStep;
 use crate::id::{FoundingId, GroupId, NodeId, RecoveryEpoch};
 use crate::node::ReadMode;
-use crate::node::requests::request::ReplicaKey;
-use crate::node::startup::state_repair::{REPAIRS_MAX, StateRepair};
+use crate::replica::requests::request::ReplicaKey;
+use crate::replica::startup::state_repair::{REPAIRS_MAX, StateRepair};
 
 impl<D: Driver> Groups<D> {
     /// Restarts a replica that has stopped because its state is corrupt, with the next step of the

@@ -1,0 +1,285 @@
+//! Proposes the commands of a machine that uses [stamps](crate::state_machine::stamp).
+//!
+//! While a member is not known to read the latest format of stamps, the commands are proposed in an earlier format, or without
+//! a stamp.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::time::{sleep, timeout_at};
+
+use super::propose::ProposeOptions;
+use crate::node::handle::Node;
+use crate::replica::api::error::{Outcome, ProposeError};
+use crate::replica::api::results::{ProposeResult, ReadMode};
+use crate::state_machine::StateMachineError;
+use crate::state_machine::stamp::{Envelope, STAMP_VERSION, Stamping};
+use crate::time::Timestamp;
+
+/// The time that the members of a new group get to tell their versions, before a command does without the latest format.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// The way to continue after an attempt with stamps.
+enum Next {
+    Return,
+    Retry,
+    /// Try again in this earlier format.
+    FallBack(u16),
+    OmitStamps,
+}
+
+impl Node {
+    /// Returns one result for each command. Boxed, so that other machines' proposals do not pay for its size.
+    pub(super) fn propose_stamped<'a>(
+        &'a self,
+        stamping: &'a Stamping,
+        commands: Vec<Bytes>,
+        options: ProposeOptions,
+    ) -> Pin<Box<dyn Future<Output = Vec<ProposeResult>> + Send + Sync + 'a>> {
+        let deadline = self.deadline_of(options);
+
+        Box::pin(async move {
+            let mut format = stamping.stamper.latest_format();
+            let results = loop {
+                let results = match self.prepare_in(stamping, format, options, deadline).await {
+                    Ok(()) => {
+                        self.submit_stamped(stamping, format, &commands, options, deadline)
+                            .await
+                    }
+                    Err(error) => commands.iter().map(|_| Err(error.clone())).collect(),
+                };
+
+                match self
+                    .after_attempt(stamping, format, &commands, &results, deadline)
+                    .await
+                {
+                    Next::Return => break results,
+                    Next::Retry => sleep(PAUSE).await,
+                    Next::FallBack(earlier) => format = earlier,
+                    Next::OmitStamps => break self.submit_many(commands, options, deadline).await,
+                }
+            };
+
+            results
+                .into_iter()
+                .map(|result| result.map_err(in_users_versions))
+                .collect()
+        })
+    }
+
+    /// Commits the preparations that the machine lacks, and waits until this replica has applied them. An error has the outcome
+    /// of the command that waits, which was not proposed.
+    pub(crate) async fn prepare(
+        &self,
+        stamping: &Stamping,
+        options: ProposeOptions,
+        deadline: Option<Timestamp>,
+    ) -> Result<(), ProposeError> {
+        let mut format = stamping.stamper.latest_format();
+
+        loop {
+            let Err(error) = self.prepare_in(stamping, format, options, deadline).await else {
+                return Ok(());
+            };
+
+            let results = [Err(error.clone())];
+            match self
+                .after_attempt(stamping, format, &[], &results, deadline)
+                .await
+            {
+                Next::Return | Next::OmitStamps => return Err(error),
+                Next::Retry => sleep(PAUSE).await,
+                Next::FallBack(earlier) => format = earlier,
+            }
+        }
+    }
+
+    async fn prepare_in(
+        &self,
+        stamping: &Stamping,
+        format: u16,
+        options: ProposeOptions,
+        deadline: Option<Timestamp>,
+    ) -> Result<(), ProposeError> {
+        const TIMED_OUT: ProposeError = ProposeError::TimedOut { appended: None };
+        if stamping.stamper.is_prepared() {
+            return Ok(());
+        }
+
+        let preparing = self.commit_preparations(stamping, format, options);
+        let prepared = match deadline {
+            Some(at) => timeout_at(self.shared.clock.instant(at), preparing)
+                .await
+                .unwrap_or(Err(TIMED_OUT)),
+            None => preparing.await,
+        };
+
+        prepared.map_err(|error| match error {
+            ProposeError::Stopped { reason, .. } => ProposeError::Stopped {
+                reason,
+                outcome: Outcome::NeverApplied,
+            },
+            error if error.outcome() == Outcome::NeverApplied => error,
+            _ => ProposeError::NotLeader { leader: None },
+        })
+    }
+
+    async fn commit_preparations(
+        &self,
+        stamping: &Stamping,
+        format: u16,
+        options: ProposeOptions,
+    ) -> Result<(), ProposeError> {
+        let _turn = stamping.turn.lock().await;
+        let bytes_max = self.shared.gate.entry_bytes_max();
+
+        loop {
+            // The mutex makes the machine's future `Sync`, as those of all proposals are.
+            let mut next = Mutex::new(stamping.stamper.next_preparation_in(format, bytes_max));
+            let next = poll_fn(|context| next.get_mut().as_mut().poll(context));
+            let Some(preparation) = next.await.map_err(|error| unavailable(&error))? else {
+                return Ok(());
+            };
+
+            let entry = Envelope::Preparation(&preparation).encode();
+            for result in self.submit_many(vec![entry], options, None).await {
+                // The leader may have answered before this replica has applied the entry.
+                self.read_barrier(ReadMode::AtLeast(result?.id.index))
+                    .await
+                    .map_err(|_| ProposeError::TimedOut { appended: None })?;
+            }
+        }
+    }
+
+    /// Returns one result for each command. Those that get no stamp are not proposed.
+    async fn submit_stamped(
+        &self,
+        stamping: &Stamping,
+        format: u16,
+        commands: &[Bytes],
+        options: ProposeOptions,
+        deadline: Option<Timestamp>,
+    ) -> Vec<ProposeResult> {
+        let mut has_gap = false;
+        let stamp = |payload| {
+            if has_gap {
+                return Err(ProposeError::Overloaded);
+            }
+            with_stamp(stamping, format, payload)
+                .inspect_err(|_| has_gap = options.conditions.in_order)
+        };
+
+        let stamped: Vec<_> = commands.iter().map(stamp).collect();
+        let entries = stamped.iter().flatten().cloned().collect();
+        let mut results = self
+            .submit_many(entries, options, deadline)
+            .await
+            .into_iter();
+
+        stamped
+            .into_iter()
+            .map(|entry| entry.and_then(|_| results.next().expect("each entry has a result")))
+            .collect()
+    }
+
+    async fn after_attempt(
+        &self,
+        stamping: &Stamping,
+        format: u16,
+        commands: &[Bytes],
+        results: &[ProposeResult],
+        deadline: Option<Timestamp>,
+    ) -> Next {
+        // The format of a member that is known to lack this one.
+        let mut outdated = None;
+        let mut is_silent = false;
+        for result in results {
+            match result {
+                Err(ProposeError::TooNew { known: None, .. }) => is_silent = true,
+                Err(ProposeError::TooNew {
+                    known: Some(known), ..
+                }) if known / STAMP_VERSION < format => outdated = Some(known / STAMP_VERSION),
+                Err(error) if error.outcome() == Outcome::NeverApplied => {} // Safe to propose again.
+                Ok(_) | Err(_) => return Next::Return,
+            }
+        }
+        if outdated.is_none() && !is_silent {
+            return Next::Return;
+        }
+
+        if outdated.is_none() && Handle::try_current().is_ok() {
+            let now = self.shared.clock.now();
+            if now < *stamping.silent_since.get_or_init(|| now) + SILENCE_MAX {
+                let has_time = deadline.is_none_or(|deadline| now + PAUSE < deadline);
+                return if has_time { Next::Retry } else { Next::Return };
+            }
+        }
+
+        let Ok(status) = self.status().await else {
+            return Next::Return;
+        };
+        let in_log = status.raft.command_version;
+        let earlier = outdated.unwrap_or(0).max(in_log / STAMP_VERSION);
+        let latest_in_use = in_log.checked_sub(earlier * STAMP_VERSION);
+        let is_in_use = |command| self.shared.command_versions.of(command) <= latest_in_use;
+
+        // A member or a log with a later format seems to know every version of an earlier one, so the leader's check does not suffice.
+        let is_known = earlier < format && (outdated.is_some() || commands.iter().all(is_in_use));
+        match earlier {
+            1.. if is_known => Next::FallBack(earlier),
+            0 if is_known && stamping.stamper.is_optional() => Next::OmitStamps,
+            _ => Next::Return,
+        }
+    }
+}
+
+fn with_stamp(stamping: &Stamping, format: u16, payload: &Bytes) -> Result<Bytes, ProposeError> {
+    if let Some(reason) = stamping.stamper.objection(payload) {
+        return Err(ProposeError::Unprepared {
+            reason: reason.into(),
+        });
+    }
+
+    let stamp = stamping
+        .stamper
+        .stamp_in(format)
+        .map_err(|error| unavailable(&error))?;
+    let envelope = Envelope::Stamped {
+        stamp: &stamp,
+        payload,
+    };
+    Ok(envelope.encode())
+}
+
+/// A different member may be able to propose the command.
+fn unavailable(error: &StateMachineError) -> ProposeError {
+    tracing::warn!(%error, "the state machine cannot prepare a command");
+    ProposeError::NotLeader { leader: None }
+}
+
+/// Removes the stamp's share from the versions in an error, unless the stamp is the obstacle.
+fn in_users_versions(error: ProposeError) -> ProposeError {
+    let ProposeError::TooNew {
+        version,
+        member,
+        known,
+    } = error
+    else {
+        return error;
+    };
+
+    let share = version / STAMP_VERSION * STAMP_VERSION;
+    if version == share || known.is_some_and(|known| known < share) {
+        return error;
+    }
+    ProposeError::TooNew {
+        version: version - share,
+        member,
+        known: known.map(|known| known - share),
+    }
+}

@@ -1,0 +1,70 @@
+//! Gives a new replica a snapshot in place of the commands of a different build. `replica/builds` has the design.
+
+use crate::entry::build_id::BuildId;
+use crate::id::{Incarnation, LogIndex, NodeId};
+use crate::replica::Replica;
+use crate::replica::builds::message::BuildMessage;
+use crate::replica::peer_request::PeerRequest;
+
+impl Replica {
+    /// An append from `leader` begins beyond the end of this log. If the log is new, the leader learns so before the
+    /// rejection, which follows on the same lane. If only this message is lost, the replica replays the log.
+    #[cold]
+    pub(super) fn announce_new_log(&mut self, leader: NodeId) {
+        let is_new = self.raft.last_index() <= LogIndex::FIRST || self.raft.is_repairing();
+        if let Some(tracker) = self.builds.as_ref().filter(|_| is_new) {
+            self.tell_peer(
+                leader,
+                PeerRequest::Build(tracker.build(), BuildMessage::NewLog),
+            );
+        }
+    }
+
+    /// Handles the message of a member that runs `build`.
+    pub(super) fn on_build_message(
+        &mut self,
+        from: NodeId,
+        incarnation: Incarnation,
+        build: BuildId,
+        message: BuildMessage,
+    ) {
+        let log_end = self.raft.last_index();
+        let Some(tracker) = &self.builds else {
+            return;
+        };
+        let builds_differ = build != tracker.build();
+        let own_foreign = tracker.foreign_through();
+
+        match message {
+            // No snapshot can be taken during a restore, which may need this member to end.
+            BuildMessage::NewLog if self.restoring.is_some() => {}
+            BuildMessage::NewLog => {
+                let floor = if builds_differ { log_end } else { own_foreign };
+                self.raft.set_replay_floor(from, incarnation, floor);
+            }
+            BuildMessage::Question { .. }
+            | BuildMessage::Answer { .. }
+            | BuildMessage::Unverified
+            | BuildMessage::Verified { .. } => {} // The schedule compares the end of a rollout.
+        }
+    }
+
+    /// The entry that a snapshot must reach, so that this replica replays no foreign command after it.
+    pub(super) fn committed_foreign_end(&self) -> LogIndex {
+        let committed = self.raft.term_and_commit().1;
+        self.builds.as_ref().map_or(LogIndex::ZERO, |tracker| {
+            tracker.foreign_through().min(committed)
+        })
+    }
+
+    /// The leader has no snapshot for this replica. A state from foreign commands is better than none.
+    pub(super) fn rebuild_locally(&mut self) {
+        if let Some(reason) = self
+            .builds
+            .as_mut()
+            .and_then(|tracker| tracker.local_rebuild.take())
+        {
+            self.stop_for(*reason);
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! The methods of a replica that only its host calls.
+
+use std::sync::Arc;
+
+use crate::config::Config;
+use crate::consensus::hosted::Contact;
+use crate::consensus::{Raft, RoleName};
+use crate::id::{LogIndex, NodeId};
+use crate::replica::api::events::NodeEvent;
+use crate::replica::api::latency::SharedLatencies;
+use crate::replica::published::DELEGATED;
+use crate::replica::{Queues, Replica};
+use crate::time::Timestamp;
+
+impl Replica {
+    /// Makes this one of many replicas, which share their settings and their histograms.
+    pub(crate) fn join_host(&mut self, config: &Arc<Config>, latencies: SharedLatencies) {
+        self.is_hosted = true;
+        self.raft.share_config(config);
+        self.latency.measured = latencies;
+    }
+
+    /// Frees the memory that an idle replica does not need.
+    pub(crate) fn shrink(&mut self) {
+        if self.raft.shrink() {
+            self.pending.proposals.shrink();
+            self.latency.shrink();
+            self.held.take_if(|held| held.is_empty());
+        }
+    }
+
+    /// Sets the time, and borrows the host's queues until [`Self::end_input`].
+    #[inline]
+    pub(crate) fn begin_input(&mut self, now: Timestamp, queues: &mut Option<Box<Queues>>) {
+        self.now = now;
+        // An idle core has made no step for long, and its status would be old.
+        self.raft.note_time(now);
+        std::mem::swap(&mut self.queues, queues);
+    }
+
+    #[inline]
+    pub(crate) fn end_input(&mut self, queues: &mut Option<Box<Queues>>) {
+        std::mem::swap(&mut self.queues, queues);
+        // Only a replica that has stopped leaves anything.
+        if self.stop.is_some() {
+            *queues = None;
+        }
+    }
+
+    /// Whether an event or an output may be waiting.
+    #[inline]
+    pub(crate) fn has_work(&self) -> bool {
+        let Some(queues) = &self.queues else {
+            return false;
+        };
+        !(queues.events.is_empty() && queues.follow_ups.is_empty() && queues.outputs.is_empty())
+    }
+
+    /// The core, for the host's inputs that have no effects.
+    pub(crate) fn raft_mut(&mut self) -> &mut Raft {
+        &mut self.raft
+    }
+
+    /// The index through which the state machine has applied the log.
+    pub fn applied(&self) -> LogIndex {
+        self.applied
+    }
+
+    /// Tells the core how its host knows that a member is alive.
+    pub fn set_contact(&mut self, peer: NodeId, contact: Contact) {
+        self.raft.set_contact(self.now, peer, contact);
+        match (self.raft.leadership().role, contact) {
+            (RoleName::Leader, Contact::Down) => {
+                if self.silence.lose(peer) {
+                    self.publish(NodeEvent::PeerSilent(peer));
+                }
+            }
+            (RoleName::Follower, Contact::Delegated) => self.publish_leader_heard(DELEGATED),
+            _ => self.publish_end_of_delegation(),
+        }
+    }
+
+    /// A link ends a while after `peer` was last `heard`. If that is the leader, this time does not count as contact.
+    pub(crate) fn publish_end_of_link(&mut self, peer: NodeId, heard: Timestamp) {
+        if self.shows_delegation && self.raft.leadership().leader == Some(peer) {
+            self.publish_leader_heard(heard.as_nanos().saturating_add(1));
+        }
+    }
+
+    /// While the link works, the leader counts as heard until the end of a delegation.
+    pub(crate) fn publish_end_of_delegation(&mut self) {
+        let leader = self.raft.leadership().leader;
+        if self.shows_delegation && !leader.is_some_and(|it| self.raft.is_delegated(it)) {
+            self.publish_leader_heard(self.now.as_nanos().saturating_add(1));
+        }
+    }
+
+    /// Tells the handles whether requests should avoid this replica.
+    pub(crate) fn publish_slow(&mut self, is_slow: bool) {
+        // A write would take the cache line from the readers.
+        if std::mem::replace(&mut self.shows_slow, is_slow) != is_slow {
+            self.published.set_slow(is_slow);
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! Tells the inbox which history a snapshot must continue, and acts on the snapshots that it rejects.
+
+use crate::consensus::Fault;
+use crate::id::Term;
+use crate::replica::Replica;
+use crate::replica::api::error::StopReason;
+use crate::snapshot::SnapshotMeta;
+use crate::snapshot::lineage::{Lineage, Objection};
+
+impl Replica {
+    /// The history for the inbox, if that needs a newer one. Entries of the current leader need none, because its snapshots
+    /// continue them.
+    #[inline]
+    pub(crate) fn take_lineage(&mut self) -> Option<Lineage> {
+        std::mem::take(&mut self.has_new_lineage).then(|| self.raft.lineage())
+    }
+
+    /// Whether a leader has offered a snapshot that [leaves this replica out](Objection::LeftOut) since the last call.
+    pub(crate) fn take_left_out(&mut self) -> bool {
+        std::mem::take(&mut self.is_left_out)
+    }
+
+    /// The inbox may have judged by an outdated history, so the snapshot is compared again.
+    #[cold]
+    pub(super) fn on_snapshot_rejected(&mut self, term: Term, meta: &SnapshotMeta) {
+        self.has_new_lineage = true;
+        if term < self.raft.leadership().term {
+            return;
+        }
+
+        match self.raft.lineage().objection(&meta.header) {
+            Some(Objection::Fork { ours, theirs }) => {
+                self.stop_for(StopReason::Fault(Fault::CommittedConflict {
+                    term,
+                    ours,
+                    theirs,
+                }));
+            }
+            Some(Objection::LeftOut) => self.is_left_out = true,
+            None => {} // The sender's next attempt succeeds.
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Waits for an upgrade at a committed entry that this program cannot understand (rules 305 to 307).
+//!
+//! The replica votes and stores entries as before, and sends the snapshot that it has. It applies nothing, answers no client
+//! and hands its leadership over. Nothing of this is stored: the same program reaches the same entry again.
+
+use crate::id::NodeId;
+use crate::replica::Replica;
+use crate::replica::deferred::FollowUp;
+use crate::replica::verification::message::Need;
+
+impl Replica {
+    /// The applier has halted. `unknown_entry` has the reason, for people.
+    #[cold]
+    pub(crate) fn await_upgrade(&mut self, unknown_entry: Box<str>) {
+        tracing::error!(
+            group = %self.identity.group,
+            "this replica waits for an upgrade, and serves nothing until a program starts that understands its log: {unknown_entry}"
+        );
+
+        self.verifying().remedies.unknown_entry = Some(unknown_entry);
+        self.raft.set_outdated();
+        self.restores = 0;
+
+        self.review_reads();
+        if let Some(refusal) = self.snapshot_refusal() {
+            self.snapshotting.refuse_all(&refusal);
+        }
+    }
+
+    /// Answers the callers that wait for the state machine, once the core has seen the proposals of this turn.
+    pub(super) fn abandon_proposals(&mut self) {
+        self.flush();
+        self.queues().follow_ups.push_back(FollowUp::Outdated);
+    }
+
+    /// The entry at which this replica waits for an upgrade, and the reason, for people.
+    pub(crate) fn unknown_entry(&self) -> Option<&str> {
+        self.verifying.as_ref()?.remedies.unknown_entry.as_deref()
+    }
+
+    /// Whether a member is known to wait for an upgrade.
+    #[inline]
+    pub(crate) fn is_outdated(&self, node: NodeId) -> bool {
+        let Some(verifying) = &self.verifying else {
+            return false;
+        };
+        if node == self.identity.node {
+            return verifying.remedies.unknown_entry.is_some();
+        }
+
+        let request = verifying.remedies.requests.get(&node);
+        request.is_some_and(|it| it.need == Need::Upgrade)
+    }
+
+    pub(crate) fn outdated_members(&self) -> Vec<NodeId> {
+        let members = self.raft.membership_in_force().1.members().keys();
+        members
+            .copied()
+            .filter(|id| self.is_outdated(*id))
+            .collect()
+    }
+}

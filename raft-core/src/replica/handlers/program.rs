@@ -1,0 +1,37 @@
+//! Passes announcements to the service, and what it remembers of the members to the core.
+
+use std::sync::Arc;
+
+use crate::id::NodeId;
+use crate::replica::Replica;
+use crate::replica::program::{HookSlot, LastVersions};
+
+impl Replica {
+    /// The versions that the service remembers are those of the user's machine, and say nothing about an internal one.
+    pub(crate) fn set_hooks(&mut self, hooks: HookSlot, is_internal: bool) {
+        self.hooks = Some(hooks);
+        self.uses_last_versions = !is_internal;
+    }
+
+    /// Tells the core the command version that each member has last announced.
+    pub fn set_last_versions(&mut self, versions: Arc<LastVersions>) {
+        self.raft.set_last_versions(versions);
+    }
+
+    /// Called before the core gets commands. So an announcement need not visit each replica of a host.
+    #[inline]
+    pub(super) fn update_last_versions(&mut self) {
+        if self.raft.knows_unused_version()
+            && self.uses_last_versions
+            && let Some(hooks) = self.hooks.as_ref().and_then(HookSlot::get)
+        {
+            self.set_last_versions(hooks.last_versions());
+        }
+    }
+
+    pub(super) fn on_announcement(&self, from: NodeId, announcement: Vec<u8>) {
+        if let Some(hooks) = self.hooks.as_ref().and_then(HookSlot::get) {
+            hooks.hear(from, announcement);
+        }
+    }
+}

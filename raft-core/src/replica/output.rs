@@ -1,0 +1,75 @@
+//! The work that a replica gives to its driver.
+
+use tokio::sync::oneshot;
+
+use super::api::events::NodeEvent;
+use super::api::status::Status;
+use super::verification::digesting::DigestJob;
+use super::workers::copying::CopyOrder;
+use super::workers::jobs::{Delivery, Frozen, Job, UnstoredState};
+use super::workers::log_reader::{Fetch, LogRead};
+use super::workers::trial::Trial;
+use crate::consensus::Write;
+use crate::id::{LogIndex, NodeId, RecoveryEpoch};
+use crate::membership::Peer;
+use crate::message::Message;
+
+/// Each output may be performed at once. Those for the same worker must stay in order.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Output {
+    /// Send the message to its [receiver](super::Replica::with_peer).
+    Send(Message),
+    /// Connect to the node, so that it learns this node's address.
+    Connect(NodeId),
+    /// The members are at these addresses.
+    Members(Vec<Peer>),
+    /// From now on, exchange messages only with the nodes of this recovery epoch.
+    JoinEpoch(RecoveryEpoch),
+    /// Make the write durable. Boxed because it is the largest output, and each is moved several times.
+    Write(Box<Write>),
+    /// Read entries for the core.
+    Fetch(Fetch),
+    /// Read entries for a subscription, at most through the index.
+    ReadLog(LogRead, LogIndex),
+    /// Give the job to the state machine.
+    Apply(Job),
+    /// Store a view of the state as a snapshot.
+    WriteSnapshot(Box<Frozen>),
+    /// Compute the digest of a frozen state.
+    Digest(Box<DigestJob>),
+    /// Store a copy of a state that is about to be healed.
+    KeepCopy(Box<CopyOrder>),
+    /// Run the trial of a staged backup.
+    TryBackup(Box<Trial>),
+    /// Send the newest snapshot to a member.
+    SendSnapshot(Delivery),
+    /// Send a state for which the disk has no room to a member.
+    SendState(Box<UnstoredState>),
+    /// Remove old snapshots.
+    RetainSnapshots {
+        /// The number of snapshots that stay, of those that end at `through` or before.
+        count: usize,
+        /// All snapshots after this index stay.
+        through: LogIndex,
+        /// The snapshot that ends here takes the place of the oldest of those that stay, if it is older.
+        spared: Option<LogIndex>,
+    },
+    /// Count this many bytes of the disk as taken.
+    ClaimSpace(u64),
+    /// Tell the listeners.
+    Event(Box<NodeEvent>),
+    /// Add the facts that only the driver knows, and answer the caller.
+    Status(Box<Status>, oneshot::Sender<Box<Status>>),
+}
+
+impl Output {
+    /// The request that this output serves, if it sends a state to a member.
+    pub(crate) fn delivery_mut(&mut self) -> Option<&mut Delivery> {
+        match self {
+            Self::SendSnapshot(delivery) => Some(delivery),
+            Self::SendState(state) => Some(&mut state.delivery),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! Callers that wait for a change of membership, or for a transfer of leadership.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+
+use crate::consensus::{ChangeRefusal, TransferError};
+use crate::entry::{Entry, Payload};
+use crate::id::{LogId, NodeId};
+use crate::membership::Membership;
+use crate::replica::api::error::{ChangeMembershipError, StopReason, TransferLeadershipError};
+use crate::time::Timestamp;
+
+/// The result of a change of the membership.
+pub type ChangeResult = Result<LogId, ChangeMembershipError>;
+/// The result of a transfer of the leadership.
+pub type TransferResult = Result<NodeId, TransferLeadershipError>;
+
+/// The waiting callers. Each is answered, whatever happens to the node (rule 6).
+#[derive(Debug, Default)]
+pub(crate) struct Administration {
+    /// The change that is being stepped.
+    changing: Option<oneshot::Sender<ChangeResult>>,
+    /// The changes that have begun.
+    changes: Vec<Changing>,
+    /// The membership in force, if it has changed since the start.
+    membership: Option<Arc<Membership>>,
+    /// The transfer that is being stepped.
+    transferring: Option<oneshot::Sender<TransferResult>>,
+    /// The transfer in progress.
+    transfer: Option<oneshot::Sender<TransferResult>>,
+}
+
+/// A caller whose change has begun.
+#[derive(Debug)]
+struct Changing {
+    reply: oneshot::Sender<ChangeResult>,
+    begun: LogId,
+    /// The voters at the end of the change. If the group settles with different ones, the change was aborted.
+    voters: BTreeSet<NodeId>,
+    /// Set once this node no longer leads: the time until which the caller waits for the next leader.
+    until: Option<Timestamp>,
+    /// One of those voters that has the data of a different group.
+    foreign: Option<NodeId>,
+}
+
+impl Changing {
+    /// The group has settled with `membership`, of the entry `at`.
+    fn settle(self, at: LogId, membership: &Membership) {
+        let answer = match self.foreign {
+            _ if *membership.voters() == self.voters => Ok(at),
+            Some(node) => Err(ChangeMembershipError::DifferentGroup { node }),
+            None => Err(ChangeMembershipError::Aborted { at }),
+        };
+        // Fails if the caller has gone, as below.
+        drop(self.reply.send(answer));
+    }
+
+    fn give_up(self) {
+        let begun = self.begun;
+        drop(
+            self.reply
+                .send(Err(ChangeMembershipError::LeadershipLost { begun })),
+        );
+    }
+}
+
+impl Administration {
+    /// Called before a change is stepped. The step answers it.
+    pub(crate) fn change_asked(&mut self, reply: oneshot::Sender<ChangeResult>) {
+        self.changing = Some(reply);
+    }
+
+    /// Whether the change that is being stepped was not answered yet.
+    pub(crate) fn awaits_answer(&self) -> bool {
+        self.changing.is_some()
+    }
+
+    /// Called before a transfer is stepped. The step may end it.
+    pub(crate) fn transfer_asked(&mut self, reply: oneshot::Sender<TransferResult>) {
+        self.transferring = Some(reply);
+    }
+
+    /// Whether a transfer that ends now is the one that was just requested.
+    pub(crate) fn answers_caller(&self) -> bool {
+        self.transferring.is_some()
+    }
+
+    /// Called after the step of a transfer. If the step has not ended it, it is in progress.
+    pub(crate) fn transfer_begun(&mut self) {
+        if let Some(reply) = self.transferring.take() {
+            self.transfer = Some(reply);
+        }
+    }
+
+    /// A different membership is in force.
+    pub(crate) fn membership_changed(&mut self, membership: &Arc<Membership>) {
+        self.membership = Some(Arc::clone(membership));
+    }
+
+    /// The change that is being stepped has begun with the membership in force, or was rejected.
+    pub(crate) fn change_answered(&mut self, answer: Result<LogId, ChangeRefusal>) {
+        let Some(reply) = self.changing.take() else {
+            return;
+        };
+        let end = |first: &Membership| {
+            first
+                .goal()
+                .map_or(first.voters(), |goal| &goal.voters)
+                .clone()
+        };
+        match answer {
+            Ok(begun) => self.changes.push(Changing {
+                reply,
+                begun,
+                voters: self.membership.as_deref().map(end).unwrap_or_default(),
+                until: None,
+                foreign: None,
+            }),
+            Err(refusal) => drop(reply.send(Err(ChangeMembershipError::Refused(refusal)))),
+        }
+    }
+
+    /// `node` has the data of a different group, so a change that waits for it is aborted.
+    pub(crate) fn note_foreign(&mut self, node: NodeId) {
+        let membership = self.membership.as_ref();
+        if membership.is_some_and(|it| it.joining().contains(&node)) {
+            for change in &mut self.changes {
+                change.foreign = Some(node);
+            }
+        }
+    }
+
+    /// This leader has committed the membership in force, which has no goal.
+    pub(crate) fn settled(&mut self, at: LogId) {
+        if let Some(membership) = &self.membership {
+            let own = self.changes.extract_if(.., |change| change.until.is_none());
+            own.for_each(|change| change.settle(at, membership));
+        }
+    }
+
+    /// The next leader continues the changes, which is the usual case if one takes this node's vote. The callers
+    /// wait until `until` for the outcome in the log.
+    pub(crate) fn leadership_lost(&mut self, until: Timestamp) {
+        for change in &mut self.changes {
+            change.until.get_or_insert(until);
+        }
+    }
+
+    /// These entries are committed. They may end changes that a later leader has continued or replaced.
+    pub(crate) fn committed(&mut self, entries: &[Entry]) {
+        if self.deadline().is_none() {
+            return;
+        }
+        for entry in entries {
+            let at = entry.id();
+            let is_replaced = |it: &mut Changing| it.begun.index == at.index && it.begun != at;
+            self.changes
+                .extract_if(.., is_replaced)
+                .for_each(Changing::give_up);
+            if let Payload::Membership { membership, .. } = entry.payload()
+                && membership.goal().is_none()
+            {
+                let ended = self.changes.extract_if(.., |it| it.begun.index <= at.index);
+                ended.for_each(|change| change.settle(at, membership));
+            }
+        }
+    }
+
+    /// The time at which the next caller stops waiting for a later leader.
+    pub(crate) fn deadline(&self) -> Option<Timestamp> {
+        self.changes.iter().filter_map(|change| change.until).min()
+    }
+
+    /// Answers the callers that wait for a later leader until a time for which `is_over` holds.
+    pub(crate) fn give_up(&mut self, is_over: impl Fn(Timestamp) -> bool) {
+        let over = self
+            .changes
+            .extract_if(.., |change| change.until.is_some_and(&is_over));
+        over.for_each(Changing::give_up);
+    }
+
+    /// A transfer has ended: the one that was just requested, or otherwise the one in progress.
+    pub(crate) fn transfer_ended(&mut self, outcome: Result<NodeId, TransferError>) {
+        if let Some(reply) = self.transferring.take().or_else(|| self.transfer.take()) {
+            drop(reply.send(outcome.map_err(TransferLeadershipError::Failed)));
+        }
+    }
+
+    /// Answers every caller, because the node stops.
+    pub(crate) fn fail_all(&mut self, reason: &StopReason) {
+        let changes = self.changes.drain(..).map(|changing| changing.reply);
+        for reply in changes.chain(self.changing.take()) {
+            drop(reply.send(Err(ChangeMembershipError::Stopped(reason.clone()))));
+        }
+        for reply in self
+            .transferring
+            .take()
+            .into_iter()
+            .chain(self.transfer.take())
+        {
+            drop(reply.send(Err(TransferLeadershipError::Stopped(reason.clone()))));
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The state of a restore in a replica. `node/restore/mod.rs` has the steps.
+
+pub(super) mod attempt;
+pub(crate) mod conversion;
+mod gap;
+pub(crate) mod identifiers;
+mod initial_state;
+pub(super) mod parts;
+mod poll;
+
+pub(crate) use initial_state::InitialState;
+
+use std::sync::Arc;
+
+use self::attempt::{Attempt, Placeholders};
+use self::parts::Answer;
+use super::api::error::{Outcome, RestoreError, StopReason};
+use super::peer_request::restore::Readiness;
+use super::requests::restore_order::RestoreResult;
+use crate::id::{LogId, NodeId};
+use crate::restoration::Unfinished;
+use crate::time::Timestamp;
+
+/// Exists only during a restore, so that other replicas pay nothing for it.
+#[derive(Default)]
+pub(super) struct Restoring {
+    pub(super) attempt: Option<Attempt>,
+    pub(super) abort: Option<Abort>,
+    /// The next turn of the attempt or the abort. They depend on the time, and an idle replica of a host has no turns.
+    pub(super) wakes_at: Timestamp,
+    /// The restore within which the state machine is.
+    pub(super) open: Option<Unfinished>,
+    /// The disk space that it still needs on this node, in bytes.
+    pub(super) needed_bytes: u64,
+    pub(super) trial: Option<OwnTrial>,
+}
+
+/// While a restore is open in the log, no member takes a snapshot. So its abort is repeated until it is in the log, or
+/// until the term ends, which has the same effect.
+pub(super) struct Abort {
+    pub(super) begin: LogId,
+    pub(super) answer: Option<Answer>,
+    pub(super) due: Timestamp,
+}
+
+pub(super) struct OwnTrial {
+    pub(super) leader: NodeId,
+    pub(super) begin: LogId,
+    pub(super) readiness: Readiness,
+    pub(super) _interest: Arc<()>,
+}
+
+impl Restoring {
+    pub(super) fn deadline(&self) -> Option<Timestamp> {
+        let callers = self.attempt.as_ref().and_then(|it| it.order.deadline);
+        let due = callers.map_or(self.wakes_at, |due| due.min(self.wakes_at));
+        self.is_leading().then_some(due)
+    }
+
+    /// The state machine has returned a placeholder.
+    pub(super) fn note_placeholder(&mut self) {
+        if let Some(attempt) = &mut self.attempt {
+            attempt.placeholders = Placeholders::Used;
+        }
+    }
+
+    /// Answers the caller, because the node stops.
+    pub(super) fn fail(self, reason: &StopReason) {
+        let Some(attempt) = self.attempt else { return };
+        let outcome = match attempt.end() {
+            Some(_) => Outcome::Unknown,
+            None => Outcome::NeverApplied,
+        };
+        let reason = reason.clone();
+        let error = RestoreError::Stopped { reason, outcome };
+        attempt.order.answer(Err(error));
+    }
+
+    pub(super) fn is_leading(&self) -> bool {
+        self.attempt.is_some() || self.abort.is_some()
+    }
+
+    pub(super) fn end_attempt(&mut self, result: RestoreResult) {
+        let Some(attempt) = self.attempt.take() else {
+            return;
+        };
+        // An abort has no effect if the end is in the log, or the begin is not.
+        if let Some(begin) = attempt.begin {
+            self.abort = Some(Abort {
+                begin,
+                answer: None,
+                due: Timestamp::ZERO,
+            });
+        }
+        attempt.order.answer(result);
+    }
+}

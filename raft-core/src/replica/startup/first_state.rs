@@ -1,0 +1,52 @@
+//! Prepares the state that a starting replica may have to give to its group.
+
+use crate::consensus::Recovery;
+use crate::entry::Payload;
+use crate::id::{LogId, LogIndex, NodeId};
+use crate::membership::Membership;
+use crate::replica::workers::applier::Applier;
+use crate::store::walk::for_each_entry;
+use crate::store::{LogStore, StoreError};
+
+/// Lets the core append the state of a machine in memory that has restored no snapshot. May block.
+pub(super) fn offer_first_state(applier: &mut Applier, recovery: &mut Recovery, is_hosted: bool) {
+    match applier.own_first_state() {
+        Ok(Some(snapshot)) => recovery.offer_first_state(snapshot),
+        Ok(None) => {}
+        // A host has too many groups for a warning, and an older group needs no first state.
+        Err(reason) if is_hosted || recovery.last().id.index > LogIndex::FIRST => {
+            tracing::debug!(group = %applier.group, %reason, "the initial state has no snapshot");
+        }
+        Err(reason) => tracing::warn!(
+            %reason,
+            "the initial state has no snapshot, so this node cannot store it. It must be the same on every node, and at every start"
+        ),
+    }
+}
+
+/// Whether an operator has changed the `configured` initial membership to name only `node`, and so has chosen its database. The node
+/// that a group has grown from may have kept such a configuration, but then the log begins with it too. Blocks.
+pub(super) fn is_named_alone(
+    node: NodeId,
+    configured: Option<&Membership>,
+    log: &dyn LogStore,
+) -> Result<bool, StoreError> {
+    let names_it_alone = |membership: &Membership| membership.voters().iter().eq([&node]);
+    if !configured.is_some_and(names_it_alone) {
+        return Ok(false);
+    }
+    let bounds = log.bounds()?;
+    if bounds.purged.id != LogId::ORIGIN || bounds.last.id == LogId::ORIGIN {
+        return Ok(false);
+    }
+
+    let mut was_changed = false;
+    let first = LogIndex::FIRST..LogIndex::FIRST.next();
+    for_each_entry(log.reader()?.as_mut(), first, |entry| {
+        if let Payload::Membership { membership, .. } = entry.payload() {
+            was_changed = !names_it_alone(membership);
+        }
+        Ok::<(), StoreError>(())
+    })?;
+    Ok(was_changed)
+}

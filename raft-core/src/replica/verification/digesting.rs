@@ -1,0 +1,157 @@
+//! A member's part in a verification: it computes one digest at a time, and keeps the latest answer.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::AtomicBool;
+
+use super::digest::Digest;
+use super::message::Answer;
+use crate::entry::Findings;
+use crate::entry::build_id::BuildId;
+use crate::id::{LogId, LogIndex};
+use crate::replica::api::error::panic_message;
+use crate::replica::builds::executable;
+use crate::state_machine::{DigestView, SnapshotView, StateMachineError};
+
+/// The rare effects of entries that were applied together: those of verifications, and a halt.
+#[derive(Debug, Default)]
+pub struct AppliedEntries {
+    pub(crate) job: Option<Box<DigestJob>>,
+    /// The digest of a state at a snapshot.
+    pub(crate) of_snapshot: Option<Box<DigestJob>>,
+    /// The state for a copy, with its last entry.
+    pub(crate) copy: Option<Box<(LogIndex, SnapshotView)>>,
+    /// Whether the state machine has a digest, if that was asked.
+    pub(crate) has_digest: Option<bool>,
+    pub(crate) findings: Option<Box<Findings>>,
+    /// The last entry with findings.
+    pub(crate) recorded: LogIndex,
+    /// Set if the applier has halted at an entry that its program cannot understand. With the reason, for people.
+    pub(crate) unknown_entry: Option<Box<str>>,
+}
+
+/// A state that is frozen for its digest.
+#[derive(Debug)]
+pub struct DigestJob {
+    pub(crate) at: LogId,
+    pub(crate) command_version: u16,
+    pub(crate) build: Option<BuildId>,
+    /// Whether it checks a healing, and so belongs to no round.
+    pub(crate) is_of_snapshot: bool,
+    pub(crate) view: Result<Option<DigestView>, StateMachineError>,
+}
+
+/// The result of a [`DigestJob`].
+#[derive(Debug)]
+pub struct Digested {
+    pub(crate) at: LogId,
+    pub(crate) is_of_snapshot: bool,
+    build: Option<BuildId>,
+    result: Result<Digest, StateMachineError>,
+}
+
+/// The digests of one member.
+#[derive(Debug, Default)]
+pub(crate) struct Digesting {
+    running: Option<LogId>,
+    /// Only the latest job waits, because the leader has given the earlier ones up.
+    waiting: Option<Box<DigestJob>>,
+    done: Option<Box<Digested>>,
+}
+
+/// Keeps an answer within the size of the messages that travel with heartbeats.
+const DETAIL_CHARS_MAX: usize = 500;
+const UNSUPPORTED: &str = "its state machine does not implement digest_view";
+const SKIPPED: &str = "it has restarted or installed a snapshot meanwhile";
+
+impl DigestJob {
+    /// Computes the digest, unless `stopping` is set. Blocks.
+    pub fn perform(self, stopping: &AtomicBool) -> Box<Digested> {
+        let compute = || {
+            let view = self
+                .view?
+                .ok_or_else(|| StateMachineError::new(UNSUPPORTED))?;
+            Ok(Digest {
+                command_version: self.command_version,
+                version: view.version ^ self.build.map_or(0, BuildId::short),
+                sum: view.compute_until(stopping)?,
+            })
+        };
+        let result = catching_panic(compute);
+        Box::new(Digested {
+            at: self.at,
+            is_of_snapshot: self.is_of_snapshot,
+            build: self.build.or_else(executable::build),
+            result,
+        })
+    }
+}
+
+impl Digested {
+    /// `None` if the machine has no digest, or if that has failed.
+    pub(crate) fn digest(&self) -> Option<Digest> {
+        self.result.as_ref().ok().copied()
+    }
+}
+
+impl Digesting {
+    pub(crate) fn push(&mut self, job: Box<DigestJob>) {
+        self.waiting = Some(job);
+    }
+
+    /// The job to begin now, if any.
+    pub(crate) fn next_job(&mut self) -> Option<Box<DigestJob>> {
+        let job = self.waiting.take_if(|_| self.running.is_none())?;
+        self.running = Some(job.at);
+        Some(job)
+    }
+
+    pub(crate) fn finish(&mut self, digested: Box<Digested>) {
+        self.running = None;
+        self.done = Some(digested);
+    }
+
+    pub(crate) fn is_unused(&self) -> bool {
+        self.running.is_none() && self.waiting.is_none() && self.done.is_none()
+    }
+
+    /// The build that has computed the latest digest.
+    pub(crate) fn build(&self) -> Option<BuildId> {
+        self.done.as_ref()?.build
+    }
+
+    /// The answer to the question for the digest at the entry `at`. `None` while it is to come.
+    pub(crate) fn answer(&self, at: LogId, applied: LogIndex) -> Option<Answer> {
+        let is_queued = self.waiting.as_ref().is_some_and(|it| it.at == at);
+        if applied < at.index || is_queued || self.running == Some(at) {
+            return None;
+        }
+        let text =
+            |error: &StateMachineError| error.to_string().chars().take(DETAIL_CHARS_MAX).collect();
+        let done = self.done.as_ref().filter(|it| it.at == at);
+        let answer = match done.map(|it| &it.result) {
+            Some(Ok(digest)) => Answer::Digest(*digest),
+            Some(Err(error)) if error.is_corruption() => Answer::Corrupt(text(error)),
+            Some(Err(error)) => Answer::Missing(text(error)),
+            None => Answer::Missing(SKIPPED.to_owned()),
+        };
+        Some(answer)
+    }
+
+    /// The verification at this index is over. Returns the corruption that its digest has found, if any.
+    pub(crate) fn end(&mut self, index: LogIndex) -> Option<StateMachineError> {
+        self.waiting.take_if(|it| it.at.index <= index);
+        let done = self.done.take_if(|it| it.at.index == index)?;
+        done.result.err().filter(StateMachineError::is_corruption)
+    }
+}
+
+/// Runs a part of a digest, which only reads the state. All members run it at one entry, and again in a replay, so a panic
+/// must not stop them.
+pub(crate) fn catching_panic<T>(
+    work: impl FnOnce() -> Result<T, StateMachineError>,
+) -> Result<T, StateMachineError> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+        let text = format!("its digest panicked: {}", panic_message(panic.as_ref()));
+        Err(StateMachineError::new(text))
+    })
+}

@@ -1,0 +1,110 @@
+//! The records of a member that is healed, and of the leader that heals it. `replica/healing.rs` has the protocol.
+
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use super::digest::Digest;
+use super::message::RemedyMessage;
+use crate::entry::Healed;
+use crate::id::{LogId, LogIndex, NodeId, Term};
+use crate::replica::api::error::ProposeError;
+use crate::replica::api::results::ProposeResult;
+use crate::time::Timestamp;
+
+/// The caller of a dismissal.
+pub(crate) type Dismissal = oneshot::Sender<Result<(), ProposeError>>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Healing {
+    pub(crate) attempt: Option<Attempt>,
+    /// Whether a copy is being written, possibly for an attempt that was given up.
+    pub(crate) is_copying: bool,
+    /// The time of the next attempt or request. `None` if there is nothing to do.
+    pub(crate) due: Option<Timestamp>,
+    /// The beginning of the last attempt, and the pause after it.
+    last: Option<(Timestamp, Duration)>,
+    /// The reason why the last copy has failed, for people.
+    pub(crate) obstacle: Option<String>,
+    /// The digest of the snapshot that this member has restored, before any command.
+    pub(crate) restored: Option<(LogId, Digest)>,
+    /// On a leader: the digests of its state at the snapshots that it has sent.
+    sent: Vec<(LogId, Digest)>,
+    /// On a leader: the amendment of the findings that is on its way through the log.
+    pub(crate) amendment: Option<Amendment>,
+    /// The callers that wait until no round or amendment is in progress.
+    pub(crate) dismissals: Vec<Dismissal>,
+}
+
+/// A member has stopped applying, to have its state replaced.
+#[derive(Debug)]
+pub(crate) struct Attempt {
+    /// The entry of the comparison that has ordered it.
+    pub(crate) order: LogIndex,
+    pub(crate) leader: NodeId,
+    pub(crate) term: Term,
+    /// The last entry in its state. Zero until that is frozen.
+    pub(crate) copied_at: LogIndex,
+    /// Set when the copy is durable.
+    pub(crate) copy: Option<Healed>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Amendment {
+    pub(crate) outcome: oneshot::Receiver<ProposeResult>,
+    /// The healing that it records.
+    pub(crate) healed: Option<Healed>,
+    pub(crate) dismissals: Vec<Dismissal>,
+}
+
+/// Each attempt writes a whole state and transfers one, so the pause between two doubles within these limits.
+const PAUSE_MIN: Duration = Duration::from_secs(10);
+const PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
+/// After this time without an attempt, the pauses begin again.
+const CALM: Duration = Duration::from_secs(24 * 60 * 60);
+/// More members are seldom healed at once.
+const SENT_MAX: usize = 8;
+
+impl Healing {
+    /// The earliest time of the next attempt.
+    pub(crate) fn may_begin_at(&self) -> Timestamp {
+        self.last
+            .map_or(Timestamp::ZERO, |(begun, pause)| begun + pause)
+    }
+
+    pub(crate) fn begin(&mut self, attempt: Attempt, now: Timestamp) {
+        let recent = self.last.filter(|(begun, _)| now.since(*begun) < CALM);
+        let pause = recent.map_or(PAUSE_MIN, |(_, pause)| PAUSE_MAX.min(2 * pause));
+        self.last = Some((now, pause));
+
+        self.attempt = Some(attempt);
+        self.is_copying = true;
+        self.due = Some(now);
+    }
+
+    pub(crate) fn note_sent(&mut self, digest: (LogId, Digest)) {
+        self.sent.insert(0, digest);
+        self.sent.truncate(SENT_MAX);
+    }
+
+    /// Whether a member has restored a snapshot of this leader, and has got a different digest of that very state.
+    pub(crate) fn contradicts_sent(&self, (at, restored): (LogId, Digest)) -> bool {
+        let mut sent = self.sent.iter();
+        sent.any(|(sent_at, digest)| *sent_at == at && digest.contradicts(restored))
+    }
+
+    /// Whether it has nothing to remember.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.last.is_none()
+            && self.sent.is_empty()
+            && self.amendment.is_none()
+            && self.dismissals.is_empty()
+    }
+}
+
+impl Attempt {
+    /// Also before the copy is durable, so that the leader begins no comparison meanwhile.
+    pub(crate) fn request(&self) -> RemedyMessage {
+        RemedyMessage::Heal(self.order, self.copy.clone())
+    }
+}

@@ -1,0 +1,65 @@
+//! The jobs of an applier whose machine has a database, and no state of its group yet. `replica/first_state.rs` has the protocol.
+
+use std::sync::atomic::AtomicBool;
+
+use super::applier::{Applier, failed};
+use super::jobs::Progress;
+use crate::entry::first_state::BOOTSTRAP;
+use crate::id::FoundingId;
+use crate::replica::api::error::StopReason;
+use crate::replica::verification::first_state::Database;
+use crate::state_machine::ownership::{Ownership, Standing};
+use crate::state_machine::{Body, StateMachine};
+
+impl Applier {
+    /// Reports the facts by which the voters compare their databases. May block.
+    #[cold]
+    pub(super) fn measure(
+        &mut self,
+        founding: Option<FoundingId>,
+        progress: &mut Progress,
+    ) -> Result<(), StopReason> {
+        let ownership = self.ownership.as_deref();
+        if let Some(ownership) = ownership.filter(|ownership| ownership.is_left_over()) {
+            ownership.check(founding).map_err(failed)?;
+            let reason = "it has the records of an earlier replica".to_owned();
+            progress.measured = Some(Box::new(Err(reason)));
+            return Ok(());
+        }
+        let standing = ownership.map_or(Standing::Unknown, Ownership::standing);
+
+        let view = self.call(StateMachine::snapshot)?;
+        let measured = match view.body() {
+            Body::Declined(_) => Ok(None),
+            _ => self.call(|_| Ok(view.measure().map(Some)))?,
+        };
+        let database = match measured {
+            Ok(snapshot) => {
+                let job = self.digest_job(self.position.last.id)?;
+                Ok(Database {
+                    snapshot,
+                    digest: job.perform(&AtomicBool::new(false)).digest(),
+                    standing,
+                })
+            }
+            Err(error) => Err(error.to_string()),
+        };
+
+        progress.measured = Some(Box::new(database));
+        Ok(())
+    }
+
+    /// Takes the database for the state before the first command. It becomes a snapshot at [`BOOTSTRAP`], before a restore could
+    /// hold snapshots up.
+    #[cold]
+    pub(super) fn adopt(&mut self) -> Result<(), StopReason> {
+        if let Some(ownership) = &self.ownership {
+            ownership.check_adoption().map_err(failed)?;
+        }
+
+        self.is_delayed = true;
+        self.is_for_purge = false;
+        self.first_snapshot = BOOTSTRAP;
+        Ok(())
+    }
+}

@@ -1,0 +1,150 @@
+//! The jobs of the applier, and its reports.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+
+use super::trial::{Trial, TrialRequest};
+use crate::entry::{Entries, Entry};
+use crate::id::{FoundingId, LogId, LogIndex, Term};
+use crate::membership::Peer;
+use crate::replica::verification::digesting::AppliedEntries;
+use crate::replica::verification::first_state::Database;
+use crate::restoration::{Restoration, Unfinished};
+use crate::snapshot::{SnapshotHeader, SnapshotMeta};
+use crate::state_machine::SnapshotView;
+use crate::time::ClusterTime;
+
+/// A job. Jobs are done in order.
+#[derive(Debug)]
+pub enum Job {
+    /// Apply entries.
+    Apply(Entries),
+    /// As `Apply`, for an entry that may end a restoration.
+    End(Entry),
+    /// Replace the machine's state by a snapshot.
+    Restore(SnapshotMeta),
+    /// Report whether the machine keeps its state on disk.
+    LocateState,
+    /// Prepare the trial of a backup whose chunks are all applied.
+    PrepareTrial(Box<TrialRequest>),
+    /// Freeze the machine's state.
+    TakeSnapshot,
+    /// As `TakeSnapshot`, if a placeholder is enough.
+    SnapshotForPurge,
+    /// Freeze the state for a member, because the disk has no room for a snapshot.
+    FreezeForMember(Box<Delivery>),
+    /// Measure a database that has no state of its group yet. The group has this bootstrap id.
+    Measure(Option<FoundingId>),
+    /// Take that database for the group's first state, and freeze it as soon as the bootstrap is applied.
+    Adopt,
+    /// Report whether the machine has a digest.
+    ProbeDigest,
+    /// Freeze the state for the copy that precedes a healing.
+    FreezeCopy,
+    /// Freeze the state for a digest, right after a job that has taken or restored a snapshot.
+    DigestSnapshot,
+}
+
+/// The completed work.
+#[derive(Debug, Default)]
+pub struct Progress {
+    /// Everything through this entry is applied; `None` if nothing was applied.
+    pub through: Option<LogId>,
+    /// The time of that entry.
+    pub time: ClusterTime,
+    /// The first and the last command that the machine has applied; `None` if there was none.
+    pub commands: Option<RangeInclusive<LogIndex>>,
+    /// The number of times that a snapshot has replaced the machine's state.
+    pub restored: usize,
+    /// The machine's responses, in the order of their indexes.
+    pub responses: Vec<(LogId, Bytes)>,
+    /// Views to be written out; `None` for a request before any entry was applied.
+    pub frozen: Vec<Option<Frozen>>,
+    /// The answers to [`Job::FreezeForMember`].
+    pub unstored: Vec<UnstoredState>,
+    /// Backups that have become the state.
+    pub replaced: Vec<Replaced>,
+    /// Whether the requested snapshot has to wait for the end of a restoration.
+    pub is_delayed: bool,
+    /// Set if entries of a verification were applied, or if the applier has halted.
+    pub verification: Option<Box<AppliedEntries>>,
+    /// The answer to [`Job::LocateState`].
+    pub is_on_disk: Option<bool>,
+    /// The answer to [`Job::Measure`], or the reason why there is none.
+    pub measured: Option<Box<Result<Database, String>>>,
+    /// The restore that has begun and not ended.
+    pub open_restore: Option<Box<OpenRestore>>,
+}
+
+/// A restore, as far as it is applied.
+#[derive(Debug)]
+pub struct OpenRestore {
+    pub(crate) restore: Unfinished,
+    /// The disk space that it still needs on this node, in bytes.
+    pub(crate) needed_bytes: u64,
+    /// Its trial, if one was requested.
+    pub(crate) trial: Option<Box<Trial>>,
+}
+
+impl Job {
+    /// Makes the jobs that apply these entries. The end of a restoration is a job of its own.
+    pub fn apply(entries: Entries, mut give: impl FnMut(Self)) {
+        if !entries.iter().any(may_end_restoration) {
+            return give(Self::Apply(entries));
+        }
+        for part in
+            entries.chunk_by(|one, next| !may_end_restoration(one) && !may_end_restoration(next))
+        {
+            give(match part {
+                [end] if may_end_restoration(end) => Self::End(end.clone()),
+                entries => Self::Apply(entries.iter().cloned().collect()),
+            });
+        }
+    }
+
+    /// Whether the job may block, whatever the machine does.
+    pub(crate) fn may_block(&self) -> bool {
+        matches!(self, Self::Restore(_) | Self::End(_) | Self::Measure(_))
+    }
+}
+
+/// Whether the entry may need more than the machine.
+fn may_end_restoration(entry: &Entry) -> bool {
+    let part = entry.payload().as_restoration();
+    part.is_some_and(Restoration::is_end)
+}
+
+/// A snapshot that is not written yet.
+pub type Frozen = (SnapshotHeader, SnapshotView);
+
+/// The core's request to send a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Delivery {
+    /// The receiver.
+    pub to: Peer,
+    /// The term in which this node leads.
+    pub term: Term,
+    /// The snapshot must reach this index.
+    pub reaches: LogIndex,
+}
+
+/// A state that is sent to a member without being stored.
+#[derive(Debug)]
+pub struct UnstoredState {
+    pub(crate) delivery: Delivery,
+    /// Two views of it: one to measure, and one to send. `None` if no snapshot may be taken now.
+    pub(crate) views: Option<(Frozen, SnapshotView)>,
+}
+
+/// A backup has replaced the state.
+#[derive(Debug)]
+pub struct Replaced {
+    /// The snapshot that the backup has become.
+    pub meta: SnapshotMeta,
+    /// Whether this is also the snapshot that was requested meanwhile.
+    pub ends_delay: bool,
+    /// Set if the log jumps to the snapshot. No entry between this index and the jump has changed the state.
+    pub jumps_after: Option<LogIndex>,
+}

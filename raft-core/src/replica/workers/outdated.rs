@@ -1,0 +1,87 @@
+//! Halts the applier at an entry that its program cannot understand (rule 305).
+//!
+//! The machine may have applied a part of its last batch, and its session table may be ahead of it. So it is never called
+//! again: the next start continues from its last snapshot or transaction.
+
+use super::applier::Applier;
+use super::jobs::{Job, Progress, UnstoredState};
+use crate::consensus::Gathering;
+use crate::replica::api::error::StopReason;
+
+impl Applier {
+    /// Lets the replica wait for an upgrade at an entry that the machine cannot understand. Otherwise it stops there.
+    pub fn wait_at_unknown_entries(&mut self) {
+        self.may_wait = true;
+    }
+
+    /// Whether it has met such an entry. Its position may then be ahead of the machine.
+    pub fn is_outdated(&self) -> bool {
+        self.unknown_entry.is_some()
+    }
+
+    /// Halts, if a newer program can overcome the failure of a job. Otherwise returns the reason to stop.
+    #[cold]
+    pub(crate) fn halt_or_fail(
+        &mut self,
+        reason: StopReason,
+        progress: &mut Progress,
+    ) -> Result<(), StopReason> {
+        let Some(unknown_entry) = unknown_entry(&reason).filter(|_| self.may_wait) else {
+            return Err(reason);
+        };
+        // The commands before an entry of a later version count as applied already.
+        if let Err(earlier) = self.flush(progress) {
+            return self.halt_or_fail(earlier, progress);
+        }
+
+        if std::mem::take(&mut self.is_delayed) {
+            progress.frozen.push(None);
+        }
+        self.gathering = Gathering::default();
+
+        progress.verification.get_or_insert_default().unknown_entry = Some(unknown_entry.clone());
+        self.unknown_entry = Some(unknown_entry);
+        Ok(())
+    }
+
+    /// Answers a job that was given before the replica has learnt of the halt.
+    #[cold]
+    pub(super) fn decline(job: Job, progress: &mut Progress) {
+        match job {
+            Job::TakeSnapshot | Job::SnapshotForPurge => progress.frozen.push(None),
+            Job::FreezeForMember(delivery) => progress.unstored.push(UnstoredState {
+                delivery: *delivery,
+                views: None,
+            }),
+            // The replica stops waiting for these.
+            Job::Apply(_)
+            | Job::End(_)
+            | Job::Restore(_)
+            | Job::LocateState
+            | Job::Measure(_)
+            | Job::Adopt
+            | Job::ProbeDigest
+            | Job::FreezeCopy
+            | Job::DigestSnapshot
+            | Job::PrepareTrial(_) => {}
+        }
+    }
+}
+
+/// The entry and what the program lacks for it, for people. `None` for any other failure.
+fn unknown_entry(reason: &StopReason) -> Option<Box<str>> {
+    match reason {
+        StopReason::ProgramTooOld {
+            entry,
+            needed,
+            known,
+        } => Some(
+            format!(
+                "entry {entry} needs a program with command version {needed}, and this one has version {known}"
+            )
+            .into(),
+        ),
+        StopReason::StateMachine(error) => error.not_understood_cause().map(Box::from),
+        _ => None,
+    }
+}

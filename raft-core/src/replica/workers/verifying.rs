@@ -1,0 +1,70 @@
+//! Applies the entries of a verification.
+
+use super::applier::Applier;
+use super::jobs::Progress;
+use crate::entry::Entry;
+use crate::entry::kind::{EntryKind, VerificationEntry};
+use crate::id::LogId;
+use crate::replica::api::error::StopReason;
+use crate::replica::verification::digesting::{DigestJob, catching_panic};
+
+impl Applier {
+    /// Takes the `step` in `entry`, which is one of `batch`. The machine has every command before it.
+    #[cold]
+    pub(super) fn take_verification(
+        &mut self,
+        step: VerificationEntry,
+        entry: &Entry,
+        batch: &[Entry],
+        progress: &mut Progress,
+    ) -> Result<(), StopReason> {
+        match step {
+            VerificationEntry::Digest { .. } if self.must_digest(entry, batch) => {
+                let job = self.digest_job(entry.id())?;
+                progress.verification.get_or_insert_default().job = Some(Box::new(job));
+            }
+            VerificationEntry::Findings(findings) => {
+                let applied = progress.verification.get_or_insert_default();
+                findings.update(&mut applied.findings);
+                applied.recorded = entry.index();
+            }
+            VerificationEntry::Digest { .. } => {} // Nobody can use this digest.
+        }
+        Ok(())
+    }
+
+    /// Freezes the state, which is that after the entry `at`, for its digest.
+    pub(super) fn digest_job(&mut self, at: LogId) -> Result<DigestJob, StopReason> {
+        Ok(DigestJob {
+            at,
+            command_version: self.command_version,
+            build: self.build,
+            is_of_snapshot: false,
+            view: self.call(|machine| Ok(catching_panic(|| machine.digest_view())))?,
+        })
+    }
+
+    /// A digest reads the whole state, so a start repeats none. An idle log ends with its last verification, and does not show
+    /// that the findings are committed, so [`is_over`] cannot tell.
+    fn must_digest(&self, entry: &Entry, batch: &[Entry]) -> bool {
+        let end = self.log_end_at_start;
+        // A later leader may have replaced the end of that log.
+        let is_new = entry.index() > end.index || entry.term() > end.term;
+        is_new && !self.is_ahead() && !is_over(entry, batch)
+    }
+}
+
+/// Whether `batch` shows that no leader waits for the digest at `entry`. So a member that catches up skips old digests.
+fn is_over(entry: &Entry, batch: &[Entry]) -> bool {
+    let first = batch.partition_point(|it| it.index() <= entry.index());
+    batch
+        .iter()
+        .skip(first)
+        .any(|later| match EntryKind::of(later) {
+            EntryKind::Verification(VerificationEntry::Findings(findings)) => {
+                findings.at >= entry.index()
+            }
+            EntryKind::Verification(VerificationEntry::Digest { .. }) => true,
+            _ => later.term() > entry.term(),
+        })
+}
