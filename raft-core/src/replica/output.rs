@@ -5,7 +5,7 @@ use tokio::sync::oneshot;
 use super::api::events::NodeEvent;
 use super::api::status::Status;
 use super::verification::digesting::DigestJob;
-use super::workers::copying::CopyOrder;
+use super::workers::applier::copying::CopyOrder;
 use super::workers::jobs::{Delivery, Frozen, Job, UnstoredState};
 use super::workers::log_reader::{Fetch, LogRead};
 use super::workers::trial::Trial;

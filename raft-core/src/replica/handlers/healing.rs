@@ -26,7 +26,7 @@ use crate::replica::verification::digesting::Digested;
 use crate::replica::verification::healing::{Amendment, Attempt, Dismissal, Healing};
 use crate::replica::verification::message::{Need, RemedyMessage};
 use crate::replica::verification::remedies::Work;
-use crate::replica::workers::copying::CopyOrder;
+use crate::replica::workers::applier::copying::CopyOrder;
 use crate::replica::workers::jobs::Job;
 use crate::state_machine::SnapshotView;
 

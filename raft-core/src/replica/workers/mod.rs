@@ -2,22 +2,16 @@
 //! threads, and the simulator does it in simulated time.
 
 pub(crate) mod applier;
-mod beginning;
 pub(crate) mod checking;
 pub(crate) mod completion;
-pub(crate) mod copying;
-pub(crate) mod first_state;
 pub(crate) mod jobs;
 pub(crate) mod load_progress;
 pub(crate) mod loan;
 pub(crate) mod log_reader;
 pub(crate) mod log_writer;
-mod outdated;
 mod replacing;
 pub(crate) mod replay_start;
 pub(crate) mod shared_replay;
 pub(crate) mod snapshot_worker;
 mod spooling;
 pub(crate) mod trial;
-mod unstored;
-mod verifying;

@@ -2,12 +2,12 @@
 
 use std::sync::atomic::AtomicBool;
 
-use super::applier::{Applier, failed};
-use super::jobs::Progress;
+use super::{Applier, failed};
 use crate::entry::first_state::BOOTSTRAP;
 use crate::id::FoundingId;
 use crate::replica::api::error::StopReason;
 use crate::replica::verification::first_state::Database;
+use crate::replica::workers::jobs::Progress;
 use crate::state_machine::ownership::{Ownership, Standing};
 use crate::state_machine::{Body, StateMachine};
 

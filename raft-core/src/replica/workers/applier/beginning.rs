@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
-use super::applier::Applier;
-use super::jobs::Progress;
+use super::Applier;
 use crate::entry::Entry;
 use crate::entry::first_state::{BOOTSTRAP, FirstStatePart};
 use crate::id::LogId;
 use crate::replica::api::error::StopReason;
+use crate::replica::workers::jobs::Progress;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{Fuse, StateMachine};
 

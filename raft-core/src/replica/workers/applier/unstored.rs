@@ -1,8 +1,8 @@
 //! Freezes a state that is sent to a member without being stored.
 
-use super::applier::Applier;
-use super::jobs::{Delivery, Progress, UnstoredState};
+use super::Applier;
 use crate::replica::api::error::StopReason;
+use crate::replica::workers::jobs::{Delivery, Progress, UnstoredState};
 use crate::state_machine::StateMachine;
 
 impl Applier {

@@ -4,11 +4,11 @@ use std::fs::{self, File};
 use std::io::BufWriter;
 use std::path::{self, Path};
 
-use super::applier::Applier;
-use super::jobs::Progress;
-use super::snapshot_worker::SnapshotKeeper;
+use super::Applier;
 use crate::id::{GroupId, LogIndex};
 use crate::replica::api::error::StopReason;
+use crate::replica::workers::jobs::Progress;
+use crate::replica::workers::snapshot_worker::SnapshotKeeper;
 use crate::snapshot::Digesting;
 use crate::state_machine::{SnapshotView, StateMachine, StateMachineError};
 use crate::store::{create_directory, publish};

@@ -1,12 +1,12 @@
 //! Applies the entries of a verification.
 
-use super::applier::Applier;
-use super::jobs::Progress;
+use super::Applier;
 use crate::entry::Entry;
 use crate::entry::kind::{EntryKind, VerificationEntry};
 use crate::id::LogId;
 use crate::replica::api::error::StopReason;
 use crate::replica::verification::digesting::{DigestJob, catching_panic};
+use crate::replica::workers::jobs::Progress;
 
 impl Applier {
     /// Takes the `step` in `entry`, which is one of `batch`. The machine has every command before it.

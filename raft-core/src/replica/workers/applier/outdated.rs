@@ -3,10 +3,10 @@
 //! The machine may have applied a part of its last batch, and its session table may be ahead of it. So it is never called
 //! again: the next start continues from its last snapshot or transaction.
 
-use super::applier::Applier;
-use super::jobs::{Job, Progress, UnstoredState};
+use super::Applier;
 use crate::consensus::Gathering;
 use crate::replica::api::error::StopReason;
+use crate::replica::workers::jobs::{Job, Progress, UnstoredState};
 
 impl Applier {
     /// Lets the replica wait for an upgrade at an entry that the machine cannot understand. Otherwise it stops there.
