@@ -116,7 +116,6 @@
 pub mod address;
 pub mod change;
 pub mod checkpoint;
-pub mod codec;
 pub mod config;
 pub mod consensus;
 pub mod entry;
@@ -148,7 +147,9 @@ mod machine_error;
 mod old_formats;
 mod remedy;
 mod replica;
-mod shape;
+
+#[doc(inline)]
+pub use raft_shape::codec;
 
 pub use change::MembershipChange;
 pub use config::{Config, ConfigError};

@@ -31,9 +31,9 @@ use bytes::Bytes;
 use crate::checkpoint::StateDirectory;
 use crate::id::LogId;
 use crate::membership::Membership;
-use crate::shape::TypeReader;
 use crate::snapshot::SnapshotMeta;
 use crate::time::ClusterTime;
+use raft_shape::TypeReader;
 
 pub(crate) use self::capabilities::Capabilities;
 pub use self::digest::{DigestView, StateHasher};

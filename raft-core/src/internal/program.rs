@@ -13,12 +13,12 @@ pub use crate::codec::stack::StackLimited;
 pub use crate::codec::variant_sum::BY_NAME;
 pub use crate::machine_error::not_understood;
 pub use crate::replica::program::{Admission, HookSlot, LastVersions, ProgramHooks};
-pub use crate::shape::{
+pub use crate::typed::node::decode_response;
+pub use crate::typed::panic::variant_name;
+pub use raft_shape::{
     Comparison, Gaps, Mismatch, NamedPart, RealSamples, TypeReader, TypeShape, VariantId, Variants,
     filter_panic_hook, try_made_up,
 };
-pub use crate::typed::node::decode_response;
-pub use crate::typed::panic::variant_name;
 
 /// The types of a typed machine's commands and responses. `None` if they are bytes.
 pub fn types_of(machine: &CommandVersions) -> Option<[TypeReader; 2]> {

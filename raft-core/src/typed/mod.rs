@@ -112,13 +112,13 @@ use crate::id::LogId;
 use crate::machine_error::not_understood;
 use crate::membership::Membership;
 use crate::sessions::{is_of_a_session, refuse_sessions};
-use crate::shape::TypeReader;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{
     CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
     StateMachineError, default_kind,
 };
 use crate::time::ClusterTime;
+use raft_shape::TypeReader;
 
 /// A deterministic machine with commands and responses of its own types. The contract of
 /// [`StateMachine`] applies, above all its rules for determinism.

@@ -194,13 +194,17 @@ fn a_test_that_sleeps_is_found() {
 #[test]
 fn a_rule_applies_only_to_its_files() {
     assert_found("raft-store-redb/src/a.rs", "match a { _ => {} }", &[]);
-    assert_found("raft-core/src/codec.rs", "use bincode::config;", &[]);
+    assert_found(
+        "internal/shape/src/codec/mod.rs",
+        "use bincode::config;",
+        &[],
+    );
 }
 
 #[test]
 fn a_manifest_that_names_what_it_must_not_know_is_found() {
     for (folder, dependency, findings) in [
-        ("raft-core", "bincode", 0),
+        ("internal/shape", "bincode", 0),
         ("examples", "bincode", 1),
         ("raft-store-redb", "raft-transport-tcp", 1),
         ("raft-transport-stream", "raft-transport-tcp", 1),

@@ -11,7 +11,6 @@ const WORDS: Ring = &[
     "change",
     "codec",
     "collections",
-    "shape",
     "config",
     "entry",
     "hard_state",

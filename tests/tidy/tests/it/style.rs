@@ -36,8 +36,8 @@ fn forbidden<'a>(path: &str, line: &Line, is_paused: bool) -> impl Iterator<Item
             "keep nothing only for old programs: keep a documented name, and delete any other",
         ),
         (
-            code.contains("bincode::") && path != "raft-core/src/codec.rs",
-            "only raft-core/src/codec.rs names bincode",
+            code.contains("bincode::") && path != "internal/shape/src/codec/mod.rs",
+            "only internal/shape/src/codec/mod.rs names bincode",
         ),
         (
             code.contains("sleep(") && line.is_test && !is_paused,
@@ -138,8 +138,8 @@ pub(crate) fn check_declared(sources: &[Source]) -> Vec<String> {
 /// A crate's manifest: who may depend on what.
 pub(crate) fn check_manifest(path: &str, text: &str) -> Vec<String> {
     let names_it = text.lines().any(|line| line.starts_with("bincode"));
-    if names_it && path != "raft-core/Cargo.toml" {
-        return vec![format!("{path}:1: only raft-core depends on bincode")];
+    if names_it && path != "internal/shape/Cargo.toml" {
+        return vec![format!("{path}:1: only raft-shape depends on bincode")];
     }
     let adapter = path.starts_with("raft-store-") || path.starts_with("raft-transport-");
     text.lines()

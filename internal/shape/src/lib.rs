@@ -1,6 +1,6 @@
 //! Describes what the bytes of a typed command or response mean.
 //!
-//! The [codec](crate::codec) stores positions, and no names. A program whose types have changed may therefore decode an old
+//! The [`codec`] stores positions, and no names. A program whose types have changed may therefore decode an old
 //! command without an error, as a different one. A service records the shapes of its types, and compares them at each start.
 //!
 //! | module | job |
@@ -14,6 +14,8 @@
 //! | `panics` | hides the panics at made-up values from the program's hook |
 //!
 //! A part that cannot be read is opaque, and agrees with everything: a false alarm would keep a correct program from starting.
+
+pub mod codec;
 
 mod compare;
 mod compare_names;

@@ -8,11 +8,16 @@
 //! before it is proposed if it could overflow a replica's stack.
 
 mod exact;
-pub(crate) mod outline;
-pub(crate) mod site;
-pub(crate) mod spellings;
-pub(crate) mod stack;
-pub(crate) mod variant_sum;
+#[doc(hidden)]
+pub mod outline;
+#[doc(hidden)]
+pub mod site;
+#[doc(hidden)]
+pub mod spellings;
+#[doc(hidden)]
+pub mod stack;
+#[doc(hidden)]
+pub mod variant_sum;
 
 use std::cell::Cell;
 use std::io;
@@ -30,7 +35,8 @@ use self::variant_sum::{Sums, shallow_variant_sum, variant_sum};
 /// The size of the largest encoded control value: 1 MiB.
 pub const CONTROL_BYTES_MAX: usize = 1 << 20;
 /// The size of the largest typed command or response. No entry is larger.
-pub(crate) const LARGE_BYTES_MAX: usize = 1 << 30;
+#[doc(hidden)]
+pub const LARGE_BYTES_MAX: usize = 1 << 30;
 
 /// The reason why a value could not be encoded or decoded.
 // `r#source` keeps the errors of bincode out of the chain of causes, because they print as their `Debug` form.
@@ -173,7 +179,8 @@ pub fn encode<T: Serialize>(what: &'static str, value: &T) -> Result<Vec<u8>, Co
 }
 
 /// As [`encode`], with a different limit.
-pub(crate) fn encode_within<T: Serialize>(
+#[doc(hidden)]
+pub fn encode_within<T: Serialize>(
     what: &'static str,
     value: &T,
     bytes_max: usize,
@@ -200,6 +207,7 @@ pub fn encode_into<T: Serialize>(
 }
 
 /// The limit of bincode applies only to decoding.
+#[inline]
 fn check_size(what: &'static str, bytes: usize, bytes_max: usize) -> Result<(), CodecError> {
     match bytes <= bytes_max {
         true => Ok(()),
@@ -293,7 +301,8 @@ fn respell<T: Serialize + DeserializeOwned>(built: &T, misread: &T) -> Result<Ve
 
 /// Encodes the response to a typed command, without a limit.
 #[inline]
-pub(crate) fn encode_response<T: Serialize + DeserializeOwned>(
+#[doc(hidden)]
+pub fn encode_response<T: Serialize + DeserializeOwned>(
     response: &T,
 ) -> Result<Vec<u8>, CodecError> {
     let (bytes, has_names) = watch_for_names(|| encode_within("response", response, usize::MAX));
@@ -397,7 +406,8 @@ pub fn decode_response<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecErro
 }
 
 /// Whether this thread decodes a response, or encodes one with spellings. Serde has no other way to tell a value what it is a part of.
-pub(crate) fn is_in_response() -> bool {
+#[doc(hidden)]
+pub fn is_in_response() -> bool {
     IS_IN_RESPONSE.get()
 }
 
@@ -423,7 +433,8 @@ fn decode_as<T: DeserializeOwned>(
 }
 
 /// As [`decode`], for a value that borrows its texts and bytes.
-pub(crate) fn decode_borrowed<'a, T: serde::Deserialize<'a>>(
+#[doc(hidden)]
+pub fn decode_borrowed<'a, T: serde::Deserialize<'a>>(
     what: &'static str,
     bytes: &'a [u8],
 ) -> Result<T, CodecError> {
@@ -474,6 +485,7 @@ pub fn decode_grown<T: DeserializeOwned>(
 /// use.
 const GROWTH_BYTES_MAX: usize = 64;
 
+#[inline]
 fn layout() -> impl bincode::config::Config {
     UNLIMITED.with_limit::<CONTROL_BYTES_MAX>()
 }
