@@ -113,6 +113,9 @@
 //! `docs/internals/architecture.md` follows a write through the code. The documentation search also knows the names
 //! that other Raft libraries use, such as `client_write` or `AddVoter`.
 
+// Before `host`, so that rustdoc lists `Node::propose` as the first method.
+pub mod node;
+
 pub mod address;
 pub mod change;
 pub mod checkpoint;
@@ -127,7 +130,6 @@ pub mod membership;
 pub mod memory;
 pub mod message;
 pub mod migrate;
-pub mod node;
 pub mod recover;
 #[doc(hidden)]
 pub mod restoration;

@@ -46,6 +46,7 @@ struct NodeParts {
     ledger: Option<Arc<BuildLedger>>,
 }
 
+/// # Starting a node
 impl Node {
     /// Creates a builder from the required parts of a node.
     pub fn builder(

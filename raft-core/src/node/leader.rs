@@ -1,16 +1,38 @@
 //! The methods for work that only the leader may do.
 
-use crate::consensus::{Leadership, RoleName};
-use crate::id::{LogIndex, Term};
-use crate::node::handle::Node;
-use crate::replica::api::error::{ReadError, StopReason};
+use tokio::sync::{oneshot, watch};
+
+use super::handle::Node;
+use crate::consensus::{Leadership, RoleName, TransferTarget};
+use crate::id::{LogIndex, NodeId, Term};
+use crate::replica::api::error::{ReadError, StopReason, TransferLeadershipError};
 use crate::replica::api::results::ReadMode;
 use crate::replica::api::status::Status;
+use crate::replica::requests::request::Request;
 
 /// A barrier waits for held proposals for this many election timeouts, as a read does for the state machine.
 const BARRIER_TIMEOUTS: u32 = 20;
 
+/// # Leadership
 impl Node {
+    /// The current role, term and known leader. Reading them is cheap, and does not involve the event loop.
+    pub fn leadership(&self) -> Leadership {
+        self.shared.leadership.get()
+    }
+
+    /// The [leadership](Node::leadership), as a value whose changes you can await.
+    ///
+    /// **Copy the value out at once,** as in `let now = *watch.wait_for(..).await?;`. The `Ref` that `borrow` and `wait_for` return
+    /// holds Tokio's lock of the channel. While you keep one, the next change blocks the event loop, with all groups of its host,
+    /// and [`Node::shutdown`] does not return. [`Node::leadership`] and [`Node::wait_for`] hold no lock.
+    ///
+    /// A node that stops, for whatever reason, publishes a last value before [`Node::stopped`] resolves: it
+    /// is a follower and knows no leader. Then the channel closes.
+    #[doc(alias("LeaderCh", "current_leader", "is_leader"))]
+    pub fn watch(&self) -> watch::Receiver<Leadership> {
+        self.shared.leadership.subscribe()
+    }
+
     /// Runs a task only while this node leads, and returns its output if it completes.
     ///
     /// Each time that this node becomes the leader, it first applies the entries of all earlier terms. Then `task` is
@@ -84,6 +106,31 @@ impl Node {
         let last = status.raft.last.index;
         self.read_as_leader(term, ReadMode::Linearizable).await?;
         self.read_as_leader(term, ReadMode::AtLeast(last)).await
+    }
+
+    /// Transfers the leadership, and returns the new leader when it leads (thesis §3.10). The target has one
+    /// election timeout to catch up and find a quorum, and another to be elected. Proposals are rejected during
+    /// that second phase, and accepted again if the transfer fails.
+    ///
+    /// # Errors
+    /// [`TransferLeadershipError`], with the reason why the target does not lead.
+    #[doc(alias("LeadershipTransfer", "transfer_leader", "MoveLeader", "step_down"))]
+    pub async fn transfer_leadership(
+        &self,
+        to: TransferTarget,
+    ) -> Result<NodeId, TransferLeadershipError> {
+        let (reply, answer) = oneshot::channel();
+        self.ask(Request::Transfer(to, reply), answer)
+            .await
+            .unwrap_or_else(|reason| Err(TransferLeadershipError::Stopped(reason)))
+    }
+
+    /// Starts an election now, as if no leader had been heard. For operators and tests. Ignored by a
+    /// leader, by a node without a vote, and by a node that waits for [`Node::found`].
+    #[doc(alias = "elect")]
+    pub fn campaign(&self) {
+        // A node that has stopped does not campaign.
+        self.send(Request::Campaign);
     }
 
     /// Waits until the proposals that are held now are in the log, or rejected.

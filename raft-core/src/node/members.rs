@@ -1,49 +1,18 @@
-//! The methods that set and change the membership.
+//! Changes the membership of a running group.
 
 use tokio::sync::oneshot;
 
+use super::handle::Node;
 use crate::change::{ChangeError, MembershipChange, Remaining};
 use crate::consensus::{ChangeRefusal, RoleName};
 use crate::id::{LogId, NodeId};
-use crate::membership::{Membership, Peer};
-use crate::node::handle::Node;
-use crate::replica::api::error::{ChangeMembershipError, FoundError, ReadError, StopReason};
+use crate::membership::Peer;
+use crate::replica::api::error::{ChangeMembershipError, ReadError, StopReason};
 use crate::replica::requests::request::Request;
 use crate::transport::AddressProbe;
 
+/// # Membership
 impl Node {
-    /// Gives a node that runs on empty stores its [initial membership](crate::node::NodeBuilder::initial_membership), for a
-    /// program that discovers its peers after the start. Returns when the membership is durable.
-    ///
-    /// Call it on one or more of the initial members, always with the same membership. The group bootstraps when all
-    /// its voters run. A group of one voter also needs [`Node::found`]. Reads that wait on this node fail.
-    ///
-    /// ```
-    /// use raft_core::{FoundError, Membership, MembershipChange, Node};
-    ///
-    /// async fn discovered(node: &Node, peers: &[(u64, String)]) -> Result<(), Box<dyn std::error::Error>> {
-    ///     match node.bootstrap(Membership::of_voters(peers.iter().cloned())?).await {
-    ///         Ok(()) | Err(FoundError::Exists) => Ok(()),
-    ///         Err(error) => Err(error.into()),
-    ///     }
-    /// }
-    ///
-    /// async fn seen_alive(leader: &Node, id: u64, address: &str) -> Result<(), Box<dyn std::error::Error>> {
-    ///     leader.ensure_membership(MembershipChange::new().add_voter(id, address)).await?;
-    ///     Ok(())
-    /// }
-    /// ```
-    ///
-    /// # Errors
-    /// [`FoundError::Exists`] if the node has data, or has taken part in an election: a different member may have been
-    /// faster. [`FoundError::InvalidMembership`] if the membership lacks this node, or an address is malformed.
-    #[doc(alias("BootstrapCluster", "initialize"))]
-    pub async fn bootstrap(&self, membership: Membership) -> Result<(), FoundError> {
-        let (reply, answer) = oneshot::channel();
-        let request = Request::Bootstrap(Box::new(membership), reply);
-        self.ask(request, answer).await?
-    }
-
     /// Changes the membership, and returns the entry of the final membership when that is committed. Only
     /// the leader does this; a later leader completes the change.
     ///

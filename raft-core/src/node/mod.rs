@@ -14,16 +14,33 @@
 //! log closed, and then [`Node::stopped`] resolves. The last handle closes the snapshots. If the handles were
 //! dropped, all this happens in the background.
 
-mod caught_up;
-mod found;
-pub(crate) mod handle;
-mod leader;
-mod members;
+// Rustdoc lists the methods of `Node` in this order. The blank lines keep rustfmt from sorting it.
 mod propose;
-mod restore;
-mod stamped;
+
+mod read;
+
+mod leader;
+
+mod members;
+
+mod monitor;
+
 mod subscription;
+
+mod backup;
+
+mod restore;
+
 mod verify;
+
+mod settings;
+
+mod bootstrap;
+
+mod lifecycle;
+
+pub(crate) mod handle;
+mod stamped;
 
 pub use crate::host::lone::NodeBuilder;
 pub use crate::replica::api::backup::{

@@ -7,10 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
+use super::handle::{Node, Sent};
 use crate::consensus::Conditions;
 use crate::entry::Proposal;
 use crate::id::Term;
-use crate::node::handle::{Node, Sent};
 use crate::replica::api::error::{Outcome, ProposeError};
 use crate::replica::api::results::{Applied, ProposeResult};
 use crate::replica::program::Admission;
@@ -62,6 +62,7 @@ impl ProposeOptions {
     }
 }
 
+/// # Writing
 impl Node {
     /// Replicates a command, and returns the response of this node's state machine when the command is
     /// committed and applied. Only a leader accepts commands; see [`ProposeOptions::forward`].

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
+use super::handle::Node;
 use crate::consensus::{Gathered, Gathering};
 use crate::entry::{Entries, Entry, Payload};
 use crate::id::{LogId, LogIndex};
-use crate::node::handle::Node;
 use crate::replica::api::error::{StopReason, SubscriptionError};
 use crate::replica::requests::feed::FeedReader;
 use crate::replica::requests::request::Request;
@@ -61,6 +61,7 @@ enum Sessions {
     Replayed(BeginReplay, Arc<SharedReplay>),
 }
 
+/// # Following the log
 impl Node {
     /// Subscribes to the commands at `from` and later. Works on every member, and every member returns the same
     /// commands with the same indexes. A command is returned once this node has applied it.

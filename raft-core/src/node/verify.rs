@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::node::handle::Node;
+use super::handle::Node;
 use crate::replica::api::error::{Outcome, ProposeError};
 use crate::replica::api::verification::Verification;
 use crate::replica::requests::request::Request;
 use crate::state_machine::StateMachineError;
 
+/// # Detecting corrupt state
 impl Node {
     /// Lets all members [digest](crate::StateMachine::digest_view) their state at one log index, and compares the digests.
     /// Only the leader does this. Commands continue meanwhile. A member that differs is then [healed](crate::node::Healed).

@@ -50,6 +50,7 @@ impl Drop for Call<'_> {
     }
 }
 
+/// # Restoring a backup
 impl Node {
     /// Replaces the state of the state machine, on every member, by a backup from [`Node::create_backup`].
     /// The backup may come from a different group of the cluster. Only a leader restores.

@@ -1,11 +1,13 @@
-//! The wait until a node can serve.
+//! Waits until a started node can serve, and stops it.
 
+use super::handle::Node;
 use crate::consensus::RaftStatus;
 use crate::id::LogIndex;
-use crate::node::handle::Node;
 use crate::replica::api::error::{ReadError, StopReason};
 use crate::replica::api::results::ReadMode;
+use crate::replica::requests::request::Request;
 
+/// # Readiness and shutdown
 impl Node {
     /// Waits until this node can serve: it has a leader, and its state machine has loaded its snapshot and applied every command that
     /// was committed before the call. A voter on a new disk also waits until it has its vote back. Returns the index through which
@@ -43,6 +45,30 @@ impl Node {
             let pause = self.shared.config().heartbeat_interval;
             status = self.status_within(u64::MAX, pause).await?;
         }
+    }
+
+    /// Stops the node, and returns when its threads have ended and its stores are closed. They can be opened
+    /// again then, even while handles of this node exist.
+    ///
+    /// A leader transfers its leadership first, so that the others need no election; this takes at most one
+    /// election timeout. Other handles get [`StopReason::Shutdown`]. It is safe to call this twice.
+    ///
+    /// In a host this stops only this replica, until [`Host::restart`](crate::host::Host::restart).
+    ///
+    /// # Errors
+    /// The reason, if the node has stopped for another one.
+    pub async fn shutdown(&self) -> Result<(), StopReason> {
+        // Fails only if the node has stopped, or is about to.
+        self.send(Request::Shutdown);
+        match self.stopped().await {
+            StopReason::Shutdown => Ok(()),
+            reason => Err(reason),
+        }
+    }
+
+    /// Resolves when the node has stopped, with the reason.
+    pub async fn stopped(&self) -> StopReason {
+        self.shared.signals.stopped().await
     }
 }
 

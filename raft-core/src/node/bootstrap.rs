@@ -1,9 +1,12 @@
-//! The bootstrap of a group with a single initial voter.
+//! Bootstraps a new group from a running node, without starting a second group beside an existing one.
 
 use std::time::Duration;
 
+use tokio::sync::oneshot;
+
+use super::handle::Node;
 use crate::id::{RecoveryEpoch, Term};
-use crate::node::handle::Node;
+use crate::membership::Membership;
 use crate::replica::api::error::FoundError;
 use crate::replica::api::results::ReadMode;
 use crate::replica::api::status::Status;
@@ -14,7 +17,40 @@ const SILENT_TIMEOUTS_MAX: u32 = 2;
 /// The time for that member's transport to end its backoff, and to connect.
 const CONNECTS_WITHIN: Duration = Duration::from_millis(1500);
 
+/// # Bootstrapping a group
 impl Node {
+    /// Gives a node that runs on empty stores its [initial membership](crate::node::NodeBuilder::initial_membership), for a
+    /// program that discovers its peers after the start. Returns when the membership is durable.
+    ///
+    /// Call it on one or more of the initial members, always with the same membership. The group bootstraps when all
+    /// its voters run. A group of one voter also needs [`Node::found`]. Reads that wait on this node fail.
+    ///
+    /// ```
+    /// use raft_core::{FoundError, Membership, MembershipChange, Node};
+    ///
+    /// async fn discovered(node: &Node, peers: &[(u64, String)]) -> Result<(), Box<dyn std::error::Error>> {
+    ///     match node.bootstrap(Membership::of_voters(peers.iter().cloned())?).await {
+    ///         Ok(()) | Err(FoundError::Exists) => Ok(()),
+    ///         Err(error) => Err(error.into()),
+    ///     }
+    /// }
+    ///
+    /// async fn seen_alive(leader: &Node, id: u64, address: &str) -> Result<(), Box<dyn std::error::Error>> {
+    ///     leader.ensure_membership(MembershipChange::new().add_voter(id, address)).await?;
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// [`FoundError::Exists`] if the node has data, or has taken part in an election: a different member may have been
+    /// faster. [`FoundError::InvalidMembership`] if the membership lacks this node, or an address is malformed.
+    #[doc(alias("BootstrapCluster", "initialize"))]
+    pub async fn bootstrap(&self, membership: Membership) -> Result<(), FoundError> {
+        let (reply, answer) = oneshot::channel();
+        let request = Request::Bootstrap(Box::new(membership), reply);
+        self.ask(request, answer).await?
+    }
+
     /// Bootstraps a group whose only initial voter is this node, and returns when the node leads and accepts
     /// membership changes.
     ///
