@@ -1,6 +1,8 @@
-//! Decides whether a program reads the values that a program with a different shape has written.
+//! Decides whether a program correctly reads the values that a program with a different shape has
+//! written.
 //!
-//! The bytes must be the same. Names may change, but a name must not move: the bytes would then get a different meaning.
+//! The encoding must be the same. A field or variant may be renamed, but a name must not move to a
+//! different position: the stored bytes would then get a different meaning.
 
 use std::collections::{BTreeSet, VecDeque};
 

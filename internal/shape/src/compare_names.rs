@@ -1,4 +1,5 @@
-//! Compares the contents of two [wrappers](super::named). Positions do not count there, and every used name must stay.
+//! Compares two shapes inside [`ByName`](super::named). Positions do not matter there, but every
+//! name that stored values use must still exist.
 
 use std::collections::{BTreeSet, VecDeque};
 

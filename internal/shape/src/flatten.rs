@@ -1,4 +1,6 @@
-//! Lists the values of a struct or a variant as they are encoded. Structs, tuples and newtypes add no bytes of their own.
+//! Lists the values of a struct or a variant in the order of their encoding. Structs, tuples and
+//! newtypes add no bytes of their own, so regrouping fields is compatible, and only these flat
+//! lists are compared.
 
 use std::ops::Range;
 
@@ -74,7 +76,7 @@ impl<'a> Flat<'a> {
             })
     }
 
-    /// The values for people, such as `{ id: u64, address.city: String }`.
+    /// The values for messages, such as `{ id: u64, address.city: String }`.
     pub(super) fn describe(&self) -> String {
         let mut parts: Vec<_> = self
             .values

@@ -161,7 +161,7 @@ impl TypeShape {
         }
     }
 
-    /// The name of a variant for people, such as `Command::Split` or `Booking.note`.
+    /// The name of a variant for messages, such as `Command::Split` or `Booking.note`.
     pub fn name_of(&self, id: VariantId) -> String {
         let owner = self.describe(&Form::Type(id.of_type));
         let field = self.named_fields_of(id.of_type).get(id.index);
@@ -187,7 +187,7 @@ impl TypeShape {
         }
     }
 
-    /// The form in a notation like Rust's, for people.
+    /// The form in a notation like Rust's, for messages.
     pub(super) fn describe(&self, form: &Form) -> String {
         match form {
             Form::Opaque | Form::Gap(_) => "_".into(),

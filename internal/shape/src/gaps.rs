@@ -1,7 +1,8 @@
-//! The parts of a shape that only a real value can open.
+//! Completes a shape from real commands, where made-up values are not enough.
 //!
-//! Serde reaches an element of a tuple only through a value of each earlier one. If a type rejects every made-up sample, as a
-//! validated ID does, the rest of its tuple is a gap. Any encoded value that gets there contains a sample that the type accepts.
+//! Serde reaches a tuple's element only through a value of each earlier one. If a type rejects
+//! every made-up sample, as a validated ID does, the rest of its tuple stays unknown: a *gap*. Any
+//! real encoded value that reaches the gap contains a sample that the type accepts.
 
 use super::form::{Form, TypeShape};
 

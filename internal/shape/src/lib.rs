@@ -1,7 +1,9 @@
-//! Describes what the bytes of a typed command or response mean.
+//! Detects that a new program would misread the commands that an old one has stored.
 //!
-//! The [`codec`] stores positions, and no names. A program whose types have changed may therefore decode an old
-//! command without an error, as a different one. A service records the shapes of its types, and compares them at each start.
+//! The [`codec`] stores positions, and no names. A program whose types have changed may therefore
+//! decode an old command without an error, as a different one. A *shape* describes what each
+//! position in a type's encoding means. A service records the shapes of its commands and responses,
+//! and compares them at each start.
 //!
 //! | module | job |
 //! |---|---|
@@ -13,7 +15,8 @@
 //! | `shifted` | finds the variants that are not read as they are written |
 //! | `panics` | hides the panics at made-up values from the program's hook |
 //!
-//! A part that cannot be read is opaque, and agrees with everything: a false alarm would keep a correct program from starting.
+//! A part of a type whose shape cannot be determined is *opaque*, and is compatible with
+//! everything: a false alarm would keep a correct program from starting.
 
 pub mod codec;
 

@@ -1,4 +1,4 @@
-//! An edit after which a program misreads stored values, and the safe edit in its place.
+//! Describes an incompatible edit of a type, and advises a compatible edit in its place.
 
 use std::fmt;
 

@@ -1,7 +1,9 @@
-//! A deserializer that follows one path into a type, notes what the type asks for there, and gives up.
+//! Learns about a type without having a value of it. A *probe* is a deserializer that follows one
+//! path into the type, records what the type asks for there, and gives up.
 //!
-//! It completes no value, so it also reads types that validate theirs. The exception is a tuple, whose later elements are
-//! reached only through [samples](super::sample) of the earlier ones.
+//! It completes no value, so it also works for types that validate theirs. The exception is a
+//! tuple, whose later elements are reached only through [samples](super::sample) of the earlier
+//! ones.
 //!
 //! This code is compiled again for each of the user's types, so all decisions are in [`trace`](super::trace).
 

@@ -1,4 +1,5 @@
-//! Finds the variants in an encoded value, without decoding it. This follows the layout of [`crate::codec`].
+//! Finds the variants that an encoded value uses, without decoding it, because only used variants
+//! must stay compatible. This follows the layout of [`crate::codec`].
 
 use super::form::{DEPTH_MAX, Definition, Field, Form, TypeShape, VariantId};
 use super::named::NamedPart;

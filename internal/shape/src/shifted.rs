@@ -1,7 +1,8 @@
 //! Finds the variants that are written with a different index than they are read with.
 //!
-//! Serde counts a variant with `skip` or `skip_deserializing` when it writes, and not when it reads. `Deserialize` alone does not
-//! show that, so a made-up command with each variant is encoded.
+//! Serde counts a variant with `skip` or `skip_deserializing` when it writes, but not when it
+//! reads, which shifts all later variants. `Deserialize` alone does not show that, so a made-up
+//! command with each variant is encoded.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -54,14 +54,17 @@ impl Node {
     /// Bootstraps a group whose only initial voter is this node, and returns when the node leads and accepts
     /// membership changes.
     ///
-    /// The group may exist already, and this node may have lost its disk. So a node on empty stores first listens for two election
-    /// timeouts and 1.5 s, and bootstraps nothing if a member reaches it. If the transport shares a port with your HTTP server, start
-    /// that server before this call. On a [`Network`](crate::Network) in memory, only a node that has run there beside others listens.
+    /// The group may exist already, and this node may only have lost its disk. So a node on empty
+    /// stores first listens for two election timeouts plus 1.5 s, and bootstraps nothing if a
+    /// member contacts it. If the transport shares a port with your HTTP server, start that server
+    /// before this call. On an in-memory [`Network`](crate::Network), a node listens only if it has
+    /// run there beside others before.
     ///
-    /// **Members that are down or cut off cannot be heard.** A program that calls this at each start then begins a second, empty
-    /// group under the old name. For an unattended start, give three nodes the same initial membership instead: such a group bootstraps
-    /// by itself, and only when all of them report that they have no data. Or start this node without an initial membership as soon
-    /// as others have joined.
+    /// **Members that are down or partitioned cannot be heard.** A program that calls this at each
+    /// start would then bootstrap a second, empty group with the same name: a split brain. For an
+    /// unattended start, give three nodes the same initial membership instead. Such a group
+    /// bootstraps by itself, and only when all of them report that they have no data. Or start this
+    /// node without an initial membership as soon as others have joined.
     ///
     /// # Errors
     /// [`FoundError`]; nothing has changed then. After [`FoundError::Exists`], a node on empty stores gets its data from the group.

@@ -1,4 +1,5 @@
-//! The handle by which a program uses a running node.
+//! The [`Node`] type, and the way in which its requests reach the event loop. Its public methods
+//! are in the files beside this one.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,8 +33,9 @@ use crate::transport::Transport;
 /// A handle to a running node. Clone it freely: the node runs until [`Node::shutdown`] is called, or the
 /// last handle is dropped. A replica in a [`Host`](crate::host::Host) also runs without handles of its own.
 ///
-/// Every method may be called on any thread and any executor. Every future resolves: with a result, with an
-/// error that says whether anything may have changed, or with the reason why the node stopped (rule 6).
+/// [`Node::builder`] starts a node. Every method may be called on any thread and any executor.
+/// Every future resolves: with a result, with an error that says whether anything may have changed,
+/// or with the reason why the node stopped.
 #[derive(Clone)]
 #[doc(alias("NodeHost", "server", "replica"))]
 pub struct Node {
@@ -69,7 +71,7 @@ pub(crate) struct Shared {
     pub(crate) bootstrap: Mutex<Option<FoundingId>>,
     pub(crate) host: Arc<Surroundings>,
     pub(crate) leadership: Arc<Watched<Leadership>>,
-    /// The present settings. Only the event loop changes them.
+    /// The current settings. Only the event loop changes them.
     pub(crate) config: Mutex<Arc<Config>>,
     /// Whether the replica takes no more requests.
     pub(crate) is_closed: AtomicBool,
@@ -91,7 +93,7 @@ pub(crate) struct Shared {
     pub(crate) signals: Arc<Signals<NodeEvent>>,
 }
 
-/// The way in which a request was handed over. Keep this until the answer has come.
+/// How a request was sent to the event loop. Keep this until the answer has come.
 pub(crate) enum Sent<'a> {
     AtOnce,
     InBatch(Caller<'a>),
@@ -119,7 +121,7 @@ impl Node {
             && self.requests.send((self.shared.key, request)).is_ok()
     }
 
-    /// As [`Self::send`], by the given way.
+    /// As [`Self::send`], but as part of a batch if `handover` asks for that.
     #[inline]
     pub(crate) fn send_by(&self, request: Request, handover: Handover) -> Sent<'_> {
         let shared = &self.shared;

@@ -1,4 +1,4 @@
-//! The methods for work that only the leader may do.
+//! Observes and transfers the leadership, and runs work that only the leader may do.
 
 use tokio::sync::{oneshot, watch};
 
@@ -39,10 +39,10 @@ impl Node {
     /// called with the term. Its future is dropped as soon as this node no longer leads that term, or stops. It is also
     /// dropped when a [backup](Node::restore_backup) has replaced the state, and `task` is called again, with the same term.
     ///
-    /// A leader that is paused or cut off learns late that it was replaced, so for a moment two tasks may run. The term
-    /// is the fencing token against that: every later leader has a greater one. Pass it to
-    /// [`ProposeOptions::expected_term`](crate::node::ProposeOptions::expected_term), and let other systems reject a
-    /// lower term than the greatest that they have seen.
+    /// A leader that is paused or partitioned learns late that it was replaced, so for a moment two
+    /// tasks may run. Use the term as a fencing token: every later leader has a greater one. Pass
+    /// it to [`ProposeOptions::expected_term`](crate::node::ProposeOptions::expected_term), and let
+    /// other systems reject a lower term than the greatest that they have seen.
     ///
     /// # Errors
     /// The reason why the node stopped, if it stops before a task has completed.

@@ -13,9 +13,11 @@ impl Node {
     /// was committed before the call. A voter on a new disk also waits until it has its vote back. Returns the index through which
     /// the machine has applied the log.
     ///
-    /// Call it after a start, before the process reports that it is ready or the next node is stopped. It works on voters and learners,
-    /// lone and hosted. It has no deadline, so it also waits while the group has no quorum, while this node is not a member, while its
-    /// state is out of service, and while [only an operator](crate::Config::rejoin_with_empty_stores) can give it its vote.
+    /// Call it after a start, before the process reports that it is ready, or before a rolling
+    /// upgrade stops the next node. It works on voters and learners, lone and hosted. It has no
+    /// deadline. So it also waits while the group has no quorum, while this node is not a member,
+    /// while its state is corrupt or diverged, and while
+    /// [only an operator](crate::Config::rejoin_with_empty_stores) can give it its vote.
     ///
     /// ```
     /// # async fn example(builder: raft_core::node::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {

@@ -16,8 +16,10 @@ impl Node {
     /// Changes the membership, and returns the entry of the final membership when that is committed. Only
     /// the leader does this; a later leader completes the change.
     ///
-    /// New voters are learners until they have the log, and a working voter leaves only when they have applied it. So a new voter that
-    /// cannot be reached, or whose state machine hangs, delays the change: abort it with [`MembershipChange::abort`]. New addresses must have the transport's
+    /// A new voter is first added as a learner, and is promoted when it has the log. A healthy
+    /// voter is removed only when the new voters have also applied the log. So a new voter that is
+    /// unreachable, or whose state machine hangs, delays the change: cancel it with
+    /// [`MembershipChange::abort`]. New addresses must have the transport's
     /// [form](crate::address::AddressForm).
     ///
     /// # Errors

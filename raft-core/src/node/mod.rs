@@ -1,18 +1,22 @@
-//! One member of one group: its handle, and everything around its core that needs no thread or timer. It makes no decision
-//! of the protocol.
+//! [`Node`], the handle to one member of a Raft group, with its results, errors, status and events.
 //!
-//! In the source, `startup/` reads a node's stores. `replica/` passes every input to the core and executes its effects.
-//! `requests/` has the callers that wait for an answer, `workers/` the work that may block, and `restore/` the restore of a
-//! backup. A node runs in a [host](crate::host), which has the event loop and the threads: [`Node::builder`] makes a host
-//! with one group. `docs/internals/architecture.md` follows a write through them.
+//! Start a node with [`Node::builder`], write with [`Node::propose`], and call
+//! [`Node::read_barrier`] before you read your state. [`Node::status`] and [`Node::events`] show
+//! what the node is doing.
+//!
+//! In the source, this module only sends requests and waits for their answers. `replica/` serves
+//! them, in a [host](crate::host), which has the event loop and the threads: [`Node::builder`]
+//! makes a host with one group. `docs/internals/architecture.md` follows a write through them.
 //!
 //! # Shutdown
 //!
-//! A node ends by [`Node::shutdown`], by the drop of its last handle, by a [fault](StopReason::Fault), or
-//! by a failure of a store or the state machine. In the first two cases a leader transfers its leadership
-//! before. First every waiting caller is answered with the reason, then the threads are joined and the
-//! log closed, and then [`Node::stopped`] resolves. The last handle closes the snapshots. If the handles were
-//! dropped, all this happens in the background.
+//! A node stops when [`Node::shutdown`] is called or its last handle is dropped. In those two cases
+//! a leader first transfers its leadership. A node also stops at a [fault](StopReason::Fault), or
+//! when a store or the state machine fails.
+//!
+//! First every waiting caller is answered with the reason. Then the threads are joined and the log
+//! is closed, and then [`Node::stopped`] resolves. The last handle closes the snapshots. If the
+//! handles were dropped, all this happens in the background.
 
 // Rustdoc lists the methods of `Node` in this order. The blank lines keep rustfmt from sorting it.
 mod propose;

@@ -37,7 +37,7 @@ impl Node {
         self.shared.host.address.as_deref()
     }
 
-    /// One consistent view of the node.
+    /// The node's current status: role, log positions, membership, health and counters.
     ///
     /// # Errors
     /// The reason why the node stopped, if the node has stopped.
@@ -86,7 +86,7 @@ impl Node {
         }
     }
 
-    /// The events of the node from now on.
+    /// A stream of the node's events from now on.
     #[doc(alias("Observer", "RegisterObserver"))]
     pub fn events(&self) -> EventStream {
         self.shared.signals.listen(EVENTS_MAX)

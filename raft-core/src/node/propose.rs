@@ -1,4 +1,5 @@
-//! The methods by which a handle proposes commands.
+//! Proposes commands. Size checks and checksums run here, on the caller's thread, to spare the
+//! event loop.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -53,9 +54,9 @@ impl ProposeOptions {
     /// answers when the leader or this node itself has applied it. The command is forwarded once, and only
     /// while the term lasts.
     ///
-    /// If an answer is lost on the way, the outcome is unknown, where a rejection would have been clear. So
-    /// this is off by default, and best for commands that may be applied twice, or that belong to a
-    /// [session](crate::sessions).
+    /// If the leader's answer is lost, the outcome is unknown, whereas a follower's rejection would
+    /// have been safe to retry. So this is off by default. It is best for idempotent commands, and
+    /// for those of a [session](crate::sessions).
     pub fn forward(mut self) -> Self {
         self.conditions.forward = true;
         self
@@ -71,13 +72,16 @@ impl Node {
     /// dropped, the command may or may not be applied.
     ///
     /// # Overload
-    /// A node puts only as many of its commands into the log as its state machine can apply soon, and none while a commit is late.
-    /// Further ones wait before the log, in the order of their arrival. If the future of such a command is dropped, or its deadline passes, the command
-    /// is never applied, and the error is [`ProposeError::Overloaded`].
     ///
-    /// While callers give up like that, the node prefers commands whose callers still have time. A caller that waits longer than
-    /// those that gave up keeps its turn. The commands of one task keep their order, whoever gives up, and so do all commands
-    /// from threads without a Tokio runtime. So give each independent caller a task of its own.
+    /// A node appends only as many of its commands as its state machine can apply soon, and none
+    /// while a commit is late. Further commands wait in a queue outside the log, in the order of
+    /// arrival. If the future of a queued command is dropped, the command is never applied. The
+    /// same is true if its deadline passes, and the error is then [`ProposeError::Overloaded`].
+    ///
+    /// While callers are giving up, the node prefers commands whose callers still have time. A
+    /// caller that has already waited longer than those that gave up keeps its place. The commands
+    /// of one task always keep their order, and so do all commands from threads without a Tokio
+    /// runtime. So give each independent caller its own task.
     ///
     /// # Errors
     /// [`ProposeError`]. Its [outcome](ProposeError::outcome) says whether the command may still be

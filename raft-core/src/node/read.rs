@@ -9,8 +9,9 @@ use crate::replica::requests::request::Request;
 
 /// # Reading
 impl Node {
-    /// Waits until this node's state machine may be read with the freshness of `mode`. Returns the index
-    /// through which the machine has applied the log. Works on every member.
+    /// Waits until this node's state is as fresh as `mode` requires, for example for a linearizable
+    /// read. Then query your state directly. Returns the index through which the state machine has
+    /// applied the log. Works on every member.
     ///
     /// # Errors
     /// [`ReadError`]. Nothing was changed, so the read may be tried again.
@@ -55,14 +56,14 @@ impl Node {
         }
     }
 
-    /// An estimate of the group's current time, as `now` for a [named request](crate::sessions::execute_named). It costs no message,
-    /// and advances while the group is idle.
+    /// An estimate of the group's current time. It costs no message, and advances while the group
+    /// is idle. Use it as `now` for a [named request](crate::sessions::execute_named).
     ///
     /// It is an upper bound, so never use it to decide that something has expired. It is ahead by 0.1 % of the time since this
     /// node's last own command, and after an election or a restart by up to all of that time.
     ///
-    /// `None` until this node has seen an entry before its commit, after its start and after it has installed a snapshot or a
-    /// backup. Use [`ReadMode::Timed`] then.
+    /// `None` until this node has received an entry that was not committed yet, both after its
+    /// start and after it has installed a snapshot or a backup. Use [`ReadMode::Timed`] then.
     pub fn estimated_time(&self) -> Option<crate::time::ClusterTime> {
         self.shared
             .published

@@ -1,7 +1,8 @@
-//! Proposes the commands of a machine that uses [stamps](crate::state_machine::stamp).
+//! Adds a [stamp](crate::state_machine::stamp) to each command, for a state machine that needs the
+//! date or random numbers to be equal on all members.
 //!
-//! While a member is not known to read the latest format of stamps, the commands are proposed in an earlier format, or without
-//! a stamp.
+//! During a rolling upgrade, a member may not read the latest format of stamps. The commands are
+//! then proposed in an earlier format, or without a stamp.
 
 use std::future::poll_fn;
 use std::pin::Pin;

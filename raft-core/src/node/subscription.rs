@@ -1,4 +1,5 @@
-//! Subscriptions: the applied commands of the log, in order, from any index.
+//! Change data capture: streams the applied commands in order, from any index, to an index, a cache
+//! or a different system.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use crate::state_machine::{BeginReplay, Committed};
 
 /// The commands that the state machine has applied, in log order. See [`Node::subscribe`].
 ///
-/// It contains a handle to its node.
+/// It holds a handle to its node, and so keeps the node running.
 #[doc(alias("CDC", "change_data_capture", "changefeed"))]
 pub struct Subscription {
     /// The first entry that was neither returned nor skipped.
@@ -49,8 +50,9 @@ struct Cursor {
     starting: Question<Started>,
 }
 
-/// A request that outlasts the call that made it. Otherwise a caller who cancels faster than the node answers would
-/// never advance, and would flood the node with requests.
+/// A request that survives the cancellation of the call that made it. Otherwise a caller who
+/// cancels faster than the node answers would never advance, and would flood the node with
+/// requests.
 struct Question<T>(Option<oneshot::Receiver<T>>);
 
 enum Sessions {
@@ -66,10 +68,11 @@ impl Node {
     /// Subscribes to the commands at `from` and later. Works on every member, and every member returns the same
     /// commands with the same indexes. A command is returned once this node has applied it.
     ///
-    /// With [sessions](crate::sessions), the subscription has exactly the commands that the wrapped machine has got: no
-    /// retries, and none that the session layer has rejected. To know them, it replays a copy of the session table from
-    /// the last snapshot before `from`. So `from` must be after a stored snapshot that the log continues, unless the log
-    /// was never purged. A machine that wraps `Sessions` must return its
+    /// With [sessions](crate::sessions), the subscription returns exactly the commands that the
+    /// wrapped state machine has applied: no retries, and none that the session layer has rejected.
+    /// To tell which, it replays a copy of the session table from the last snapshot before `from`.
+    /// So unless the log was never purged, `from` must be after a stored snapshot that the log
+    /// continues. A state machine that wraps `Sessions` must return its
     /// [`restore_check`](crate::state_machine::StateMachine::restore_check).
     ///
     /// The node defers the removal of entries and snapshots that the subscription needs. Once a removal is due, the stores

@@ -12,9 +12,11 @@ use crate::state_machine::StateMachineError;
 
 /// # Detecting corrupt state
 impl Node {
-    /// Lets all members [digest](crate::StateMachine::digest_view) their state at one log index, and compares the digests.
-    /// Only the leader does this. Commands continue meanwhile. A member that differs is then [healed](crate::node::Healed).
-    /// A group also does all this by itself, 10 s after a start and then at doubling intervals up to a day, unless it is idle.
+    /// Checks that all members have the same state: each
+    /// [digests](crate::StateMachine::digest_view) its state at one log index, and the leader
+    /// compares the digests. Call it on the leader. Commands continue meanwhile. A member that
+    /// differs is then [healed](crate::node::Healed). Unless it is idle, a group also does this by
+    /// itself, 10 s after a start and then at doubling intervals up to a day.
     ///
     /// Returns when the findings are committed. [`Status::diverged`](crate::node::Status::diverged) then shows them. A member
     /// is not compared if it takes longer than `within`, or is silent for ten election timeouts. If a verification is in
@@ -32,8 +34,8 @@ impl Node {
             .unwrap_or_else(|reason| Err(ProposeError::Stopped { reason, outcome }))
     }
 
-    /// Ends the report of the healings in [`Status::healed`](crate::node::Status::healed), on all members. Their copies stay.
-    /// Only the leader does this. Returns when that is committed.
+    /// Clears [`Status::healed`](crate::node::Status::healed) on all members, and returns when that
+    /// is committed. The saved copies of the replaced states are kept. Call it on the leader.
     ///
     /// # Errors
     /// The [`ProposeError`] of the entry that it appends. It is always safe to try again.
@@ -60,9 +62,10 @@ impl Node {
         self.send(Request::ReportCorruption(error));
     }
 
-    /// Whether clients should be sent to this replica, as far as its state is concerned. `false` if the state has diverged or is
-    /// being replaced, if the node waits for an upgrade, and for a host's follower whose state machine is 3 s or more behind, or
-    /// whose disk has stalled. It does not wait.
+    /// Whether a load balancer should send clients to this replica, judging only by its state.
+    /// `false` if the state has diverged or is being replaced, or if the node waits for an upgrade.
+    /// On a host, also `false` for a follower whose state machine is 3 s or more behind, or whose
+    /// disk has stalled. Returns at once.
     pub fn is_fit_to_serve(&self) -> bool {
         self.shared.published.serves()
     }

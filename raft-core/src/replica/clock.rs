@@ -1,4 +1,5 @@
-//! Reads the clock. No other file does.
+//! Gives the protocol its time. The core takes time as an argument so that it can be simulated, and
+//! this is the only file that reads the system's clock for it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,20 +11,21 @@ use tokio::time::Instant;
 
 use crate::time::Timestamp;
 
-/// Converts the system's monotonic clock to the core's [`Timestamp`] and back.
+/// Converts between the system's monotonic clock and the core's [`Timestamp`].
 ///
-/// It uses tokio's clock, so that a test that pauses time also pauses the node. It adds the time that the
-/// machine has slept: the monotonic clock of Linux stands still during a sleep, while leases expire on the
-/// other members.
+/// It uses Tokio's clock, so that a test that pauses time also pauses the node. It adds the time
+/// for which the computer was suspended: Linux's monotonic clock stops during a suspend, while
+/// leases keep expiring on the other members.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
     start: Instant,
     asleep: Asleep,
-    /// The time from the start of the machine to `start`, if the system tells it and no test can pause this clock.
+    /// The time from the computer's boot to `start`. `None` if the system does not report it, or if
+    /// a test could pause this clock.
     boot_to_start: Option<Duration>,
 }
 
-/// The time that the machine has slept, as far as it was noticed. Clones share it.
+/// The time for which the computer is known to have been suspended. Clones share it.
 #[derive(Clone, Debug)]
 struct Asleep {
     before: Duration,
@@ -31,7 +33,7 @@ struct Asleep {
     since: Arc<AtomicU64>,
 }
 
-/// The two clocks are read one after the other, so a smaller difference is no sleep.
+/// The two clocks are read one after the other, so a smaller difference is measurement noise.
 const SLEEP_MIN: Duration = Duration::from_millis(1);
 
 impl Clock {
@@ -60,13 +62,13 @@ impl Clock {
         self.awake() + asleep
     }
 
-    /// As [`Clock::now`], without a sleep of the machine since that was last called. Enough for the rest of a turn: its
-    /// requests were made before it began, so no lease has to cover a later time.
+    /// As [`Clock::now`], but cheaper: it ignores a suspend since the last call of `now`. That is
+    /// enough for the rest of a turn, whose requests were all made before the turn began.
     pub(crate) fn now_in_turn(&self) -> Timestamp {
         self.awake() + self.asleep.known()
     }
 
-    /// The time without the machine's sleep, for measuring work. It costs a third of [`Clock::now`].
+    /// The time without suspends, for measuring work. It costs a third of [`Clock::now`].
     pub(crate) fn awake(&self) -> Timestamp {
         Timestamp::ZERO + self.start.elapsed()
     }

@@ -1,4 +1,5 @@
-//! Input that the replica has taken, and that it handles later.
+//! Input that the replica has accepted, but handles later. Proposals and reads are batched until
+//! the end of a turn, and some inputs must wait until the core has handled earlier events.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::id::LogIndex;
 use crate::message::ReadId;
 use crate::time::Timestamp;
 
-/// Proposals for one step.
+/// Proposals that the core gets in one step.
 #[derive(Default)]
 pub(super) struct Proposals {
     pub(super) conditions: Conditions,
@@ -38,7 +39,8 @@ pub(super) struct StatusWaiter {
     pub(super) reply: oneshot::Sender<Box<Status>>,
 }
 
-/// A part of an input that waits until the core has made the steps of the parts before it.
+/// The second half of an input. It runs once the core has handled the events that the first half
+/// queued.
 pub(super) enum FollowUp {
     /// The core has seen the request for a transfer.
     TransferBegun,

@@ -1,7 +1,25 @@
-//! One member of one group, without threads, timers or I/O.
+//! One member of one group: everything between a caller's [`Node`](crate::node::Node) and the pure
+//! protocol in `consensus`.
 //!
-//! A replica is the core and all bookkeeping around it. Inputs go in; messages, writes, jobs and a deadline come out. Its
-//! driver is a host or the simulator. A turn is:
+//! The core only turns events into effects. Something must match callers with their log entries,
+//! hand writes to the disk and commands to the state machine, and report the results back. A
+//! [`Replica`] does that without threads, timers or I/O: inputs go in, and messages, writes, jobs
+//! and a deadline come out. So the same code runs under both *drivers*, a host and the simulator.
+//!
+//! | folder | job |
+//! |---|---|
+//! | `handlers` | the methods of [`Replica`], by subject; begin with `requests.rs`, `inputs.rs` and `execute.rs` |
+//! | `requests` | the requests of handles, and the callers that wait for an answer |
+//! | `published` | the state from which handles answer reads without the event loop |
+//! | `workers` | the work that may block: the log, the state machine, snapshots |
+//! | `startup` | opens the stores, and restores the state machine |
+//! | `restore` | replaces the state by a backup |
+//! | `verification` | finds and heals members whose state has diverged |
+//! | `builds` | keeps a new program from replaying old commands with different results |
+//! | `peer_request` | messages between replicas that are not part of Raft |
+//! | `api` | the errors, results, status and events that callers see |
+//!
+//! The driver calls a replica in *turns*:
 //!
 //! ```text
 //! set_time
@@ -14,7 +32,8 @@
 //! After each of these calls the driver takes every `next_event`, makes a `step` with it, and executes the effects. It
 //! performs every `next_output` before the next step. So the simulator can check the core between any two steps.
 
-/// Logs an occurrence that is usual for a group. A host has too many groups for that, and logs a summary instead.
+/// Logs a routine event. A host has too many groups to log each one's at the usual level, and logs
+/// a summary instead.
 macro_rules! log {
     ($replica:expr, $level:ident, $($rest:tt)+) => {
         match $replica.is_hosted {
@@ -85,24 +104,25 @@ use crate::message::Body;
 use crate::snapshot::SnapshotMeta;
 use crate::time::{Timestamp, earliest};
 
-/// The core of one member, with the callers and the work that wait for it.
+/// One member's core, with its waiting callers and its unfinished work.
 pub struct Replica {
     identity: Identity,
     /// The seed of the core.
     seed: u64,
     raft: Raft,
     now: Timestamp,
-    /// A host lends them for each input.
+    /// On a host, the replicas share one set of queues, and borrow it for each input.
     queues: Option<Box<Queues>>,
     proposals: Proposals,
     pace: MachinePace,
     replay: ReplayProgress,
-    /// `None` until a proposal has to wait for room.
+    /// The proposals that admission control keeps out of the log. `None` until there is one.
     held: Option<Box<HeldProposals>>,
     reads: Option<Box<Reads>>,
     pending: PendingRequests,
     restoring: Option<Box<Restoring>>,
-    /// The commit index of the first leader that this replica has known since its start. Earlier entries are no news.
+    /// The commit index of the first leader that this replica has known since its start. Entries up
+    /// to there are replayed history, and cause no events.
     history_end: Option<LogIndex>,
     /// The last end of a restore that the machine was given, or zero.
     restore_end: LogIndex,
@@ -112,9 +132,10 @@ pub struct Replica {
     /// `None` until there is a verification, a finding, a doubt about a state or a wait for an upgrade.
     verifying: Option<Box<Verifying>>,
     schedule: Schedule,
-    /// Otherwise it can never be healed.
+    /// Whether the replica can store a copy of its state. Without one it is never healed.
     pub(crate) has_place_for_copies: bool,
-    /// The term of the last entry in a machine that has outlasted the loss of its log. Zero for any other machine.
+    /// If the state machine has survived the loss of the log: the term of its last applied entry.
+    /// Otherwise zero.
     pub(crate) kept_term: Term,
     /// `None` unless the process knows its build.
     pub(crate) builds: Option<Box<BuildTracker>>,
@@ -124,7 +145,7 @@ pub struct Replica {
     pub(crate) published: Arc<Published>,
     /// The view that readers have. `None` before the first.
     view: Option<ReadView>,
-    /// Whether readers take the contact with the leader from the link.
+    /// Whether handles read the time of the last leader contact from the hosts' link.
     shows_delegation: bool,
     /// Whether readers count this replica as slow.
     shows_slow: bool,
@@ -168,7 +189,7 @@ pub struct Replica {
 /// The reasons for which the disk counts as full.
 #[derive(Default)]
 struct Shortage {
-    /// It has less than the reserve.
+    /// The free space is below `disk_reserve`.
     of_disk: bool,
     /// It has no room for the rest of this replica's restore.
     for_restore: bool,
@@ -179,7 +200,7 @@ struct Shortage {
 pub(crate) struct Queues {
     /// The events that the core is still to get.
     events: VecDeque<Event>,
-    /// The rest of the present input. Each part is handled when `events` is empty.
+    /// The rest of the current input. Each part is handled when `events` is empty.
     follow_ups: VecDeque<FollowUp>,
     outputs: VecDeque<Output>,
 }
@@ -356,7 +377,8 @@ impl Replica {
 
         self.counters.steps += 1;
         self.raft.step(self.now, event, effects);
-        // Before the effects, because one of them may give up the lease, or tell a commit.
+        // Publish before the effects run, because one of them may give up the lease or announce a
+        // commit.
         self.publish_reads();
         self.publish_time();
         if self.is_hosted {
@@ -380,7 +402,7 @@ impl Replica {
         self.queues().outputs.pop_front()
     }
 
-    /// Begins work that has waited for the other inputs of the turn. Returns whether there was any.
+    /// Starts work that was waiting for the turn's other inputs. Returns whether there was any.
     pub fn settle(&mut self) -> bool {
         (self.restoring.is_some() && self.advance_restore())
             || (self.is_holding() && self.release_proposals())
@@ -462,11 +484,11 @@ impl Replica {
         self.output(Output::Event(Box::new(event)));
     }
 
-    /// Tells the handles which reads they may answer themselves.
+    /// Publishes the facts from which handles answer reads by themselves.
     fn publish_reads(&mut self) {
         let (index, time) = (self.applied, self.pending.time);
         let view = ReadView::of(&self.raft, ReadPoint { index, time });
-        // A write would take the cache line from the readers.
+        // An unnecessary write would invalidate the readers' cache line.
         if self.view.replace(view) != Some(view) {
             self.published.set(&view);
         }
@@ -485,13 +507,14 @@ impl Replica {
         }
     }
 
-    /// A new state may come from a backup, which moves the group's time forward.
+    /// Drops the estimate of the group's time, because a new state may come from a backup, which
+    /// moves that time forward.
     fn forget_time(&mut self) {
         self.group_clock.forget();
         self.published.set_time_sample(None);
     }
 
-    /// Makes no further step.
+    /// Records why the replica must stop. It makes no further step.
     pub(crate) fn stop_for(&mut self, reason: StopReason) {
         self.published.close();
         self.stop.get_or_insert_with(|| Box::new(reason));

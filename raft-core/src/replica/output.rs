@@ -1,4 +1,4 @@
-//! The work that a replica gives to its driver.
+//! The I/O that a replica asks its driver to do, because it does none itself.
 
 use tokio::sync::oneshot;
 
@@ -14,7 +14,8 @@ use crate::id::{LogIndex, NodeId, RecoveryEpoch};
 use crate::membership::Peer;
 use crate::message::Message;
 
-/// Each output may be performed at once. Those for the same worker must stay in order.
+/// One piece of work for the driver. It may be performed at once. Outputs for the same worker must
+/// stay in order.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Output {
@@ -55,9 +56,9 @@ pub enum Output {
         /// The snapshot that ends here takes the place of the oldest of those that stay, if it is older.
         spared: Option<LogIndex>,
     },
-    /// Count this many bytes of the disk as taken.
+    /// Reserve this many bytes of disk space for a restore.
     ClaimSpace(u64),
-    /// Tell the listeners.
+    /// Publish the event to the node's listeners.
     Event(Box<NodeEvent>),
     /// Add the facts that only the driver knows, and answer the caller.
     Status(Box<Status>, oneshot::Sender<Box<Status>>),

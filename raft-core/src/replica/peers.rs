@@ -1,4 +1,4 @@
-//! The addresses of the other nodes.
+//! Remembers the address of each node, because the core names a message's receiver only by its ID.
 
 use crate::collections::node_map::NodeMap;
 use crate::id::NodeId;

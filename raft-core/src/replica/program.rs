@@ -1,6 +1,8 @@
-//! Connects the replicas of a process with the service that knows which program each member runs.
+//! Lets a service hold back commands that an older member could not apply, during a rolling
+//! upgrade.
 //!
-//! That knowledge belongs to a process, not to a group, and a service stores it. A node without a service has no hooks.
+//! Only the service knows which program each member runs, and it stores that once for the whole
+//! process. Replicas reach it through [`ProgramHooks`]. A node without a service has no hooks.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,13 +20,14 @@ pub trait ProgramHooks: Send + Sync {
     /// A member has sent an announcement. Called on the event loop.
     fn hear(&self, from: NodeId, announcement: Vec<u8>);
 
-    /// Returns the same command in a form that more programs read, if there is one. Called before [`ProgramHooks::admit_to`], on the
-    /// caller's thread. A second call changes nothing.
+    /// Rewrites a command into an equivalent form that more programs can read, if there is one.
+    /// Called before [`ProgramHooks::admit_to`], on the caller's thread. Idempotent.
     fn adapt(&self, payload: Bytes) -> Bytes {
         payload
     }
 
-    /// The reason why a command must wait, if the older program of a different process would not notice that.
+    /// The reason why a command must wait, if a different process with an older program would
+    /// propose it without noticing that reason.
     fn objection(&self, _payload: &Bytes) -> Option<ProposeError> {
         None
     }

@@ -1,4 +1,5 @@
-//! Notices on a leader when a member stops and resumes answering heartbeats.
+//! Lets a leader report when a member stops answering heartbeats, and when it resumes. Each change
+//! is reported once.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Members that have moved and state their new address, which the leader records.
+//! Keeps the membership's addresses correct when a member moves, without an operator. The member
+//! announces its new address, and the leader proposes the change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ pub(super) struct StatedAddresses {
     /// The membership in force, and the index of its entry.
     membership: Arc<Membership>,
     at: LogIndex,
-    /// Whether a member has another address than the membership says.
+    /// Whether a member's stated address differs from the one in the membership.
     is_owed: bool,
     /// No change is requested before this time.
     next: Timestamp,
@@ -33,7 +34,7 @@ pub(super) struct StatedAddresses {
 #[derive(Clone, Debug, Default)]
 struct Stated {
     address: String,
-    /// Whether a different member has reported the address.
+    /// Whether the address was reported by a different member, and not by the member itself.
     is_hearsay: bool,
     /// The address that the member itself has stated last. Unlike `address`, no membership replaces it.
     first_hand: Option<String>,
@@ -110,8 +111,9 @@ impl StatedAddresses {
         }
     }
 
-    /// Forgets the reported address of each member that `answers` this node. Such a member has not stated that
-    /// address here, so the report is about a copy of it. A follower repeats a true report.
+    /// Forgets the second-hand address of each member that `answers` this node. Such a member has
+    /// not stated that address here, so the report is about a duplicate of it. If the report was
+    /// true, the follower repeats it.
     pub(super) fn doubt_hearsay(&mut self, answers: impl Fn(NodeId) -> bool) {
         for (node, stated) in &mut self.stated {
             if let Some(address) =

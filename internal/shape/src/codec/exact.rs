@@ -1,11 +1,13 @@
-//! Makes the `ByName` values in a command or a response decode as the values that the caller has built.
+//! Makes sure that the `ByName` values in a command or a response decode as the values that the
+//! caller has built. MessagePack's single nil can change them, so they are encoded again with
+//! different [spellings](super::spellings) if necessary.
 
 use serde::Serialize;
 
 use super::outline::{Detail, Outline};
 use super::spellings::Spellings;
 
-/// No spelling keeps a value. The path is empty if the value is a whole `ByName`.
+/// The path of a value that no spelling preserves. It is empty if the value is a whole `ByName`.
 pub(super) struct Changed {
     pub(super) path: String,
 }
@@ -19,7 +21,8 @@ pub(super) fn has_doubts<T: Serialize>(built: &T) -> bool {
     !Outline::of_names(built, Detail::Brief).doubts().is_empty()
 }
 
-/// The bytes for a value that plain nils have made `misread`. `round_trip` encodes the value that was built, and decodes it.
+/// Encodes `built` again, after plain nils have made it decode as `misread`. `round_trip` encodes
+/// `built`, and decodes the result.
 #[cold]
 pub(super) fn respell<T: Serialize>(
     built: &T,

@@ -1,11 +1,15 @@
-//! Encodes small control values, and typed commands, within a limit. Only this module uses bincode.
+//! The binary encoding of typed commands, and of the small *control values* in messages and stored
+//! records.
 //!
-//! It uses bincode's fixed-width little-endian form, which other codecs can also produce, so bincode can be
-//! replaced without changing a format. Payloads are not encoded here. Encoders and decoders have the same
-//! limit, so an encoded value is never too large to be read back. Every decoder must consume all of its
-//! input, and returns an error for invalid bytes. Decoders have no limit for the depth, so that
-//! old entries replay. A control value must therefore not contain itself. A typed command may, and is rejected
-//! before it is proposed if it could overflow a replica's stack.
+//! It is bincode's fixed-width little-endian form. Other codecs can produce the same bytes, so
+//! bincode, which only this module names, can be replaced without changing a format. A command that
+//! is already bytes is not encoded here.
+//!
+//! - Encoders and decoders have the same size limit, so an encoded value can always be read back.
+//! - A decoder must consume all of its input, and returns an error for invalid bytes.
+//! - Decoders do not limit the depth, so that old entries always replay. A control value must
+//!   therefore not be recursive. A typed command may be, and is rejected before it is proposed if
+//!   it could overflow a replica's stack.
 
 mod exact;
 #[doc(hidden)]
@@ -43,7 +47,7 @@ pub const LARGE_BYTES_MAX: usize = 1 << 30;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CodecError {
-    /// The bytes are not such a value, or claim more than [`CONTROL_BYTES_MAX`].
+    /// The bytes do not encode the expected type, or claim more than [`CONTROL_BYTES_MAX`].
     #[error("malformed {what}: {}", describe_decoding(.r#source))]
     Malformed {
         /// The expected value.
@@ -87,7 +91,8 @@ pub enum CodecError {
     /// A typed command would be decoded with a different variant, so it was not proposed.
     #[error("the command would be decoded as a different one: {SKIPPED}")]
     MisreadCommand,
-    /// A typed command would be decoded with a different value than the caller has built, so it was not proposed.
+    /// A typed command would be decoded with a different value than the caller gave it, so it was
+    /// not proposed.
     #[error(
         "the command would be applied with a different value{}: {CHANGED}",
         field.as_ref().map(|path| format!(" in `{}`", path.escape_debug())).unwrap_or_default()
@@ -314,7 +319,8 @@ pub fn encode_response<T: Serialize + DeserializeOwned>(
     }
 }
 
-/// `None` if the `plain` bytes are the best: the command is applied in any case.
+/// Encodes a response again if its `plain` bytes would be misread. `None` if no better bytes are
+/// found; that is no error, because the command is applied in any case.
 fn respell_response<T: Serialize + DeserializeOwned>(built: &T, plain: &[u8]) -> Option<Vec<u8>> {
     if !exact::has_doubts(built) {
         return None;
@@ -369,8 +375,9 @@ impl<'a> BorrowReader<'a> for StackLimited<SliceReader<'a>> {
     }
 }
 
-/// A type may convert a variant or an `Option` on purpose when it is read, and then keeps the result. After a skipped variant, each
-/// decoding moves on to the next one.
+/// Whether `decoded` survives a second round trip. That tells two cases apart: a type that converts
+/// a variant or an `Option` on purpose when it is read then keeps the result, whereas after a
+/// skipped variant each decoding moves on to the next one.
 #[cold]
 fn is_normal_form<T: Serialize + DeserializeOwned>(decoded: &T) -> bool {
     encode_within("command", decoded, LARGE_BYTES_MAX)
@@ -378,8 +385,8 @@ fn is_normal_form<T: Serialize + DeserializeOwned>(decoded: &T) -> bool {
         .is_ok_and(|again| variant_sum(&again) == variant_sum(decoded))
 }
 
-/// As [`decode`], for a typed command or response, which may be as large as an entry. A false length in a value
-/// above [`CONTROL_BYTES_MAX`] reserves up to 1 GiB.
+/// As [`decode`], for a typed command or response, which may be as large as an entry. If `bytes` is
+/// longer than [`CONTROL_BYTES_MAX`], a corrupt length in it may allocate up to 1 GiB.
 ///
 /// # Errors
 /// As [`decode`].

@@ -1,4 +1,6 @@
-//! Tells whether a value that was decoded is the one that was encoded, by way of its `Serialize`.
+//! Checks that a value survives encoding and decoding, for types that need not implement
+//! `PartialEq`. It compares the *outlines* of both values: summaries of what their `Serialize`
+//! writes.
 //!
 //! | an outline has | it lacks | because |
 //! |---|---|---|
@@ -15,13 +17,13 @@ use serde::ser::{self, Serialize, Serializer};
 use super::site::{Nil, Site, is_field_name, mix};
 use super::variant_sum::BY_NAME;
 
-/// What a value's `Serialize` shows of it.
+/// A summary of what a value's `Serialize` writes.
 #[derive(Debug, Default)]
 pub struct Outline {
     sum: u64,
     /// `None` in a [brief](Detail::Brief) outline.
     sites: Option<BTreeMap<Site, Tally>>,
-    /// The nils that MessagePack may not keep.
+    /// The nils that MessagePack may not preserve.
     doubts: BTreeSet<Nil>,
     /// The last text, while it may be the name of a field.
     key: String,
@@ -42,7 +44,7 @@ pub enum Detail {
 pub(super) struct Tally {
     /// `None` at the root.
     parent: Option<Site>,
-    /// The step from the parent, for people.
+    /// The step from the parent, for messages.
     step: String,
     sum: u64,
     pub(super) nones: u64,

@@ -1,8 +1,10 @@
-//! Names the parts of a value that have the same type, without knowing that type.
+//! Identifies a field within a value, without knowing the value's type, so that an outline can say
+//! where two values differ and a spelling can apply to that field alone.
 
 use std::any::type_name;
 
-/// A hash of the way from the root of a value to some of its parts. All elements of a collection share one.
+/// A hash of the path from a value's root to one of its parts. All elements of a collection share
+/// one site.
 ///
 /// | part | its site, from that of the whole |
 /// |---|---|

@@ -1,7 +1,8 @@
-//! How a nil is written so that it is read back as itself.
+//! Chooses how to write a nil so that it is read back as the same value. Such a choice is a
+//! *spelling*.
 //!
-//! MessagePack has one nil for `None`, `Some(None)`, `Some(())` and `Some(Value::Null)`. What a field makes of it depends on its
-//! `Deserialize`, so a trial with plain nils tells:
+//! MessagePack has one nil for `None`, `Some(None)`, `Some(())` and `Some(Value::Null)`. How a
+//! field reads it depends on the field's `Deserialize`, so a trial with plain nils finds out:
 //!
 //! | a nil is read as | `None` is written as | `Some(None)` is written as |
 //! |---|---|---|

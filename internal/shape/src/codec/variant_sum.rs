@@ -1,5 +1,6 @@
-//! Adds up the indexes of the variants in a value, and counts its `Some`s. Unlike the encoded bytes, these sums do not depend on the
-//! order of a `HashMap`.
+//! Detects cheaply that a command decodes as a different one, as it does after a variant with
+//! serde's `skip`. It adds up the indexes of a value's variants, and counts its `Some`s. Unlike the
+//! encoded bytes, these sums do not depend on the order of a `HashMap`.
 
 use std::fmt::{Display, Error};
 

@@ -1,21 +1,25 @@
-//! Restores a backup, in a running group or as the initial state of a new one.
+//! Replaces the state of a running group by a backup. All members must switch at the same entry,
+//! and a backup that does not load must change nothing.
 //!
-//! In a running group the backup is written to the log:
+//! So the backup is written to the log:
 //!
-//! 1. The leader's replica decides how to pass the backup's index (`replica/restore/gap.rs`), and proposes the backup in
-//!    chunks (`replica/restore/attempt.rs`). A thread reads them on demand (`reading.rs`).
-//! 2. The backup is then staged in each member's log. The leader asks the members (`replica/restore/poll.rs`) to show that
-//!    it loads and fits (`workers/trial.rs`).
-//! 3. The leader proposes the end. A member that applies it turns the chunks into a snapshot, and restores the state
-//!    machine from that (`workers/replacing.rs`).
-//! 4. If the restore fails before, or its caller leaves, an entry aborts it.
+//! 1. The leader moves its log beyond the backup's index (`replica/restore/gap.rs`), and proposes
+//!    the backup in chunks (`replica/restore/attempt.rs`). A thread reads them on demand
+//!    (`reading.rs`).
+//! 2. The backup is then *staged* in each member's log. The leader asks the members
+//!    (`replica/restore/poll.rs`) to check that it loads and fits (`replica/workers/trial.rs`).
+//! 3. The leader proposes the end. A member that applies it turns the chunks into a snapshot, and
+//!    restores the state machine from that (`replica/workers/replacing.rs`).
+//! 4. If the restore fails before that, or its caller leaves, an entry aborts it.
 //!
-//! The backup could also be sent as a snapshot, with one small entry that a member acknowledges only when it has
-//! the snapshot. But a member acknowledges entries in order, so every later write would wait until a majority has
-//! the whole backup. In pieces, it travels between the writes. The price is that the log holds the backup until
-//! the next snapshot, unless the state machine can take it out earlier (`workers/spooling.rs`).
+//! The backup could also be sent as a snapshot, with one small entry that a member acknowledges
+//! only when it has the snapshot. But a member acknowledges entries in order, so every later write
+//! would wait until a majority has the whole backup. In chunks, it travels between the writes. The
+//! price is that the log holds the backup until the next snapshot, unless the state machine can
+//! take it out earlier (`replica/workers/spooling.rs`).
 //!
-//! The initial state of a new group passes the same check as a staged backup (`initial_state.rs`).
+//! The initial state of a new group passes the same check as a staged backup
+//! (`replica/restore/initial_state.rs`).
 
 mod import;
 mod reading;
@@ -79,18 +83,21 @@ impl Node {
     /// [sessions](crate::sessions); a backup of a different group ends all of them. The group keeps its members
     /// and term. Its time never goes back, and continues from the backup's if that is later.
     ///
-    /// No log index repeats. If the backup ends more than 16,384 indexes after the log, the log jumps beyond it, by
-    /// at least 2³². Proposals then fail as [overloaded](super::ProposeError::Overloaded) while the leader loads the
-    /// backup. A smaller gap is filled with empty entries. So is any gap while a running member has not confirmed
-    /// the jump: that takes time in proportion to the gap, and a call that has failed continues where the last one stopped.
+    /// No log index repeats, so identifiers that were derived from indexes stay unique. If the
+    /// backup ends more than 16,384 indexes after the log, the log *jumps* beyond it, by at least
+    /// 2³². Proposals then fail as [overloaded](super::ProposeError::Overloaded) while the leader
+    /// loads the backup. A smaller gap is filled with empty entries. So is a larger one while a
+    /// running member has not confirmed that it can jump: that takes time in proportion to the gap,
+    /// and a repeated call continues where the failed one stopped.
     ///
-    /// `data` is read on a thread, in chunks, and verified against the size and the checksum in `backup`
-    /// before the restore is completed. Until the restore ends or is cancelled, no member takes a
-    /// whole snapshot. The log keeps the chunks, unless they are those of a [checkpoint](crate::checkpoint).
-    /// A new leader cancels it too.
+    /// `data` is read on a thread, in chunks, and verified against the size and the checksum in
+    /// `backup` before the restore completes. Until the restore ends or is cancelled, no member
+    /// takes a full snapshot. The log keeps the chunks, unless they are those of a
+    /// [checkpoint](crate::checkpoint).
     ///
-    /// Dropping the future cancels the restore at once, unless its last entry is in the log already. Either way, it
-    /// never replaces a command that is proposed afterwards. The same holds after every error.
+    /// A change of the leader cancels the restore. Dropping the future cancels it at once, unless
+    /// its last entry is in the log already. Either way, it never replaces a command that is
+    /// proposed afterwards. The same holds after every error.
     ///
     /// # Errors
     /// [`RestoreError`]. Its [outcome](RestoreError::outcome) says whether the backup may still become the
@@ -119,12 +126,14 @@ impl Node {
             .await
     }
 
-    /// Checks that `member`, with `free` bytes on its disk and this
-    /// [`disk_reserve`](crate::config::Config::disk_reserve), can restore the backup and then accept writes. It needs
-    /// the backup's size once if this node's machine has a
+    /// Checks that `member` has the disk space to restore the backup and then accept writes, given
+    /// its `free` bytes and its [`disk_reserve`](crate::config::Config::disk_reserve).
+    ///
+    /// It needs the backup's size twice: in the log and as a snapshot. Once is enough if this
+    /// node's state machine has a
     /// [state directory](crate::state_machine::StateMachine::state_directory) and
-    /// [may block](crate::state_machine::StateMachine::may_block), and otherwise twice: in the log and as a snapshot.
-    /// A machine on disk also needs room for its new state, which each member checks when it has the backup.
+    /// [may block](crate::state_machine::StateMachine::may_block). A state machine on disk also
+    /// needs room for its new state, which each member checks when it has the backup.
     ///
     /// # Errors
     /// [`BackupRejection::NoSpace`].

@@ -1,4 +1,5 @@
-//! Backups: a state of the group with its description, which says who may use it.
+//! The description that travels with a backup's bytes. It lets a node reject a backup of the wrong
+//! cluster, state machine or version before anything changes.
 
 use std::fmt;
 
@@ -8,10 +9,10 @@ use crate::id::{ClusterId, NodeId};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::StateMachine;
 
-/// The description of a backup, from [`Node::create_backup`](crate::node::Node::create_backup). Keep it together
-/// with the backup's bytes, in a format with field names, such as JSON. In such a format a stored
-/// [`BackupMeta`] is read as a description without kind, name and date, and a stored description is read as a
-/// `BackupMeta`.
+/// The description of a backup, from [`Node::create_backup`](crate::node::Node::create_backup).
+/// Store it together with the backup's bytes, in a format with field names, such as JSON. In such a
+/// format it is interchangeable with a [`BackupMeta`], which lacks the kind, the cluster's name and
+/// the date.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BackupDescription {
@@ -79,8 +80,10 @@ pub enum BackupRejection {
         /// The free space that it needs, in bytes.
         needed: u64,
     },
-    /// The log is purged behind [placeholders](crate::state_machine::SnapshotView::placeholder), and a voter does
-    /// not catch up. It could get no snapshot before the restore ends, although the quorum may come to need it.
+    /// A voter is down or behind, and could not catch up during the restore, although the quorum
+    /// may come to need it. This concerns state machines with
+    /// [placeholder snapshots](crate::state_machine::SnapshotView::placeholder): their log is
+    /// purged during a restore, and no snapshot can be sent until it ends.
     #[error(
         "voter {member} is down or behind, and could not catch up during the restore: start it and wait until it \
          has caught up, or remove it"
@@ -89,7 +92,8 @@ pub enum BackupRejection {
         /// The voter.
         member: NodeId,
     },
-    /// A member has failed to store its copy of the backup or to read it back, or has stopped during its trial.
+    /// A member failed to store its copy of the backup or to read it back, or it stopped while it
+    /// checked that the backup loads.
     #[error(
         "node {member} failed to stage the backup: {reason}; check its log and its disk, and restore again"
     )]
@@ -100,7 +104,8 @@ pub enum BackupRejection {
         /// The cause, as human-readable text.
         reason: String,
     },
-    /// The backup is too far ahead to fill the log up to its index, and a running member cannot skip there.
+    /// The backup's last index is too far ahead of the log to fill the gap with empty entries, and
+    /// a running member has not confirmed that it can skip the gap.
     #[error(
         "the backup is {gap} indexes ahead of the log, and node {member} has not confirmed that it can skip them: \
          check that node's load and its network, or stop it, and restore again"
@@ -119,7 +124,7 @@ pub enum BackupRejection {
     )]
     #[non_exhaustive]
     StateNotSaved {
-        /// The causes, for people.
+        /// A message with the causes.
         reason: String,
     },
 }

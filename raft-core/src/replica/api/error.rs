@@ -16,7 +16,7 @@ use crate::remedy::{KEEP_DIRECTORY, ON_A_HOST};
 use crate::state_machine::StateMachineError;
 use crate::store::StoreError;
 
-/// The reason why a node has stopped. Final: build a new node to continue.
+/// The reason why a node has stopped. A stopped node never resumes: start a new one.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 #[doc(alias = "Fatal")]
@@ -24,10 +24,12 @@ pub enum StopReason {
     /// [`Node::shutdown`](crate::node::Node::shutdown) was called, or every handle was dropped.
     #[error("the node was shut down")]
     Shutdown,
-    /// Continuing would have lost data.
+    /// The node has found a contradiction in the protocol's state, and continuing would have lost
+    /// data.
     #[error("the node stopped to protect its data: {0}")]
     Fault(Fault),
-    /// A store failed. Whether the failed operation took effect is unknown (rule 4).
+    /// A store failed. It is unknown whether the failed operation took effect, so it is never
+    /// retried.
     #[error("the node stopped because its store failed: {0}")]
     Store(Arc<StoreError>),
     /// The state machine failed or panicked.
@@ -90,7 +92,8 @@ pub enum FoundError {
     InvalidMembership(String),
 }
 
-/// Whether a failed write may still take effect (rule 6).
+/// Whether a write that returned an error may still take effect. It decides whether a retry is
+/// safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The command is in no log and never will be. It is safe to propose it again.
@@ -99,13 +102,14 @@ pub enum Outcome {
     Unknown,
 }
 
-/// The reason why a command was not applied, or has no known result. See [`ProposeError::outcome`].
+/// The reason why a proposal failed. The command may still have been applied: see
+/// [`ProposeError::outcome`].
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 #[doc(alias = "ClientWriteError")]
 pub enum ProposeError {
-    /// Another node leads, or none does. Propose the command there, or here again later. The sole voter of a new group leads
-    /// only after [`Node::found`](crate::Node::found).
+    /// This node is not the leader. Propose the command at the leader, or here again later. The
+    /// sole voter of a new group leads only after [`Node::found`](crate::Node::found).
     #[error("this node is not the leader{}", hint(.leader))]
     #[doc(alias("ErrNotLeader", "ForwardToLeader"))]
     NotLeader {
@@ -118,8 +122,10 @@ pub enum ProposeError {
         /// The target of the transfer.
         to: NodeId,
     },
-    /// Too many proposals are waiting, or the leader loads a backup to which its log jumps. Also if the deadline has passed while
-    /// the command [waited for its turn](crate::Node::propose). Propose the command again later.
+    /// Too many proposals are waiting, or the deadline passed while the command
+    /// [waited for its turn](crate::Node::propose). A leader also returns this while it loads a
+    /// [restored backup](crate::Node::restore_backup) that is far ahead of its log. Retry with
+    /// backoff.
     #[error("the node is overloaded: too many proposals are waiting; retry with backoff")]
     #[doc(alias = "backpressure")]
     Overloaded,
@@ -143,8 +149,8 @@ pub enum ProposeError {
         /// The limit, in bytes.
         bytes_max: usize,
     },
-    /// A member may not know the command yet. Start a program that knows it on every member, and propose it
-    /// again; see [`CommandVersions`](crate::state_machine::CommandVersions).
+    /// A member may run a program that is too old for this command. Upgrade every member, and
+    /// propose the command again. See [`CommandVersions`](crate::state_machine::CommandVersions).
     #[error(
         "the command is of version {version}, and node {member} {}: start the newer program on every member first",
         knows(.known)
@@ -154,7 +160,8 @@ pub enum ProposeError {
         version: u16,
         /// The member that may not know it.
         member: NodeId,
-        /// The latest version that the member knows. `None` if it has not told the current leader.
+        /// The latest version that the member supports. `None` if it has not reported one to the
+        /// current leader.
         known: Option<u16>,
     },
     /// The state machine of this node does not know the command.
@@ -188,13 +195,13 @@ pub enum ProposeError {
     },
     /// The command was forwarded to the leader, which did not answer.
     ///
-    /// A follower gives the command up as soon as it knows a new leader, if its connection to the old one has broken or that has been
-    /// silent for an election timeout. Without a new leader it waits for two election timeouts. Its waiting reads go to a new
-    /// leader at once.
+    /// A follower returns this as soon as it knows a new leader, if its connection to the old
+    /// leader has broken or has been silent for an election timeout. Without a new leader, it waits
+    /// for two election timeouts. Its waiting reads go to a new leader at once.
     #[error("the command was sent to the leader, and no answer came: it may or may not be applied")]
     ForwardLost,
-    /// The command may have been applied, but its response is not available here: a snapshot contained it,
-    /// or the leader's answer came too late.
+    /// The command may have been applied, but its response is not available here: this node got the
+    /// entry as part of a snapshot, or the leader's answer came too late.
     #[error("entry {appended} may be applied, but its response is not known here")]
     ResponseLost {
         /// The entry of the command.
@@ -214,31 +221,33 @@ pub enum ProposeError {
         /// Whether the command may have been appended.
         outcome: Outcome,
     },
-    /// The command contains a variant, or a field in `ByName`, that was never used, and a member may not know it yet. Start a program
-    /// that knows it on every member, and propose it again. Only a node that `raft-service` runs checks this.
+    /// The command is the first to use an enum variant, or a field in `ByName`, and a member's
+    /// program may not know it yet. Upgrade every member, and propose the command again. Only a
+    /// node that `raft-service` runs checks this.
     #[error(
         "the command uses {variant}, and node {member} may not know it: start the newer program on every member first"
     )]
     NewVariant {
-        /// The name of the variant for people, such as `Command::Split`, or a list of several.
+        /// The variant's name, such as `Command::Split`, or a list of several.
         variant: Box<str>,
         /// The member or host that may not know it.
         member: NodeId,
     },
-    /// The state is not fit for the command, because a migration of `raft-sqlite` has failed on it. Propose the command again
-    /// when an operator has corrected that.
+    /// A schema migration of `raft-sqlite` has failed, so the command was not proposed. Propose it
+    /// again when an operator has fixed the migration.
     #[error("{reason}")]
     Unprepared {
-        /// The migration and its error, for people.
+        /// A message that names the migration and its error.
         reason: Box<str>,
     },
 }
 
-/// The reason why a backup did not become the state, or has no known result. See [`RestoreError::outcome`].
+/// The reason why a restore failed. The backup may still have replaced the state: see
+/// [`RestoreError::outcome`].
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreError {
-    /// Another node leads, or none does. Restore the backup there, or here again later.
+    /// This node is not the leader. Restore the backup at the leader, or here again later.
     #[error("this node is not the leader{}", hint(.leader))]
     NotLeader {
         /// The node that may lead.
@@ -257,7 +266,7 @@ pub enum RestoreError {
     /// The backup belongs to a different cluster.
     #[error(transparent)]
     Foreign(#[from] ForeignBackup),
-    /// The backup does not suit this group's state machine, programs or disks.
+    /// The backup is intact, but this group's state machine, programs or disks cannot take it.
     #[error(transparent)]
     Rejected(#[from] BackupRejection),
     /// The backup cannot be read, or differs from its description.
@@ -315,7 +324,8 @@ pub enum ReadError {
     /// The leader did not confirm the read in time.
     #[error("the read was not confirmed in time")]
     TimedOut,
-    /// No leader has confirmed in time that this node is recent enough.
+    /// A [bounded read](crate::ReadMode::Bounded) failed, because no leader confirmed in time that
+    /// this node's state is recent enough.
     #[error("no leader confirmed that this node lags at most {lag:?} behind; {}", known(.behind))]
     TooStale {
         /// The largest permitted age.
@@ -323,7 +333,8 @@ pub enum ReadError {
         /// The largest possible age of this node's state, if it is known.
         behind: Option<Duration>,
     },
-    /// A bounded read must permit an age above zero.
+    /// The `lag` of a [bounded read](crate::ReadMode::Bounded) was zero. Use a linearizable read
+    /// instead.
     #[error("a bounded read needs a lag of more than zero: for no lag, use a linearizable read")]
     ZeroLag,
     /// The node has stopped, or did so meanwhile.
@@ -334,10 +345,11 @@ pub enum ReadError {
         "this node's state has diverged from the majority: read at a different member until this one is healed"
     )]
     Diverged,
-    /// This node's state is corrupt or lost, and the node waits for that of the leader.
+    /// This node's state is corrupt or lost, and the node waits for a snapshot from the leader.
     #[error("this node's state is being repaired: read at a different member, or try again later")]
     Repairing,
-    /// This node's program cannot understand a committed entry. Only a node that `raft-service` runs waits there.
+    /// This node's program is too old to understand a committed entry, and waits for an upgrade.
+    /// Only a node that `raft-service` runs does that.
     #[error(
         "this node waits for an upgrade: read at a different member, and start the program that its status names"
     )]
@@ -346,18 +358,25 @@ pub enum ReadError {
 
 /// The reason why a [subscription](crate::node::Node::subscribe) has ended. It has returned every command before that point.
 ///
-/// After `Stopped`, subscribe again from `next_index`. After `Purged`, `TooSlow` or `Unreadable`, a different member may still have
-/// the commands. Otherwise, and after `Restored`, resynchronize: read the state in the mode `Local` on the member that has reported
-/// the error. Copy the state together with the index of its last command, and subscribe after that index or the `ReadPoint`'s,
-/// whichever is greater. Only a member that still has the entries of a restore reports it, so `Purged` may hide one.
+/// | error | what to do |
+/// |---|---|
+/// | `Stopped` | subscribe again from `next_index` |
+/// | `Purged`, `TooSlow`, `Unreadable` | try a different member, which may still have the commands; otherwise resynchronize |
+/// | `Restored` | resynchronize |
+///
+/// To resynchronize, make a `Local` read on the member that reported the error. Copy the state
+/// together with the index of its last command. Then subscribe after that index or the
+/// `ReadPoint`'s, whichever is greater. Only a member that still has a restore's entries reports
+/// `Restored`, so `Purged` may hide a restore.
 ///
 /// Also resynchronize after a [recovery](crate::recover). It may drop committed entries and reuse their indexes, and no error reports
 /// that. [`Node::identity`](crate::node::Node::identity) has a new epoch then.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SubscriptionError {
-    /// This node no longer has the entries, or with sessions the snapshot before them. They were removed before the
-    /// subscription began, the node has installed a snapshot of its leader, or a restore has made the log jump.
+    /// This node no longer has the entries, or the snapshot before them that a state machine with
+    /// sessions needs. Either they were removed before the subscription began, or the node has
+    /// installed a snapshot from its leader, or a restore has made the log skip ahead.
     #[error(
         "this node has no commands from index {next} on, only from {first} on: subscribe on a different member, or \
          load the current state and subscribe after it"
@@ -369,7 +388,8 @@ pub enum SubscriptionError {
         /// The first index from which this node can serve a subscription at the moment.
         first: LogIndex,
     },
-    /// The subscription has held back the removal of old data beyond its limit, or while the disk was nearly full.
+    /// The subscriber was too slow: it kept old data from being removed beyond its limit, or while
+    /// the disk was nearly full.
     #[error(
         "the subscription fell behind at index {next}, and the node keeps at most {held_bytes_max} bytes for it, or \
          none on a full disk: subscribe on a different member, or load the current state and subscribe after it"
@@ -387,7 +407,7 @@ pub enum SubscriptionError {
     )]
     #[non_exhaustive]
     Restored {
-        /// The entry from which on the backup is the state, on every member.
+        /// The entry at which the backup replaced the state, on every member.
         at: LogId,
     },
     /// The session table in a snapshot, or a command of a session, cannot be read.
@@ -406,15 +426,17 @@ pub enum SubscriptionError {
     OutOfTouch,
 }
 
-/// The reason why a membership change is not known to be complete.
+/// The reason why a membership change failed. Unless it was rejected or aborted, it may still
+/// complete.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeMembershipError {
-    /// Nothing was changed. The rejection has the reason.
+    /// The change was rejected, and nothing has changed.
     #[error(transparent)]
     Refused(ChangeRefusal),
-    /// The change has begun with this entry, and then the leadership was lost. This node did not see its end
-    /// within ten election timeouts. If the entry is committed, the next leader continues the change: look at the membership there.
+    /// The change began, and then this node lost its leadership and did not see the change end
+    /// within ten election timeouts. If the entry is committed, the next leader continues the
+    /// change: check the membership there.
     #[error(
         "leadership was lost after the change had begun with entry {begun}; the next leader continues the change \
          if that entry commits"
@@ -465,7 +487,7 @@ impl ChangeMembershipError {
     }
 }
 
-/// The reason why a leadership transfer is not known to have succeeded.
+/// The reason why a leadership transfer failed, or has an unknown result.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransferLeadershipError {
@@ -484,8 +506,7 @@ pub enum SnapshotError {
     /// The state machine has applied nothing yet.
     #[error("there is nothing to take a snapshot of: no entry was applied yet")]
     NothingApplied,
-    /// A backup is being restored, and no snapshot may end in the middle of that. The duration depends on
-    /// the group.
+    /// A backup is being restored. No snapshot can be taken until that ends, which may take long.
     #[error("a backup is being restored: retry when the restore has ended")]
     Restoring,
     /// The snapshot could not be written. The node continues, and the log still holds everything.
@@ -548,7 +569,7 @@ pub enum StartError {
     /// A store failed, is in use, or is corrupt. The error names the place.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The stored parts do not fit together.
+    /// The stores are corrupt: their contents contradict each other.
     #[error(
         "the stores are corrupt: {0}{KEEP_DIRECTORY}, and do not start the node on it: bring \
          the node back with an intact copy, or as a new member with an empty directory. {ON_A_HOST}"
@@ -649,7 +670,7 @@ impl StartError {
             Self::Damaged(_) | Self::NoIdentity { .. } => true,
             Self::Restore { reason, .. } | Self::StateMachine(reason) => reason.is_damage(),
             Self::MachineNotOpened(error) => error.is_corruption(),
-            // No stored data is damaged, or it belongs to another node.
+            // No stored data is corrupt, or it belongs to a different node.
             Self::Config(_)
             | Self::NotAMember { .. }
             | Self::WrongIdentity { .. }
@@ -702,7 +723,7 @@ impl ProposeError {
         )
     }
 
-    /// Whether the command waits for the upgrade of a member.
+    /// Whether the command was rejected until a member is upgraded.
     #[doc(hidden)]
     pub fn is_held_back(&self) -> bool {
         matches!(self, Self::TooNew { .. } | Self::NewVariant { .. })

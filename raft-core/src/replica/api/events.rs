@@ -1,4 +1,5 @@
-//! The events of a node, as a stream for any number of readers.
+//! Reports what happens in a node to any number of listeners, without letting a slow one delay the
+//! node.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -35,10 +36,11 @@ pub enum NodeEvent {
         /// The membership.
         membership: Arc<Membership>,
     },
-    /// A different incarnation of this node has its vote, so this one abstains from elections and does not
-    /// count. If an old disk was put back, move its directory aside and start the node on an empty one. If
-    /// [`Config::rejoin_with_empty_stores`](crate::config::Config::rejoin_with_empty_stores) is off, remove
-    /// the node from the group and add it again.
+    /// The group gives this node's vote to a different [incarnation](Incarnation), that is, to a
+    /// different disk. So this node abstains from elections, and counts for no quorum. If an old
+    /// disk was put back, move its directory aside and start the node on an empty one. If
+    /// [`Config::rejoin_with_empty_stores`](crate::config::Config::rejoin_with_empty_stores) is
+    /// off, remove the node from the group and add it again.
     IncarnationSuperseded {
         /// The incarnation that has the vote.
         by: Incarnation,
@@ -50,10 +52,11 @@ pub enum NodeEvent {
         /// The committed entry whose membership does not contain the node.
         at: LogId,
     },
-    /// This node's stores were corrupt and have been rebuilt, or they were empty although the group knows
-    /// the node. It has heard a leader and gets the lost data from it. It abstains from elections, and
-    /// becomes a voter again without an operator. [`crate::consensus::RaftStatus::rebuilding`] tells this
-    /// from the start.
+    /// This node has lost its data, and gets it back from the leader. Its stores were corrupt and
+    /// have been rebuilt, or they were empty although the group knows the node. It abstains from
+    /// elections, and becomes a voter again without an operator. The event comes once a leader is
+    /// heard; [`RaftStatus::rebuilding`](crate::node::RaftStatus::rebuilding) is set from the
+    /// start.
     Rebuilding {
         /// The corruption that was found.
         reason: String,
@@ -77,8 +80,8 @@ pub enum NodeEvent {
         /// The last entry that it has.
         last: LogIndex,
     },
-    /// This node has campaigned, and this reason keeps the group from having a leader.
-    /// [`crate::consensus::RaftStatus::obstacle`] has it too.
+    /// This node's campaign has shown why the group cannot elect a leader.
+    /// [`RaftStatus::obstacle`](crate::node::RaftStatus::obstacle) has the same reason.
     Obstructed(Obstacle),
     /// A snapshot of this node's state machine is durable.
     SnapshotTaken(SnapshotMeta),
@@ -122,8 +125,8 @@ pub enum NodeEvent {
         /// The file, and what is wrong with it.
         detail: String,
     },
-    /// The disk of this node is nearly full. The node purges its log, and hands its leadership
-    /// over. Free some space, or give it a larger disk.
+    /// This node's disk is nearly full. The node purges its log, and transfers its leadership. Free
+    /// some space, or give it a larger disk.
     DiskFull {
         /// The free space, in bytes.
         free: u64,
@@ -160,7 +163,8 @@ pub enum NodeEvent {
     PeerResumed(NodeId),
     /// This leader has compared the members' states, on request or on its schedule.
     Verified(Verification),
-    /// A member whose state differs has kept a copy of it, and this leader replaces it.
+    /// On a leader: a member whose state has diverged has saved a copy of it, and now gets the
+    /// leader's state.
     Healed(Healed),
     /// This leader has found that the state machine's digest is [faulty](crate::node::Status::has_faulty_digest).
     FaultyDigest,
@@ -177,7 +181,7 @@ pub struct EventStream<E = NodeEvent> {
     missed: u64,
 }
 
-/// The events and the end of a node or a host, for its handles.
+/// Broadcasts the events of a node or a host to its handles, and the reason why it has stopped.
 #[derive(Debug)]
 pub(crate) struct Signals<E> {
     /// Made for the first listener, because it takes far more memory than an idle replica.

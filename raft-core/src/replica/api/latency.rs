@@ -1,4 +1,5 @@
-//! Measures how long the parts of a node's work take.
+//! Latency histograms for fsyncs, commits, applies, snapshots and heartbeats, so that an operator
+//! can tell which of them is slow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::membership::Membership;
 use crate::message::Round;
 use crate::time::Timestamp;
 
-/// Durations since the node started. In a host they are those of all its groups.
+/// A node's latencies since it started. On a host they cover all its groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -32,8 +33,8 @@ pub struct Latencies {
     pub round_trips: BTreeMap<NodeId, Histogram>,
 }
 
-/// Counts durations in buckets. Each bucket reaches twice as far as the one before it, from 64 microseconds to
-/// half a minute.
+/// A histogram of durations. The buckets' upper bounds double, from 64 microseconds to half a
+/// minute.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Histogram {
@@ -46,7 +47,7 @@ const BUCKETS: usize = 20;
 const FIRST_BITS: u32 = 6;
 
 impl Histogram {
-    /// Counts a duration several times.
+    /// Records the duration `time`, as often as `times` says.
     pub fn record(&mut self, time: Duration, times: u64) {
         let micros = u64::try_from(time.as_nanos().div_ceil(1_000)).unwrap_or(u64::MAX);
         let beyond_first = micros.saturating_sub(1) >> FIRST_BITS;
@@ -68,7 +69,8 @@ impl Histogram {
         self.sum
     }
 
-    /// The end of each bucket, with the number of durations up to it. The last bucket has no end.
+    /// Each bucket's upper bound, with the cumulative number of durations up to it. The last bucket
+    /// has no bound.
     pub fn buckets(&self) -> impl Iterator<Item = (Option<Duration>, u64)> {
         let mut total = 0;
         self.counts.iter().enumerate().map(move |(bucket, count)| {

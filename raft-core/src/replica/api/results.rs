@@ -26,10 +26,10 @@ pub type ReadResult = Result<ReadPoint, ReadError>;
 
 /// The required freshness of a read.
 ///
-/// A lease, bounded, at-least or local read that need not wait is answered on the caller's thread. It takes no lock and
-/// writes no shared memory, so such reads scale with the number of cores.
-/// A leader withdraws its lease before it sends a message that gives the lease up, and each reader checks the clock itself, so a
-/// stalled event loop does not extend a lease.
+/// A `Lease`, `Bounded`, `AtLeast` or `Local` read that need not wait is answered on the caller's
+/// thread. It takes no lock and writes no shared memory, so such reads scale with the number of
+/// cores. A leader withdraws its lease before it sends a message that ends the lease. Each reader
+/// checks the clock itself, so a stalled event loop does not extend a lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReadMode {
@@ -38,8 +38,8 @@ pub enum ReadMode {
     /// the majority that answers first. If one of those voters stalls, reads wait a tenth of
     /// [`heartbeat_interval`](crate::config::Config::heartbeat_interval) before the others are asked.
     ///
-    /// A follower also needs a round trip to the leader. If the two are a quorum, as among three voters, that
-    /// is all: the leader answers without a round.
+    /// A follower also needs a round trip to the leader. If those two form a quorum, as among three
+    /// voters, the leader answers without a further round.
     #[default]
     #[doc(alias("ReadIndex", "ReadOnlySafe"))]
     Linearizable,
@@ -59,11 +59,13 @@ pub enum ReadMode {
     /// sleeps (thesis §6.4.1). Without a lease this is a linearizable read.
     #[doc(alias("LeaseRead", "ReadOnlyLeaseBased"))]
     Lease,
-    /// Sees every write that was acknowledged at least `lag` before the read began, by any node. It costs
-    /// nothing if this node has begun a linearizable read, or a bounded one with a question to the leader,
-    /// less than `lag` ago. So each member asks once for all its reads within `lag`. It relies only on this
-    /// node's own clock. If no leader answers for two election timeouts, it fails, and says how old the
-    /// node's state may be.
+    /// Bounded staleness: sees every write that any node acknowledged at least `lag` before the
+    /// read began.
+    ///
+    /// It costs nothing if this node has asked the leader for a linearizable or bounded read less
+    /// than `lag` ago. So each member asks at most once for all its reads within `lag`. It relies
+    /// only on this node's own clock. If no leader answers for two election timeouts, the read
+    /// fails, and the error says how old the node's state may be.
     Bounded {
         /// The largest permitted age. Must be more than zero.
         lag: Duration,
@@ -76,10 +78,11 @@ pub enum ReadMode {
     Local,
 }
 
-/// The state that a node's state machine has when it may be read.
+/// The position of a node's state machine after a read barrier, from
+/// [`Node::read_point`](crate::node::Node::read_point).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadPoint {
-    /// The index through which the machine has applied the log, at least.
+    /// The state machine has applied the log at least through this index.
     pub index: LogIndex,
     /// The time of the last applied entry. Later entries never have an earlier time, under any leader.
     pub time: ClusterTime,

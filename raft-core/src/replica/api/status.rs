@@ -12,12 +12,13 @@ use crate::id::NodeId;
 use crate::state_machine::meter::SessionUsage;
 use crate::time::Timestamp;
 
-/// One consistent view of a node, taken between two steps.
+/// The status of a node, from [`Node::status`](crate::node::Node::status). All fields describe the
+/// same moment.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 #[doc(alias = "RaftMetrics")]
 pub struct Status {
-    /// The owner of the node's data.
+    /// The cluster, group, node and incarnation that the node's data belongs to.
     pub identity: Identity,
     /// The state of the protocol.
     pub raft: RaftStatus,
@@ -25,13 +26,14 @@ pub struct Status {
     pub counters: Counters,
     /// How long the parts of the node's work have taken since it started.
     pub latencies: Latencies,
-    /// Proposals of this node that wait to be applied, in the log or [before it](crate::node::Node::propose).
+    /// The number of this node's proposals that are not applied yet: in the log, or
+    /// [queued outside it](crate::node::Node::propose).
     pub proposals_waiting: usize,
-    /// The arrival of the oldest proposal that waits before the log.
+    /// The arrival time of the oldest proposal that is held outside the log.
     pub(crate) held_since: Option<Timestamp>,
     /// Whether this node has only its initial membership, and has recently heard a member that has data.
     pub(crate) has_heard_group: bool,
-    /// The free space on the disk of the node, in bytes, if it is known. Measured once in a second.
+    /// The free space on the node's disk, in bytes, if it is known. Measured once a second.
     pub disk_free: Option<u64>,
     /// The time from the last entry of the newest snapshot to [`RaftStatus::time`]. `None` if there is no snapshot.
     pub snapshot_age: Option<Duration>,
@@ -39,42 +41,51 @@ pub struct Status {
     pub peer_connections: Option<u64>,
     /// The size of the session tables. `None` if the machine has no [sessions](crate::sessions).
     pub sessions: Option<SessionUsage>,
-    /// The members that have [diverged](crate::node::Agreement::Diverged), as far as this node knows. A member leaves the list
-    /// when it agrees in a later [verification](crate::node::Node::verify), which it requests after each start, each restore
-    /// and, with backoff, after further commands.
+    /// The members whose state has [diverged](crate::node::Agreement::Diverged), as far as this
+    /// node knows. A member leaves the list when it agrees in a later
+    /// [verification](crate::node::Node::verify). It requests one after each start, after each
+    /// restore and, with backoff, after further commands.
     pub diverged: Vec<NodeId>,
     /// As [`Status::diverged`], for the members whose state is [disputed](crate::node::Agreement::Disputed).
     pub disputed: Vec<NodeId>,
-    /// The first and the latest healing of each member. Healing hides a fault of the program, so they are reported until its build
-    /// changes, or until they are [dismissed](crate::node::Node::dismiss_healings).
+    /// The members whose diverged state was replaced, with the first and the latest such *healing*
+    /// of each. A healing hides a bug in the program, so it is reported until the program's build
+    /// changes, or until it is [dismissed](crate::node::Node::dismiss_healings).
     pub healed: Vec<crate::node::Healed>,
-    /// Whether this node's state is being replaced, because it differs. Its callers wait meanwhile.
+    /// Whether this node's state has diverged and is being replaced. Its callers wait meanwhile.
     pub is_healing: bool,
-    /// The reason why this node, whose state differs, cannot keep the copy that healing needs. For people.
+    /// Set if this node's state has diverged and cannot be healed: a message that says why the node
+    /// cannot first save a copy of it.
     pub healing_obstacle: Option<String>,
-    /// Whether a healed member has had a different digest than its leader, with no command in between. So the digest or the
-    /// snapshot is faulty. Until the build changes, nothing is healed, and every member serves.
+    /// Whether the state machine's digest or snapshot has a bug: a healed member had a different
+    /// digest than its leader, although no command was applied in between. Until the program's
+    /// build changes, nothing is healed, and every member serves.
     pub has_faulty_digest: bool,
-    /// The members whose state has failed a check or is being replaced. Only a leader knows that of other members.
+    /// The members whose state has failed an integrity check, or is being replaced. A follower
+    /// knows this only of itself.
     pub corrupt: Vec<NodeId>,
-    /// Whether this node has no state at present, and so answers no client.
+    /// Whether this node currently has no state, and so serves no client.
     pub lacks_state: bool,
-    /// The members that have not [caught up](crate::node::Node::caught_up): they still load a snapshot, or apply a backlog of entries.
-    /// Only a leader knows that of other members, and it also lists those that have not told it yet.
+    /// The members that have not [caught up](crate::node::Node::caught_up): they still load a
+    /// snapshot, or apply a backlog of entries. A follower knows this only of itself. A leader also
+    /// lists the members that have not reported yet.
     pub catching_up: Vec<NodeId>,
     /// On a leader: the members that have lacked an entry for some seconds.
     #[doc(hidden)]
     pub lagging: Vec<MemberLag>,
-    /// The members that wait for an upgrade. Only a leader knows that of other members.
+    /// The members whose program is too old to apply a committed entry, and that wait for an
+    /// upgrade. A follower knows this only of itself.
     pub outdated: Vec<NodeId>,
-    /// If this node waits for an upgrade: the committed entry that its program cannot understand, and the reason, for people.
+    /// Set if this node waits for an upgrade: a message that names the committed entry that its
+    /// program cannot understand, and the reason.
     pub unknown_entry: Option<String>,
-    /// The error with which this node's last snapshot has failed, for people. `None` if a snapshot was stored since. The node
-    /// tries again after pauses that double from 10 s to an hour, or when its disk has gained room if the snapshot did not fit.
+    /// The error message of this node's last snapshot. `None` unless that snapshot failed. The node
+    /// retries with a backoff from 10 s to an hour. If the snapshot did not fit on the disk, it
+    /// retries when there is more free space.
     pub snapshot_failure: Option<String>,
     /// As [`Status::snapshot_failure`], if the state [does not load](crate::StateMachineError::unloadable) from its own snapshot.
     pub unloadable_snapshot: Option<String>,
-    /// If this node leads a group that cannot begin with the databases of its voters: the reason and the remedies, for people.
+    /// If this node leads a group that cannot begin with the databases of its voters: the reason and the remedies, as text.
     #[doc(hidden)]
     pub start_obstacle: Option<String>,
     /// The [restore](crate::node::Node::restore_backup) in which this node takes part. `None` if there is none.
@@ -91,7 +102,7 @@ pub struct RestoreStatus {
     pub staged_bytes: u64,
     /// The size of the backup, in bytes.
     pub total_bytes: u64,
-    /// On the leader: the members whose trial it waits for.
+    /// On the leader: the members that have yet to confirm that the backup loads.
     pub awaited: Vec<NodeId>,
 }
 
@@ -99,11 +110,12 @@ pub struct RestoreStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RestorePhase {
-    /// The leader asks whether the members know jumps, fills its log up to the backup's index, or waits for a voter.
+    /// The leader prepares to move its log beyond the backup's last index, or waits for a voter to
+    /// catch up.
     Preparing,
     /// The members store the backup.
     Staging,
-    /// The members show that it loads, and that their disks have room for it.
+    /// The members check that the backup loads, and that their disks have room for it.
     Trying,
     /// The entry that replaces the state is in the log.
     Switching,
@@ -140,7 +152,8 @@ pub struct Counters {
     pub entries_applied: u64,
     /// Proposals that were appended to the log.
     pub proposals_accepted: u64,
-    /// Proposals that were rejected, or dropped because their callers gave up while they waited before the log.
+    /// Proposals that were rejected, or dropped because their callers gave up before they were
+    /// appended.
     pub proposals_refused: u64,
     /// Proposals that were forwarded to the leader.
     pub proposals_forwarded: u64,

@@ -12,7 +12,7 @@ use crate::id::{LogIndex, NodeId};
 pub struct Verification {
     /// The entry at which the states were compared.
     pub index: LogIndex,
-    /// Every member, by rising id.
+    /// Every member, sorted by ID.
     pub members: Vec<VerifiedMember>,
 }
 
@@ -26,7 +26,7 @@ pub struct VerifiedMember {
     pub agreement: Agreement,
     /// Its digest, as 32 hexadecimal digits. `None` if it has given none.
     pub digest: Option<String>,
-    /// Why it has given no digest, or why that was not compared, for people.
+    /// A message that says why the member has given no digest, or why its digest was not compared.
     pub detail: Option<String>,
 }
 
@@ -37,11 +37,13 @@ pub struct VerifiedMember {
 pub enum Agreement {
     /// A majority of the voters has the same state.
     Agrees,
-    /// A majority of the voters agrees, and this state is different or corrupt. The member gives no backups or
-    /// snapshots, hands the leadership over, and is [healed](crate::node::Healed).
+    /// A majority of the voters agrees, and this member's state is different or corrupt. The member
+    /// gives no backups or snapshots, transfers its leadership, and is
+    /// [healed](crate::node::Healed).
     Diverged,
-    /// This state is corrupt or differs from a different member's, and no majority agrees. Or the members run different
-    /// builds and nobody has asked for the verification, or the digest is faulty. The member keeps serving.
+    /// This member's state is corrupt or differs from a different member's, but it is unclear which
+    /// is right. Either no majority agrees, or the digest is faulty, or the members run different
+    /// builds and nobody requested the verification. The member keeps serving.
     Disputed,
     /// The state was not compared. An earlier finding against the member still holds.
     #[serde(other)]

@@ -1,4 +1,5 @@
-//! The records about builds that the replicas of one process share with the service that runs them.
+//! Records which log entries an earlier build has applied, and which groups need a snapshot before
+//! the process stops. The replicas of a process update the ledger, and their service stores it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,8 @@ use crate::entry::build_id::BuildId;
 use crate::id::{GroupId, LogIndex};
 use crate::store::records;
 
-/// The build of a process, the traces of earlier builds in its data directory, and the work that follows from them.
+/// A process's build, the traces of earlier builds in its data directory, and the snapshots that
+/// are still due.
 #[derive(Debug)]
 pub struct BuildLedger {
     build: BuildId,

@@ -1,7 +1,9 @@
-//! Keeps a new build of the program from changing the results of old commands unnoticed (rules 248 to 253).
+//! Keeps a new build of the program from silently changing the results of old commands (rules 248
+//! to 253).
 //!
-//! A build may apply a command differently than the one before it. A log entry is *foreign* to a replica if it was in the log
-//! when the current build first started.
+//! A new build may apply a command differently, so a replica that replays its log after an upgrade
+//! could diverge from the others. A log entry is *foreign* to a replica if it was in the log when
+//! the current build first started. Replicas avoid replaying such entries:
 //!
 //! | situation | remedy |
 //! |---|---|
@@ -10,8 +12,9 @@
 //!
 //! The [schedule](super::verification::schedule) of comparisons finds the differences that remain.
 //!
-//! `ledger` has the records of a whole process, `tracker` those of one replica, and `replica/builds.rs` acts on them.
-//! `raft-service` stores the ledger, and takes the snapshots. A node without a ledger does none of this.
+//! `ledger` has the records of a whole process, `tracker` those of one replica, and
+//! `replica/handlers/builds.rs` acts on them. `raft-service` stores the ledger, and takes the
+//! snapshots. A node without a ledger does none of this.
 
 pub(crate) mod executable;
 pub(crate) mod ledger;

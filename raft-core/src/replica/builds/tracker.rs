@@ -16,7 +16,8 @@ pub struct BuildTracker {
     is_on_disk: bool,
     /// The last applied command, if only memory has its effect.
     unsaved_command: Option<LogIndex>,
-    /// Set if the replica lacks its state, and could rebuild it from foreign commands. To stop for this reason does that.
+    /// Set if the replica lacks its state, and could rebuild it from foreign commands. Stopping
+    /// with this reason triggers that rebuild.
     pub(crate) local_rebuild: Option<Box<StopReason>>,
 }
 

@@ -1,4 +1,5 @@
-//! Checks new addresses, and acts on what the transport learns about the nodes that dial it.
+//! Validates the addresses in a membership change, records members that have moved, and lets a node
+//! without data follow its group into a later recovery epoch.
 
 use crate::address::AddressForm;
 use crate::change::{ChangeError, MembershipChange};
@@ -11,7 +12,8 @@ use crate::replica::stated_addresses::change_of;
 use crate::time::Timestamp;
 
 impl Replica {
-    /// Tells the form of the transport's addresses, and the address at which others reach this node if its settings say so.
+    /// Sets the form of the transport's addresses, and this node's advertised address if it has
+    /// one.
     pub(crate) fn set_addressing(&mut self, form: AddressForm, own: Option<String>) {
         self.stated_addresses.form = form;
         self.own_address = own;
@@ -31,7 +33,7 @@ impl Replica {
         }
     }
 
-    /// On a leader: checks the addresses that a change brings. The core finds every other fault of the change.
+    /// On a leader: validates the addresses in a change. The core validates everything else.
     pub(super) fn check_addresses(&self, change: &MembershipChange) -> Result<(), ChangeError> {
         let status = self.raft.status();
         if status.leadership.role != RoleName::Leader {
@@ -89,7 +91,7 @@ impl Replica {
             .doubt_hearsay(|node| answering.contains(&node));
         if let Some(change) = change_of(&self.stated_addresses.due(self.now)) {
             log!(self, info, ?change, "members have moved");
-            // No caller waits for the answer. A refused change is requested again later.
+            // No caller waits for the answer. A rejected change is requested again later.
             self.push_event(Event::ChangeRequested(change));
         }
     }

@@ -1,8 +1,11 @@
-//! Lets only as many proposals into the log as a quorum can store and the state machine can apply soon (rules 398 and 419).
+//! Admission control: keeps an overload from building a long backlog in the log (rules 398 and
+//! 419).
 //!
-//! An entry must be applied even if its caller has left, so a long backlog in the log would be an outage. Each member limits its own
-//! proposals by the pace of its own machine, and after a late commit also by the rate of commits. The others wait outside the log.
-//! Entries of the library itself never wait.
+//! An entry must be applied even if its caller has left, so such a backlog would be an outage. Each
+//! member therefore admits only as many of its own proposals as its state machine can apply soon.
+//! After a late commit, it also admits only as many bytes as the quorum has recently committed. The
+//! other proposals are *held* outside the log, where they can still be dropped. The library's own
+//! entries are never held.
 
 use std::time::Duration;
 
@@ -55,7 +58,8 @@ impl Replica {
         self.raft.unapplied_bytes() + held
     }
 
-    /// Tells how many replicas of its host have proposals under way.
+    /// Sets the number of replicas on this host that have proposals in flight, and so share its
+    /// links.
     #[inline]
     pub(crate) fn share_links(&mut self, busy_replicas: usize) {
         if let Some(held) = &mut self.held {
@@ -100,7 +104,7 @@ impl Replica {
         }
     }
 
-    /// The state machine has ended some jobs.
+    /// Updates the estimate of the state machine's speed after it has completed jobs.
     pub(super) fn measure_pace(&mut self, progress: &Progress) {
         // The time of a snapshot says nothing about the commands.
         if progress.commands.is_none() || progress.restored > 0 || !progress.frozen.is_empty() {

@@ -1,8 +1,9 @@
 //! Gives a running node with empty stores its initial membership.
 //!
-//! A core that has stored nothing has promised nothing. So it is replaced by the core that a restart with this membership
-//! would have. The new core takes its first entry for durable a moment early. That is safe, because every vote and
-//! acknowledgement needs a new term first, whose write comes later in the same ordered stream (rule 1).
+//! A core that has stored nothing has promised nothing, so it can be replaced by the core that a
+//! restart with this membership would create. The new core treats its first entry as durable a
+//! moment early. That is safe, because every vote and acknowledgement needs a new term first, and
+//! that write comes later in the same ordered stream (rule 1).
 
 use tokio::sync::oneshot;
 

@@ -1,4 +1,5 @@
-//! Gives a new replica a snapshot in place of the commands of a different build. `replica/builds` has the design.
+//! Gives an empty replica a snapshot, so that it does not replay commands that an earlier build has
+//! applied, possibly with different results. `replica/builds/mod.rs` has the design.
 
 use crate::entry::build_id::BuildId;
 use crate::id::{Incarnation, LogIndex, NodeId};

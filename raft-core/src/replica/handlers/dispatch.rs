@@ -26,7 +26,7 @@ pub(crate) enum ForDriver {
 }
 
 impl Replica {
-    /// Serves a request, or returns it if that is the driver's job.
+    /// Serves a request, or returns it if the driver must serve it.
     #[inline(always)] // A call would copy every proposal.
     pub(crate) fn take_request(&mut self, request: Request) -> Option<ForDriver> {
         match request {
@@ -53,9 +53,10 @@ impl Replica {
             Request::ReportCorruption(error) => self.report_corruption(error),
             Request::Transfer(to, reply) => self.transfer_leadership(to, reply),
             Request::Turn => {} // The rest of the turn does the work.
-            // The core takes a request for an election as the permission to bootstrap a group of one.
+            // The core would take a request to campaign as the permission to bootstrap a group of
+            // one.
             Request::Campaign if self.raft.waits_to_be_founded() => {}
-            // That permission would outlast the memory of the member that was heard.
+            // The core would keep that permission after it has forgotten the member that it heard.
             Request::Found if self.raft.has_heard_group() => {}
             Request::Campaign | Request::Found => self.push_event(Event::CampaignRequested),
             Request::Shutdown => self.shut_down(),

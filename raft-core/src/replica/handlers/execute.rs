@@ -1,4 +1,5 @@
-//! Executes the core's effects; one match arm for each.
+//! Executes the core's effects. Each becomes an output for the driver, an answer to a caller, or an
+//! event for the listeners.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,9 @@
-//! Gives a new replica of a user's database its first state (rule 407).
+//! Makes all members begin with the same state when their state machine is a user's existing
+//! database (rule 407).
 //!
-//! The database may have rows that no log has. So the replica votes and stores entries, but applies none until it has restored its
-//! leader's snapshot. Its callers wait, as for a machine that loads.
+//! Such a database may have rows that are in no log, so replaying the log does not make the members
+//! equal. A new replica therefore votes and stores entries, but applies none until it has restored
+//! its leader's snapshot. Its callers wait, as they do while a snapshot loads.
 //!
 //! In a new group no member has a state yet, and the databases are compared:
 //!
@@ -135,7 +137,8 @@ impl Replica {
         }
     }
 
-    /// If this replica leads a group that cannot begin: the reason and the remedies, for people.
+    /// If this replica leads a group that cannot choose its first state: a message with the reason
+    /// and the remedies.
     #[inline]
     pub(crate) fn start_obstacle(&self) -> Option<String> {
         let first_state = &self.verifying.as_ref()?.remedies.first_state;
@@ -231,8 +234,9 @@ impl Replica {
         self.push_event(Event::Applied(LogIndex::ZERO));
     }
 
-    /// Whether this node's proposals wait before the log, because its group may not have begun. They could otherwise stay in the log
-    /// of a group that cannot begin, and be applied much later, to a different database.
+    /// Whether this node's proposals are held outside the log, because its group may not have
+    /// chosen a first state. They could otherwise stay in the log of a blocked group, and be
+    /// applied much later, to a different database.
     #[inline]
     pub(super) fn awaits_choice(&self) -> bool {
         let Some(verifying) = &self.verifying else {

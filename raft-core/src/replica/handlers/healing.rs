@@ -1,4 +1,6 @@
-//! Replaces a state that differs by that of the majority, or else of the leader. The log and the vote are never touched.
+//! Heals a member whose state has diverged, for example because `apply` is not deterministic. The
+//! member saves a copy of its state, and then gets the state of the majority, or else of the
+//! leader. Its log and its vote are never touched.
 //!
 //! ```text
 //!  leader                                          member
@@ -11,7 +13,8 @@
 //! Until the snapshot arrives, the member still has its state. It resumes with that if the copy fails, or the leader changes or
 //! cannot help. So healing never leaves a group without a member that serves.
 //!
-//! Both ends digest the state at the snapshot, before any command. If those digests differ, no healing can make them equal.
+//! Leader and member both digest the state at that snapshot, before any further command. If those
+//! digests differ, the digest or the snapshot is faulty, and no healing can help.
 
 use tokio::sync::oneshot;
 
@@ -46,7 +49,7 @@ impl Replica {
         matches!(self.raft.integrity(), Integrity::Healing { .. })
     }
 
-    /// The reason why this member is not healed although it should be, for people.
+    /// A message that says why this member cannot be healed, if it should be.
     pub(crate) fn healing_obstacle(&self) -> Option<String> {
         self.raft.suspect(self.identity.node)?;
         self.verifying.as_ref()?.healing.obstacle.clone()
@@ -60,7 +63,8 @@ impl Replica {
             .then_some(conclusion)
     }
 
-    /// The last comparison, if it has seen the state that this member has had since. After a restart it says nothing about it.
+    /// The last comparison, if it covers this member's current state. One from before a restart
+    /// does not.
     fn own_comparison(&self) -> Option<(LogIndex, &Conclusion)> {
         let at = self.raft.last_findings()?.at;
         let is_own = self.verifying.as_ref()?.remedies.digested_at == at;
@@ -229,7 +233,8 @@ impl Replica {
         self.send_state(member, base);
     }
 
-    /// A snapshot begins. Whatever its occasion, it may be the one that a member is healed with.
+    /// Called when a snapshot begins. Any snapshot may be the one that heals a member, so the state
+    /// is digested with it.
     pub(super) fn digest_for_healing(&mut self) {
         let is_awaited = self.verifying.as_ref().is_some_and(|verifying| {
             let mut requests = verifying.remedies.requests.values();
@@ -330,7 +335,8 @@ impl Replica {
         true
     }
 
-    /// Appends the findings again: with this healing, or without one with none.
+    /// Appends the findings again, with the healing `healed` added. With `None`, it appends them
+    /// without any healings.
     fn amend(&mut self, healed: Option<Healed>, dismissals: Vec<Dismissal>) {
         let mut findings = self.raft.findings().unwrap_or_default();
         if let Some(conclusion) = &mut findings.conclusion {

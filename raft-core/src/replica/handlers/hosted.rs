@@ -1,4 +1,5 @@
-//! The methods of a replica that only its host calls.
+//! The methods that let many replicas share a host: its queues, its settings, and its heartbeats in
+//! place of their own.
 
 use std::sync::Arc;
 
@@ -41,7 +42,7 @@ impl Replica {
     #[inline]
     pub(crate) fn end_input(&mut self, queues: &mut Option<Box<Queues>>) {
         std::mem::swap(&mut self.queues, queues);
-        // Only a replica that has stopped leaves anything.
+        // Only a replica that has stopped leaves anything in the queues.
         if self.stop.is_some() {
             *queues = None;
         }
@@ -80,7 +81,8 @@ impl Replica {
         }
     }
 
-    /// A link ends a while after `peer` was last `heard`. If that is the leader, this time does not count as contact.
+    /// Records when `peer` was last `heard`. A link fails only some time later, and that delay must
+    /// not count as contact with the leader.
     pub(crate) fn publish_end_of_link(&mut self, peer: NodeId, heard: Timestamp) {
         if self.shows_delegation && self.raft.leadership().leader == Some(peer) {
             self.publish_leader_heard(heard.as_nanos().saturating_add(1));
@@ -97,7 +99,7 @@ impl Replica {
 
     /// Tells the handles whether requests should avoid this replica.
     pub(crate) fn publish_slow(&mut self, is_slow: bool) {
-        // A write would take the cache line from the readers.
+        // An unnecessary write would invalidate the readers' cache line.
         if std::mem::replace(&mut self.shows_slow, is_slow) != is_slow {
             self.published.set_slow(is_slow);
         }

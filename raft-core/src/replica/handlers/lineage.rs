@@ -1,4 +1,6 @@
-//! Tells the inbox which history a snapshot must continue, and acts on the snapshots that it rejects.
+//! Keeps a replica from installing a snapshot of a forked history. The inbox checks each snapshot
+//! as it arrives, so the replica gives it the current history, and handles the snapshots that it
+//! rejects.
 
 use crate::consensus::Fault;
 use crate::id::Term;

@@ -1,7 +1,9 @@
-//! Waits for an upgrade at a committed entry that this program cannot understand (rules 305 to 307).
+//! Keeps a member in the quorum when its program is too old to understand a committed entry (rules
+//! 305 to 307).
 //!
-//! The replica votes and stores entries as before, and sends the snapshot that it has. It applies nothing, answers no client
-//! and hands its leadership over. Nothing of this is stored: the same program reaches the same entry again.
+//! The replica waits for an upgrade instead of stopping. It still votes, stores entries, and sends
+//! the snapshot that it has. It applies nothing, answers no client, and transfers its leadership.
+//! None of this is stored: after a restart, the same program halts at the same entry.
 
 use crate::id::NodeId;
 use crate::replica::Replica;
@@ -9,7 +11,7 @@ use crate::replica::deferred::FollowUp;
 use crate::replica::verification::message::Need;
 
 impl Replica {
-    /// The applier has halted. `unknown_entry` has the reason, for people.
+    /// The applier has halted. `unknown_entry` has the reason, as text.
     #[cold]
     pub(crate) fn await_upgrade(&mut self, unknown_entry: Box<str>) {
         tracing::error!(
@@ -33,7 +35,7 @@ impl Replica {
         self.queues().follow_ups.push_back(FollowUp::Outdated);
     }
 
-    /// The entry at which this replica waits for an upgrade, and the reason, for people.
+    /// The entry at which this replica waits for an upgrade, and the reason, as text.
     pub(crate) fn unknown_entry(&self) -> Option<&str> {
         self.verifying.as_ref()?.remedies.unknown_entry.as_deref()
     }

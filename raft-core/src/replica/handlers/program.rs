@@ -1,4 +1,5 @@
-//! Passes announcements to the service, and what it remembers of the members to the core.
+//! Connects a replica to the service's [hooks](crate::replica::program): passes on the members'
+//! announcements, and gives the core their last known command versions.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Keeps a bad state from clients, and gets the leader's help for it. The log and the vote are never touched (rules 228 to 230).
+//! Keeps clients away from a state that is corrupt, missing or diverged, and gets the leader's help
+//! to replace it. The log and the vote are never touched (rules 228 to 230).
 //!
 //! | the member's state | it serves | the leader | then |
 //! |---|---|---|---|
@@ -8,7 +9,8 @@
 //! | differs (`healing`) | unless it has diverged | sends a snapshot | the member restores it |
 //! | is halted at an unknown entry (`outdated`) | no | reports it | the operator upgrades the member |
 //!
-//! A leader that has diverged or is corrupt hands over first. If no member is better, they all stay as they are.
+//! A leader whose own state has diverged or is corrupt first transfers its leadership. If no member
+//! has a better state, nothing changes.
 
 use std::sync::Arc;
 
@@ -29,7 +31,7 @@ use crate::replica::workers::jobs::Delivery;
 use crate::state_machine::StateMachineError;
 
 impl Replica {
-    /// The reason why this replica's state answers no client, if there is one.
+    /// The error for reads, if this replica's state must not be served.
     #[inline]
     pub(super) fn withheld_reason(&self) -> Option<ReadError> {
         self.verifying.as_ref()?;
@@ -42,13 +44,13 @@ impl Replica {
         }
     }
 
-    /// The reason why this replica takes no snapshots and gives no backups, if there is one.
+    /// The error for new snapshots and backups, if this replica must not take any.
     pub(super) fn snapshot_refusal(&self) -> Option<SnapshotError> {
         let withheld = || Some(SnapshotError::Failed(self.withheld_reason()?.to_string()));
         self.bad_state_refusal().or_else(withheld)
     }
 
-    /// The reason why even the snapshots that this replica has stored must not spread, if there is one.
+    /// The error for stored snapshots, if even those must not leave this replica.
     pub(super) fn bad_state_refusal(&self) -> Option<SnapshotError> {
         if let Some((error, _)) = &self.verifying.as_ref()?.remedies.failed_check {
             return Some(refusal_for(error));
@@ -85,7 +87,8 @@ impl Replica {
             || self.raft.last_findings().is_some_and(Findings::must_last)
     }
 
-    /// Tells the readers after the findings or the integrity may have changed.
+    /// Tells the handles whether the state may be read. Call it after the findings or the integrity
+    /// may have changed.
     pub(crate) fn review_reads(&mut self) {
         let reason = self.withheld_reason();
         self.published.set_withheld(reason.is_some());

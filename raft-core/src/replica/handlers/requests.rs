@@ -1,4 +1,5 @@
-//! Turns the requests of callers into events of the core.
+//! Turns the callers' requests into events for the core. The proposals and reads of one turn are
+//! batched, so that they share messages and an fsync.
 
 use std::time::Duration;
 

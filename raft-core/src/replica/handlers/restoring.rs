@@ -1,4 +1,5 @@
-//! A replica's part in a restore: as the leader that runs it, and as a member that tries the backup.
+//! A replica's part in a restore: the leader runs it, and each member checks that the backup loads.
+//! `node/restore/mod.rs` has the steps.
 
 use std::sync::Arc;
 
@@ -170,9 +171,9 @@ impl Replica {
         }
     }
 
-    /// Notes the disk space that an unfinished restore still needs. A leader checks its own in its trial. If it
-    /// counted as full, it would give up the leadership, and the caller would not learn the reason. While the end is
-    /// applied, the space is really taken.
+    /// Reserves the disk space that an unfinished restore still needs. A leader checks its own
+    /// space in its trial instead: if its disk counted as full, it would step down, and the caller
+    /// would not learn why. While the end is applied, the space is really in use.
     pub(super) fn claim_space(&mut self, bytes: u64) {
         let Some(restoring) = &mut self.restoring else {
             return;

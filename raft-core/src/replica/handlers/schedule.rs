@@ -1,4 +1,5 @@
-//! Begins the comparisons that nobody has asked for. `replica/verification/schedule.rs` has their times.
+//! Starts the periodic comparisons of the members' states. `replica/verification/schedule.rs`
+//! decides when they are due.
 
 use std::time::Duration;
 
@@ -68,7 +69,7 @@ impl Replica {
 
         self.schedule.begin(self.now);
         self.schedule.is_timed = true;
-        // A group without digests gets no entries that serve nothing.
+        // Without digests, the entries of a verification would be useless.
         if self.schedule.has_digest || self.raft.last_findings().is_some_and(Findings::is_complete)
         {
             self.verifying().follows_up = true;

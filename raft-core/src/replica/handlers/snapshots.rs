@@ -1,4 +1,5 @@
-//! Decides when snapshots are taken, sent and removed.
+//! Takes, sends and removes snapshots. The core, callers and lagging members all ask for them, but
+//! only one is taken at a time, and a bad state must never spread.
 
 use std::time::Duration;
 
@@ -43,8 +44,9 @@ impl Replica {
         self.restores > 0
     }
 
-    /// The disk space that the present snapshot must leave, in bytes. The reserve exists so that the log can still be purged,
-    /// a member be served and a group be destroyed. Such a snapshot leaves only a part of it, for the log.
+    /// The disk space that the current snapshot must leave free, in bytes. The reserve exists so
+    /// that the log can still be purged, a member be served and a group be destroyed. A snapshot
+    /// for one of those purposes may use it, except for a part that is kept for the log.
     pub(crate) fn free_bytes_after_snapshot(&self) -> u64 {
         let reserve = self.raft.config().disk_reserve;
         match self.snapshotting.is_needed_by_group() {
@@ -102,7 +104,8 @@ impl Replica {
         }
     }
 
-    /// The disk has no room for the present snapshot. The members that wait for it get the state without one.
+    /// The disk has no room for the current snapshot. The members that wait for it get the state
+    /// directly, without a stored snapshot.
     pub(super) fn on_snapshot_too_large(&mut self, detail: String) {
         let deliveries = self.snapshotting.take_deliveries();
         if deliveries.is_empty() || self.snapshotting.is_awaited_here() {

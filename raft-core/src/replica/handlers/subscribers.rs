@@ -1,4 +1,6 @@
-//! Serves subscriptions: feeds them, reads the log for those that lag, and does the removals that have waited for them.
+//! Serves subscriptions. One that keeps up gets new entries from memory, and one that lags gets
+//! them from the log. Purges that were deferred for a subscription are done here once it has moved
+//! on.
 
 use std::sync::Weak;
 

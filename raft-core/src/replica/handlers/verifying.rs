@@ -1,4 +1,5 @@
-//! Begins verifications, and connects them with the core and the workers. `replica/verification` has the protocol.
+//! Runs verifications: starts them, and passes their steps to the core and the workers.
+//! `replica/verification/mod.rs` has the protocol.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -94,7 +95,8 @@ impl Replica {
         true
     }
 
-    /// Whether a round that nobody has asked for may begin. It would not cover a member that is being healed.
+    /// Whether an unrequested round may begin. It must wait for a healing, because it would not
+    /// cover that member.
     pub(super) fn may_compare(&mut self) -> bool {
         let mut requests = self.remedies().requests.values();
         !requests.any(|request| request.need == Need::Heal) && self.may_amend()
@@ -306,8 +308,8 @@ impl Replica {
         }
     }
 
-    /// A snapshot ends at this index. No snapshot has the findings, so the leader is asked to append them again before they
-    /// are purged.
+    /// Called when a snapshot ends at this index. Snapshots do not contain the findings, so the
+    /// leader is asked to append them again before they are purged.
     pub(super) fn keep_findings_after(&mut self, snapshot: LogIndex) {
         if self
             .raft

@@ -1,7 +1,9 @@
-//! The requests and answers that replicas exchange outside the Raft protocol, and their encoding.
+//! Messages between replicas that are not part of Raft, for verifications, restores and upgrades.
+//! They must pass through every transport, and must not disturb an older member.
 //!
-//! Each travels as the response to [`LogId::ORIGIN`]. No command has that entry, so a release that does not know the request
-//! ignores it, and every transport carries it. Only this file knows that: a new request is a new variant of [`PeerRequest`].
+//! So each travels as the response to [`LogId::ORIGIN`]. No command has that entry, and a member
+//! that does not know the request ignores it. Only this file depends on that encoding: a new
+//! request is a new variant of [`PeerRequest`].
 
 pub(crate) mod restore;
 

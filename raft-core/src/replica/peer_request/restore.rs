@@ -1,4 +1,5 @@
-//! The messages in which a leader asks the members whether they know jumps, and to try a staged backup.
+//! The leader's questions during a restore, and their answers: whether a member supports jumps, and
+//! whether the staged backup loads.
 //!
 //! The leader repeats its question, so any message may be lost.
 
@@ -8,7 +9,7 @@ use crate::id::{LogId, LogIndex, NodeId};
 use crate::replica::workers::trial::Objection;
 use crate::snapshot::SnapshotMeta;
 
-/// May grow at its end, like every message.
+/// A question or an answer about a restore. It may gain variants and fields at its end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Notice {
     Question(Question),
@@ -17,11 +18,11 @@ pub(crate) enum Notice {
         begin: LogId,
         readiness: Readiness,
     },
-    /// Asks whether the member knows jumps.
+    /// Asks whether the member supports jumps.
     JumpQuestion {
         leader: NodeId,
     },
-    /// It does.
+    /// The member supports jumps.
     JumpAnswer {
         member: NodeId,
         /// The largest index of a backup beyond which it can jump.

@@ -19,7 +19,7 @@ use crate::id::{LogId, LogIndex};
 use crate::message::ForwardId;
 use crate::time::{ClusterTime, Timestamp};
 
-/// The knowledge of one replica.
+/// One replica's upper bound on the group's time.
 #[derive(Debug)]
 pub(crate) struct GroupClock {
     /// Every entry that this replica has yet to see was written after this moment.
@@ -49,7 +49,8 @@ struct Probe {
 
 /// After this time a probe counts as lost.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A leader keeps a bound that is ahead by less than this, because a new one takes a cache line from the readers.
+/// A leader keeps a bound that is ahead by less than this, because publishing a new one invalidates
+/// the readers' cache line.
 const TOLERANCE: Duration = Duration::from_millis(10);
 /// The leader's clock may be faster than this node's by one part in this many.
 const DRIFT_DIVISOR: u32 = 1_000;

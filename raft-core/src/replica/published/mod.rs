@@ -1,10 +1,11 @@
-//! The state that a replica publishes to its handles. From it they answer the reads that need no message, on the caller's
-//! thread.
+//! Lets handles answer local, lease and bounded reads on the caller's thread, so that such reads do
+//! not queue for the event loop. The replica publishes the few facts that they depend on.
 //!
-//! The replica publishes after each step of the core, before it executes any effect of that step. So a lease is
-//! withdrawn before the vote that gives it up leaves, and before a message tells a commit that this node has not applied.
-//! A lease also ends by the reader's own look at the clock, so an event loop that stands still does not extend it. Every
-//! read that the published state does not allow goes to the event loop.
+//! It publishes after each step of the core, before it executes that step's effects. So a lease is
+//! withdrawn before the vote that ends it is sent, and before any message announces a commit that
+//! this node has not applied. Readers check the lease against the clock themselves, so a stalled
+//! event loop does not extend it. Any read that the published state does not allow goes to the
+//! event loop.
 
 mod group_clock;
 mod seqlock;
@@ -28,7 +29,7 @@ use crate::time::{ClusterTime, Timestamp};
 pub struct ReadView {
     /// The position of the state machine.
     pub applied: ReadPoint,
-    /// Before this time no node knows of a commit after `applied`.
+    /// The end of the lease. Until then, no node knows of a commit after `applied`.
     pub lease_end: Option<Timestamp>,
     /// The state machine has everything that was committed at this time.
     pub complete_as_of: Option<Timestamp>,
@@ -49,7 +50,8 @@ pub(crate) struct Published {
     pub(crate) feed: OnceLock<Arc<Feed>>,
 }
 
-/// The value of [`Published::leader_heard`] while the link between the hosts tells that time.
+/// The value of [`Published::leader_heard`] while the time must be read from the hosts' link
+/// instead.
 pub(crate) const DELEGATED: u64 = u64::MAX;
 
 /// The [`ReadView`] has cache lines of its own, which readers never write.
@@ -137,7 +139,7 @@ impl Published {
         Some(sample.time_at(now))
     }
 
-    /// Sends all reads to the event loop, which rejects them, or ends that.
+    /// While set, all reads go to the event loop, which rejects them.
     pub(super) fn set_withheld(&self, is_withheld: bool) {
         self.view.is_withheld.store(is_withheld, Ordering::Release);
     }

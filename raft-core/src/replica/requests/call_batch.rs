@@ -1,14 +1,19 @@
-//! Hands the calls of a service to the event loop in whole batches (rule 430).
+//! Batches a service's calls before they reach the event loop, so that more of them share a round
+//! of messages and an fsync (rule 430).
 //!
-//! The event loop begins a round of messages and an fsync for whatever it finds. A server's handlers call it one by one, as far apart
-//! as parsing a request takes, so few of them would share a round. Here their calls gather without waking it:
+//! The event loop starts a round for whatever requests it finds. A server's handlers call it one by
+//! one, as far apart as parsing a request takes, so few of them would share a round. Here their
+//! calls gather without waking it:
 //!
-//! - The first caller of a batch lets the other ready tasks of its runtime run. When those add no further call, the batch is due.
-//!   So a batch grows with the load, and nothing waits while the runtime is idle.
-//! - That caller may not get its turn again soon. So callers gather only while the event loop has promised to take their calls
-//!   within [`GATHER_MAX`] anyway. It promises that after a batch beside which other callers have waited.
+//! - The first caller of a batch yields to the other ready tasks of its runtime. When those add no
+//!   further call, the batch is due. So a batch grows with the load, and nothing waits while the
+//!   runtime is idle.
+//! - That caller may not be scheduled again soon. So callers gather only while the event loop has
+//!   promised to take their calls within [`GATHER_MAX`] anyway. It promises that after a batch
+//!   during which other callers were waiting.
 //!
-//! Each call stays a request of its own, in the order of its arrival. The event loop decides about it as about any other.
+//! Each call stays a separate request, in the order of arrival, and the event loop handles it like
+//! any other.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -23,11 +28,11 @@ use tokio::task::yield_now;
 use super::request::{ReplicaKey, Request};
 use crate::time::Timestamp;
 
-/// The longest wait of a call for further ones. A busy thread parses some hundred requests in this time, and the round of so
-/// many costs little beside them.
+/// The longest time that a call waits for further ones. A busy thread parses a few hundred requests
+/// in this time, and the cost of one round is small beside that.
 const GATHER_MAX: Duration = Duration::from_millis(5);
 
-/// The way by which a call reaches the event loop.
+/// How a call reaches the event loop.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Handover {
     #[default]
@@ -218,7 +223,7 @@ impl BatchReceiver {
         gatherer.into_iter().for_each(Waker::wake);
     }
 
-    /// Refuses further calls, and returns those that wait.
+    /// Rejects further calls, and returns those that wait.
     pub(crate) fn close(&mut self) -> Vec<(ReplicaKey, Request)> {
         let mut state = self.batch.lock();
         state.is_closed = true;

@@ -4,17 +4,18 @@ use crate::config::{Config, ConfigError, SettingChange};
 use crate::replica::api::error::StopReason;
 use crate::transport::Transport;
 
-/// The reason why the settings of a running node did not change.
+/// The reason why [`Node::set_config`](crate::node::Node::set_config) failed. No setting has
+/// changed.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SetConfigError {
     /// The new settings contradict each other, or do not fit the transport.
     #[error("invalid configuration: {0}")]
     Invalid(#[from] ConfigError),
-    /// These settings are fixed while the node runs.
+    /// These settings cannot change without a restart.
     #[error("{} needs a restart: {}", list(.0), how_to_restart(.0))]
     NeedsRestart(Vec<SettingChange>),
-    /// The node has stopped, or did so meanwhile.
+    /// The node has stopped.
     #[error("{0}")]
     Stopped(StopReason),
 }
@@ -31,7 +32,7 @@ fn how_to_restart(fixed: &[SettingChange]) -> &'static str {
     }
 }
 
-/// Checks new settings for a node that runs with `present`, and returns what they change.
+/// Validates the settings `next` for a running node, and returns what they change.
 pub(crate) fn check_change(
     present: &Config,
     next: &Config,
@@ -48,7 +49,8 @@ pub(crate) fn check_change(
     }
 }
 
-/// Refuses entries that are too large for the transport, because they could never be replicated.
+/// Rejects an entry size that is too large for the transport, because such entries could never be
+/// replicated.
 pub(crate) fn check_transport(
     transport: &dyn Transport,
     config: &Config,

@@ -1,8 +1,10 @@
-//! Limits the proposals under way to what the quorum commits in a short time (rule 419).
+//! Keeps a backlog from building on a slow link, by limiting the proposals in flight to what the
+//! quorum commits in a short time (rule 419).
 //!
-//! A late commit has two possible causes. A slow link has a backlog, which every further proposal makes longer. A slow fsync has
-//! none, because one group commit takes all that have gathered. The rate of commits tells the two apart: the window follows that
-//! rate, so it stays small on the link, and grows on the disk until it covers the load.
+//! A late commit has two possible causes. A slow link has a backlog, which every further proposal
+//! makes longer. A slow fsync has none, because one group commit takes everything that has
+//! gathered. The window follows the rate of commits, which tells the two apart: it stays small on a
+//! slow link, and grows on a slow disk until it covers the load.
 
 use std::time::Duration;
 
@@ -20,8 +22,9 @@ pub(crate) struct CommitWindow {
     pub(crate) busy_replicas: usize,
 }
 
-/// The window holds the commits of this many times the wait after which a commit is late. That covers two fsyncs of nearly
-/// the default `disk_stall_timeout` each, and is the length of the backlog that a peak leaves on a slow link.
+/// The window covers the commits of this many *waits*, where a wait is the time after which a
+/// commit is late. That covers two fsyncs of nearly the default `disk_stall_timeout` each, and is
+/// the length of the backlog that a peak leaves on a slow link.
 const HORIZON_WAITS: u32 = 2;
 /// The window applies for this many such waits after a late commit. On a link that is still slow, the next one comes sooner.
 const LIMITED_WAITS: u32 = 8;
@@ -39,7 +42,8 @@ impl CommitWindow {
         }
     }
 
-    /// The size of the proposals that may be under way, in bytes. `None` if no commit was late recently.
+    /// The size of the proposals that may be in flight, in bytes. `None` if no commit was late
+    /// recently.
     pub(crate) fn bytes_max(
         &mut self,
         is_late: bool,

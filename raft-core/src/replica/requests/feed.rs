@@ -1,7 +1,9 @@
-//! Passes newly applied entries to the subscriptions of a replica, in memory.
+//! Passes newly applied entries to a replica's subscriptions in memory, so that many subscribers do
+//! not each read the log.
 //!
-//! A subscription that keeps up takes its entries here, on its own thread, so it costs neither a read of the log store nor a
-//! request to the event loop. The feed is only a shortcut: a subscription asks the replica for whatever it does not find.
+//! A subscription that keeps up takes its entries here, on its own thread, without a request to the
+//! event loop. The feed is only a cache: a subscription asks the replica for whatever it does not
+//! find.
 
 use std::collections::btree_map::Entry as Slot;
 use std::collections::{BTreeMap, VecDeque};
@@ -24,7 +26,7 @@ pub(crate) struct Feed {
     news: Notify,
 }
 
-/// The facts of the replica on which a read depends.
+/// The range of the log that subscriptions may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Horizon {
     /// Subscriptions may have the entries through this index.
@@ -35,7 +37,7 @@ pub(crate) struct Horizon {
     pub(crate) deferrals: u32,
 }
 
-/// The place of one subscription in the feed, which keeps the entries from there on.
+/// One subscription's position in the feed. The feed keeps the entries from there on.
 #[derive(Debug)]
 pub(crate) struct FeedReader {
     feed: Arc<Feed>,

@@ -1,10 +1,10 @@
-//! Callers whose proposals were forwarded to the leader, and are answered by this node.
+//! Answers the callers whose proposals this follower has forwarded to the leader.
 //!
-//! A responder belongs first to a message to the leader, and then to the entry that the leader has named.
-//! It is answered with the response of the leader's state machine or of this node's, whichever is known
-//! first. So a node with a slow disk answers as soon as the others have applied the command. If another
-//! entry is applied here at the same index or a later one, the command's entry will never exist, because
-//! terms never fall along the log (thesis §3.5).
+//! A caller waits first for the leader's acknowledgement, which names its entry, and then for that
+//! entry. It gets the response of the leader's state machine or of this node's, whichever comes
+//! first. So a node with a slow disk answers as soon as the others have applied the command. If a
+//! different entry is applied here at the same index or a later one, the command's entry will never
+//! exist, because terms never decrease along the log (thesis §3.5).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -105,7 +105,7 @@ impl Forwarding {
     }
 
     /// Handles the leader's answer: the index of the first proposal, and the reason why others were
-    /// refused.
+    /// rejected.
     pub(crate) fn answered(
         &mut self,
         forward: ForwardId,

@@ -1,6 +1,7 @@
-//! Proposals that wait outside the log until the state machine can apply them soon (rules 398 and 399).
+//! Holds proposals outside the log during an overload, until the state machine can apply them soon
+//! (rules 398 and 399). Unlike an entry, a held proposal can be dropped when its caller gives up.
 //!
-//! They stay on the node of their caller, because only that node notices when the caller leaves.
+//! They stay on the caller's node, because only that node notices when the caller leaves.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,7 +24,7 @@ pub(crate) struct HeldProposals {
     bytes: usize,
     /// The time of the next search for callers that have left.
     search_at: Timestamp,
-    /// The place at which that search goes on. `None` for the start of the line.
+    /// The position at which that search continues. `None` for the start of the queue.
     search_from: Option<Place>,
     /// The time from the append of a proposal to its commit.
     commit_time: Duration,

@@ -1,4 +1,5 @@
-//! Lets the layer above a host save a group's state before a caller destroys or replaces it.
+//! Lets the layer above a host, such as a backup schedule, save a group's state before a caller
+//! destroys or replaces it.
 
 use std::pin::Pin;
 use std::sync::Arc;

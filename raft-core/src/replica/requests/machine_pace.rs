@@ -1,7 +1,8 @@
-//! Measures how many commands the state machine applies in a short time (rule 398).
+//! Measures how many commands the state machine applies in a short time, so that admission control
+//! can keep its backlog that short (rule 398).
 //!
-//! A batch takes a fixed time, such as that of a database's commit, and a time for each further command. Only the second counts,
-//! because smaller batches would not shorten the first.
+//! A batch takes a fixed time, such as a database's commit, plus a time for each further command.
+//! Only the latter counts, because smaller batches would not shorten the fixed time.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::time::Timestamp;
 /// The pace of one state machine. All times are in seconds.
 #[derive(Debug)]
 pub(crate) struct MachinePace {
-    /// The number of its own proposals that this node may have under way.
+    /// The number of its own proposals that this node may have in flight.
     window: f32,
     /// The time of a batch with one command. `None` until there was one, or two of very different sizes.
     base: Option<f32>,
@@ -27,7 +28,8 @@ struct Batch {
     took: f32,
 }
 
-/// The time for which a machine works on the proposals that all members have under way. Each member gets an equal share.
+/// The target backlog: the time that a state machine needs for the proposals that all members have
+/// in flight. Each member gets an equal share.
 const BACKLOG: f32 = 0.45;
 /// The window before the first batch.
 const FIRST_WINDOW: f32 = 16.0;
@@ -39,13 +41,13 @@ const PROBING_WINDOW: f32 = 3.0;
 const MEAN_COMMANDS: f32 = 64.0;
 
 impl MachinePace {
-    /// Whether a further proposal may join those that are under way. One always may.
+    /// Whether a further proposal may join those that are in flight. One always may.
     #[inline]
     pub(crate) fn has_room(&self, under_way: usize) -> bool {
         (under_way as f32) < self.window
     }
 
-    /// The number of proposals that may be under way. At least one.
+    /// The number of proposals that may be in flight. At least one.
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,

@@ -1,6 +1,8 @@
-//! All callers that wait for a decision of the core or a response of the state machine.
+//! The requests of handles, and the callers that wait for their answers.
 //!
-//! The replica passes every effect of the core and all progress of the state machine to this one place.
+//! Every caller must get an answer, whether its entry is applied, the leader changes or the node
+//! stops. So the replica passes every effect of the core, and all progress of the state machine, to
+//! one place: [`PendingRequests`].
 
 pub(crate) mod call_batch;
 pub(crate) mod check_config;
@@ -37,7 +39,7 @@ use crate::time::{ClusterTime, Timestamp, earliest};
 /// The time for which a forwarded proposal or a change of membership waits for a leader, in election timeouts.
 const FORWARD_PATIENCE: u32 = 10;
 
-/// The callers since the node started. Each is answered, whatever happens to the node (rule 6).
+/// All waiting callers. Each is answered, whatever happens to the node (rule 6).
 #[derive(Debug)]
 pub(crate) struct PendingRequests {
     /// Proposals and reads of this node.

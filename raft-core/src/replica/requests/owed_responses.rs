@@ -1,4 +1,5 @@
-//! Responses for other nodes, whose forwarded proposals this leader has appended.
+//! The leader's side of forwarding: remembers which follower waits for the response to each entry,
+//! and batches the responses into messages.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Callers that wait for proposals, by index and term, and for reads, by id.
 //!
-//! Whatever happens to the node, every responder in here is answered (rule 6): by the state machine's
-//! response, by a refusal, by a loss of leadership, by its deadline, or by the stop.
+//! Whatever happens to the node, every caller in here is answered (rule 6): by the state machine's
+//! response, a rejection, a loss of leadership, its deadline, or the node's stop.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -32,19 +32,19 @@ struct Caller {
 pub(crate) struct Snapshotting {
     newest: Option<SnapshotMeta>,
     in_progress: bool,
-    /// Whether the snapshot waits for the end of a restoration. This node may never learn that end.
+    /// Whether the snapshot waits for the end of a restore. This node may never learn that end.
     is_delayed: bool,
-    /// Whether the core waits for the present snapshot.
+    /// Whether the core waits for the current snapshot.
     for_core: bool,
     waiting: Vec<Caller>,
     waiting_for_next: Vec<Caller>,
     /// Members that need a whole snapshot.
     deliveries: Vec<Delivery>,
-    /// Whether the present snapshot may be a placeholder, because only the core has asked for it.
+    /// Whether the current snapshot may be a placeholder, because only the core has asked for it.
     is_for_purge: bool,
     /// Whether a caller waits who is going to destroy the group.
     precedes_destruction: bool,
-    /// The free space on the disk when the present snapshot began, in bytes. Zero if it was not known.
+    /// The free disk space when the current snapshot began, in bytes. Zero if it was not known.
     pub(crate) free_bytes_at_begin: u64,
     /// `None` unless a snapshot has failed, and none was stored since.
     pub(crate) failure: Option<Box<SnapshotFailure>>,
@@ -80,7 +80,8 @@ impl Snapshotting {
         self.in_progress
     }
 
-    /// Whether the group needs the present snapshot: to purge the log, for a member, or for its last backup.
+    /// Whether the group needs the current snapshot: to purge the log, for a member, or for its
+    /// last backup.
     pub(crate) fn is_needed_by_group(&self) -> bool {
         self.for_core || !self.deliveries.is_empty() || self.precedes_destruction
     }
@@ -166,19 +167,19 @@ impl Snapshotting {
         std::mem::take(&mut self.deliveries)
     }
 
-    /// The present snapshot has to wait. Callers are answered now, because the duration is unknown (RULE
-    /// 6).
+    /// The current snapshot must wait for a restore. Callers get an error now, because the duration
+    /// is unknown (rule 6).
     pub(crate) fn delayed(&mut self) {
         self.is_delayed = true;
         self.refuse_all(&SnapshotError::Restoring);
     }
 
-    /// Whether the core or a caller waits for the present snapshot, and not only members.
+    /// Whether the core or a caller waits for the current snapshot, and not only members.
     pub(crate) fn is_awaited_here(&self) -> bool {
         self.for_core || !self.waiting.is_empty()
     }
 
-    /// The present snapshot has failed, and is about to end.
+    /// The current snapshot has failed, and is about to end.
     pub(crate) fn note_failure(&mut self, detail: &str, cause: FailureCause, now: Timestamp) {
         let former = self.failure.as_deref();
         let failure = SnapshotFailure::new(detail, cause, self.is_for_purge, former, now);
@@ -192,7 +193,7 @@ impl Snapshotting {
         (!self.in_progress).then_some(failure.retry_at)
     }
 
-    /// The present snapshot has ended.
+    /// The current snapshot has ended.
     pub(crate) fn ended(&mut self, result: &SnapshotResult) -> Ended {
         if let Ok(meta) = result {
             self.stored(meta);

@@ -1,8 +1,9 @@
-//! Answers the callers of proposals and reads.
+//! Answers the callers of proposals and reads, with few wake-ups.
 //!
-//! To wake a task on another runtime of one thread costs a system call. A turn of the event loop may answer a thousand
-//! callers, so the answers to each such runtime travel together: they wake one task there, and that task wakes the
-//! callers, which is cheap on their own runtime. A runtime of several threads collects its wake-ups itself.
+//! Waking a task on a different single-threaded runtime costs a system call, and one turn of the
+//! event loop may answer a thousand callers. So the answers for each such runtime travel together:
+//! they wake one task there, which wakes the callers cheaply. A multi-threaded runtime batches its
+//! wake-ups itself.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -53,7 +54,7 @@ struct Answers {
 }
 
 thread_local! {
-    /// The answers of the present turn. `None` if no event loop has its turn on this thread. Each answer costs no more than
+    /// The answers of the current turn. `None` if no event loop has its turn on this thread. Each answer costs no more than
     /// a push, because no other thread looks here.
     static TURN: RefCell<Option<Answers>> = const { RefCell::new(None) };
 }

@@ -1,4 +1,5 @@
-//! The requests of handles to the event loop, and the limit on queued proposals.
+//! The requests that handles send to the event loop. Their channel is unbounded, so
+//! [`ProposalLimit`] provides the backpressure.
 
 use std::sync::Weak;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -31,7 +32,8 @@ use crate::replica::workers::replay_start::ReplayStart;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::StateMachineError;
 
-/// Names one start of one replica in its host. So a late request or report never reaches a later start.
+/// Identifies one start of one replica in its host, so that a late request or report never reaches
+/// a later start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaKey {
     index: u32,

@@ -1,4 +1,5 @@
-//! A caller's request to restore a backup, and the way in which the replica gets the backup's bytes.
+//! A caller's request to restore a backup. The replica must not block on the backup's reader, so it
+//! demands the bytes piece by piece, through a channel.
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
@@ -8,10 +9,10 @@ use crate::replica::api::error::RestoreError;
 use crate::snapshot::SnapshotMeta;
 use crate::time::Timestamp;
 
-/// A backup that has become the state of the group.
+/// The result of a successful [`Node::restore_backup`](crate::node::Node::restore_backup).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restored {
-    /// The entry from which on it is the state, on every member.
+    /// The log entry at which the backup replaced the state, on every member.
     pub id: LogId,
 }
 
@@ -59,7 +60,7 @@ pub struct OpenedBackup {
     pub backup: SnapshotMeta,
     /// Whether the node has purged its log behind a placeholder.
     pub uses_placeholders: bool,
-    /// The bytes between two chances to purge the log (`workers/spooling.rs`). `None` if the node has no spool.
+    /// The bytes between two chances to purge the log (`replica/workers/spooling.rs`). `None` if the node has no spool.
     pub purge_step_bytes: Option<u64>,
 }
 

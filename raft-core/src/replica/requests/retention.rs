@@ -1,7 +1,8 @@
 //! Keeps the entries and snapshots that subscriptions still need, up to a limit in bytes.
 //!
-//! The core decides what may be removed, and knows no subscriptions. A removal that one of them needs is deferred here. The
-//! stores then have more than the core believes, which is also the case after a crash just before a removal.
+//! The core decides what may be removed, and knows nothing of subscriptions. A removal of data that
+//! one of them needs is deferred here. The stores then hold more than the core believes, which is
+//! safe: the same is true after a crash just before a removal.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -9,7 +10,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use crate::entry::Entry;
 use crate::id::{ChainLink, LogId, LogIndex};
 
-/// The claim of one subscription. It ends when it is dropped.
+/// One subscription's claim on entries and snapshots. Dropping it ends the claim.
 #[derive(Debug)]
 pub(crate) struct Hold {
     /// The subscription needs the entries after this index.
@@ -74,7 +75,7 @@ impl Hold {
         self.is_overrun.store(true, Ordering::Relaxed);
     }
 
-    /// The landing of a jump, if that is the first change of the state at `next` or later.
+    /// The landing of a jump, if that jump is the first change of the state at `next` or later.
     pub(crate) fn landing_from(&self, next: LogIndex) -> Option<LogId> {
         let &(after, landing) = self.jump.get()?;
         (after < next && next <= landing.index).then_some(landing)

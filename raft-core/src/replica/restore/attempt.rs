@@ -1,4 +1,6 @@
-//! One restore on its leader, from the caller's request to the entry that switches the state.
+//! The leader's side of one restore, from the caller's request to the entry that switches the
+//! state. It is a state machine, which never blocks: each call of `advance` returns the replica's
+//! next task.
 
 use std::collections::VecDeque;
 
@@ -42,7 +44,7 @@ pub(crate) struct Attempt {
     slowest: Option<(LogIndex, Timestamp)>,
 }
 
-/// The thing that the restore waits for, in the usual order.
+/// What the restore is waiting for, in the usual order.
 enum Phase {
     Opening(oneshot::Receiver<Result<OpenedBackup, RestoreError>>),
     /// The log has not reached the backup's index.
@@ -59,7 +61,8 @@ enum Phase {
     /// The last chunks are not applied yet.
     Draining,
     Trying(Box<Poll>),
-    /// The end was proposed. The backup becomes the state at this entry, which is its own or its landing.
+    /// The end was proposed. The backup becomes the state at this entry: the end itself, or the
+    /// landing of its jump.
     Ending(LogId, Answer),
 }
 

@@ -1,4 +1,5 @@
-//! Decides how the log gets beyond the backup's index (`replica/restore/identifiers.rs`).
+//! Advances the log beyond the backup's last index, so that no index is used twice
+//! (`identifiers.rs` says why).
 //!
 //! A small gap is padded with empty entries. A large one is skipped by a jump (`consensus/snapshot/jump.rs`), unless a
 //! running member has not confirmed that it can jump. Then it is padded too, up to a limit. A member that is down does not prevent
@@ -24,7 +25,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct Gap {
     /// The backup's last index.
     target: LogIndex,
-    /// The other members that can make this jump.
+    /// The other members that have confirmed that they support this jump.
     upgraded: BTreeSet<NodeId>,
     /// The number of times that the rest were asked.
     questions: u32,
@@ -36,7 +37,7 @@ pub(super) struct Gap {
 /// The next step across a gap.
 pub(super) enum Crossing {
     Wait,
-    /// Ask these members whether they know jumps.
+    /// Ask these members whether they support jumps.
     Ask(Vec<NodeId>),
     /// Append at most this many empty entries.
     Pad(u64),

@@ -1,4 +1,4 @@
-//! Founds a group with an initial state: a backup of another group, or of an earlier group of the same
+//! Bootstraps a group from a backup: of a different group, or of an earlier group with the same
 //! members.
 //!
 //! The state becomes a snapshot at the backup's last index, before anything else is in the stores. So no log can
@@ -53,9 +53,9 @@ impl<'a> InitialState<'a> {
     /// Stores the state as the first snapshot of empty stores. Returns the snapshot's description, or `None` if the
     /// group has a leader, which will send its own state.
     ///
-    /// Its checksum is part of the identity of the snapshot's last entry. So founding members with
-    /// different states notice this as soon as one of them leads. If `check` or the description refuses the
-    /// state, the stores stay empty.
+    /// The state's checksum is part of the identity of the snapshot's last entry. So initial
+    /// members with different states notice the difference as soon as one of them leads. If `check`
+    /// or the description rejects the state, the stores stay empty.
     pub(crate) fn found(
         mut self,
         identity: Identity,

@@ -1,4 +1,5 @@
-//! The state of a restore in a replica. `node/restore/mod.rs` has the steps.
+//! The replica's side of a restore, which replaces the group's state by a backup.
+//! `node/restore/mod.rs` has the steps.
 
 pub(super) mod attempt;
 pub(crate) mod conversion;
@@ -21,22 +22,23 @@ use crate::id::{LogId, NodeId};
 use crate::restoration::Unfinished;
 use crate::time::Timestamp;
 
-/// Exists only during a restore, so that other replicas pay nothing for it.
+/// The progress of a restore. It exists only during one, so that other replicas pay nothing for it.
 #[derive(Default)]
 pub(super) struct Restoring {
     pub(super) attempt: Option<Attempt>,
     pub(super) abort: Option<Abort>,
     /// The next turn of the attempt or the abort. They depend on the time, and an idle replica of a host has no turns.
     pub(super) wakes_at: Timestamp,
-    /// The restore within which the state machine is.
+    /// The restore whose begin the state machine has applied, and whose end it has not.
     pub(super) open: Option<Unfinished>,
     /// The disk space that it still needs on this node, in bytes.
     pub(super) needed_bytes: u64,
     pub(super) trial: Option<OwnTrial>,
 }
 
-/// While a restore is open in the log, no member takes a snapshot. So its abort is repeated until it is in the log, or
-/// until the term ends, which has the same effect.
+/// The entry that cancels a restore. While a restore is open in the log, no member takes a
+/// snapshot. So the abort is proposed again until it is in the log, or until the term ends, which
+/// has the same effect.
 pub(super) struct Abort {
     pub(super) begin: LogId,
     pub(super) answer: Option<Answer>,

@@ -1,6 +1,7 @@
-//! Makes the proposals of a restore, and finds room for them.
+//! Splits a restore into proposals, its *parts*, without starving ordinary writes.
 //!
-//! They take at most half of the room for unapplied entries, so that writes have the other half.
+//! The parts take at most half of the space for unapplied entries, so that writes have the other
+//! half.
 
 use tokio::sync::oneshot;
 

@@ -1,8 +1,9 @@
-//! Decides when the members have shown that a staged backup loads.
+//! Keeps a backup that does not load from becoming the state, which would stop every member. Before
+//! the switch, the leader asks each member to try it.
 //!
-//! The leader tries it first, so a backup that crashes the process takes only one member. Then it waits for every member
-//! that answers. One that never does is down. It does not prevent the restore, which may be
-//! needed most while members are down.
+//! The leader tries it first, so a backup that crashes the process takes down only one member. Then
+//! it waits for every member that answers. A member that never answers counts as down, and does not
+//! prevent the restore, which may be needed most while members are down.
 
 use std::collections::BTreeMap;
 
@@ -80,7 +81,8 @@ impl Poll {
         Ok(awaited)
     }
 
-    /// Checks that a quorum still knows jumps. A jump that cannot be committed would stop all writes.
+    /// Checks that a quorum still supports jumps. A jump that cannot be committed would stop all
+    /// writes.
     pub(super) fn check_jump(&self, status: &RaftStatus) -> Result<(), RestoreError> {
         let has_answered = |id| {
             self.members

@@ -1,4 +1,5 @@
-//! Prepares the state that a starting replica may have to give to its group.
+//! Prepares the first state of a new group. A state machine may not be empty when it starts, and
+//! all members must begin with the same state.
 
 use crate::consensus::Recovery;
 use crate::entry::Payload;
@@ -24,8 +25,9 @@ pub(super) fn offer_first_state(applier: &mut Applier, recovery: &mut Recovery, 
     }
 }
 
-/// Whether an operator has changed the `configured` initial membership to name only `node`, and so has chosen its database. The node
-/// that a group has grown from may have kept such a configuration, but then the log begins with it too. Blocks.
+/// Whether an operator has changed the `configured` initial membership to name only `node`, and so
+/// has chosen that node's database. The original node of a group that has grown may have kept such
+/// a configuration, but then its log begins with that membership too. Blocks.
 pub(super) fn is_named_alone(
     node: NodeId,
     configured: Option<&Membership>,

@@ -1,4 +1,5 @@
-//! Reads the stores of a node, and restores its state machine.
+//! Turns a node's stores into a running core and a restored state machine, after any crash.
+//! `stores.rs` lists the steps.
 
 mod first_state;
 mod outlived;

@@ -1,7 +1,9 @@
-//! Starts a node whose state machine has commands that a recovery has given up with their log (rule 231).
+//! Starts a node whose state machine has applied commands that its log lost in a disaster recovery
+//! (rule 231).
 //!
-//! A machine applies only committed entries, so such a state is better than the log. On the recovered node it becomes the
-//! group's state. Every other member must have that same state, and so waits for its leader's snapshot.
+//! A state machine applies only committed entries, so such a state is better than the log. On the
+//! recovered node it becomes the group's state. Every other member must have that same state, and
+//! so waits for its leader's snapshot.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

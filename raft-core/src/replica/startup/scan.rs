@@ -1,4 +1,5 @@
-//! Passes the stored log to the core when a node starts.
+//! Reads the stored log once at the start, to verify its checksum chain and to give the core the
+//! terms and memberships in it.
 
 use std::ops::Range;
 
@@ -17,7 +18,7 @@ pub(crate) struct Scan {
     pub(crate) recovery: Recovery,
     /// The position of the state machine, as far as the log was read.
     pub(crate) position: Position,
-    /// A restoration in progress at that position.
+    /// The restore that is in progress at that position, if any.
     pub(crate) gathering: Gathering,
     /// The last command that the state machine has stored itself.
     kept: Option<LogId>,
@@ -76,7 +77,7 @@ impl Scan {
             let at = entry.index();
             if at <= machine.index && at > self.position.last.id.index {
                 self.position.advance(&entry);
-                // A complete restoration is in the machine already.
+                // A complete restore is already in the state machine.
                 let _ = self.gathering.take(&entry);
             }
         }

@@ -1,4 +1,5 @@
-//! Replaces a corrupt or lost state, and keeps the log and the vote (rule 228). Lone services and hosts take the same steps:
+//! Repairs a state machine whose files are corrupt or lost, without giving up the node's log and
+//! vote (rule 228). Lone services and hosts take the same steps:
 //!
 //! 1. The replica starts with a stand-in for its state machine. It votes and stores entries, applies none, and asks its leader
 //!    for a snapshot. The files of the state stay as they are.

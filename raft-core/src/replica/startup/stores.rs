@@ -2,7 +2,7 @@
 //!
 //! The order matters, because a crash may come between any two steps:
 //!
-//! 0. Stores that were moved away, or are an unfinished copy, are refused, because a node must not run
+//! 0. Stores that were moved away, or are an unfinished copy, are rejected, because a node must not run
 //!    twice. So are stores on which the node stopped to protect its data, until an operator has looked at
 //!    them.
 //! 1. The owner of the stores is checked. Empty stores get an owner: the identity is durable before
@@ -64,7 +64,7 @@ pub struct ReplicaSpec {
     pub group: GroupId,
     /// The node.
     pub node: NodeId,
-    /// The members of a new group, if this node may found one.
+    /// The members of a new group, if this node may bootstrap one.
     pub initial_membership: Option<Membership>,
     /// The recovery epoch, for empty stores.
     pub epoch: RecoveryEpoch,
@@ -199,7 +199,8 @@ pub(crate) fn recover(
     };
 
     let hard_state = hard_state.unwrap_or_default(); // New stores have none.
-    // A machine with its own disk survives damage of the log, and its state says nothing about the new log.
+    // A state machine with its own disk survives a corrupt log, and its state says nothing about
+    // the new log.
     let (kept, ahead) = match is_repairing {
         true => (None, kept),
         false => (kept, None),
@@ -500,7 +501,7 @@ fn bootstrap(
     snapshots: &Arc<NodeSnapshots>,
     log: &mut dyn LogStore,
 ) -> Result<Option<SnapshotMeta>, StartError> {
-    // A group of a later epoch was recovered. Nodes join it, and never found it again.
+    // A group of a later epoch was recovered. Nodes join it, and never bootstrap it again.
     let founds = identity.epoch == RecoveryEpoch::default();
     let Some(membership) = spec.initial_membership.clone().filter(|_| founds) else {
         tracing::warn!(
@@ -569,7 +570,8 @@ fn newest_usable(
     let mut usable = list.into_iter().filter(reaches).peekable();
     while let Some(meta) = usable.next() {
         let is_restored = kept.is_none_or(|id| id.index < meta.id().index);
-        // If there is no other snapshot, restoring it finds damage too, and the data is read only once.
+        // If there is no other snapshot, restoring this one finds any corruption too, and the data
+        // is read only once.
         let has_other = usable.peek().is_some() || purged == LogId::ORIGIN;
         let opened = match is_restored && snapshots.is_placeholder(&meta)? {
             true => Err(machine_behind(&meta, kept)),
@@ -593,9 +595,11 @@ fn newest_usable(
     }
 }
 
-/// The base of a node that runs without a state, which needs only its header. A stand-in gives way instead if the stores can
-/// rebuild the state. A checkpoint does not count for that, because it shares its files with the state. If the rebuild would
-/// replay commands of a different build, the node first asks for its leader's snapshot (rule 250).
+/// The base snapshot of a node that runs without a state, and so needs only the header. If the
+/// stores can rebuild the state, a stand-in fails here instead, so that the real state machine
+/// takes over. A checkpoint cannot rebuild it, because it shares its files with the state. If the
+/// rebuild would replay commands of a different build, the node first asks for its leader's
+/// snapshot (rule 250).
 fn base_without_state(
     machine: &mut dyn StateMachine,
     snapshots: &NodeSnapshots,

@@ -1,4 +1,4 @@
-//! The rule that tells from the members' answers whose state is in doubt.
+//! Compares the members' digests with the majority's, to decide whose state has diverged.
 
 use std::collections::BTreeMap;
 

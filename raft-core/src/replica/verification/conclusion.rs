@@ -1,4 +1,4 @@
-//! The rule that tells from a comparison which members are healed, and with whose state.
+//! Decides from a comparison which members are healed, and whose state they get.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::id::{LogIndex, NodeId};
 use crate::membership::Membership;
 use crate::replica::api::verification::{Agreement, Verification};
 
-/// All that a leader has heard in one round.
+/// The answers that a leader has collected in one round.
 #[derive(Debug, Default)]
 pub(super) struct Heard {
     pub(super) answers: Answers,
@@ -70,7 +70,9 @@ impl Heard {
         (verification, findings)
     }
 
-    /// Only a healing tells a faulty digest from a wrong state. So without one, a correct member could be out of service permanently.
+    /// Spares the members that cannot be healed. Only a healing tells a faulty digest from a wrong
+    /// state, so such a member could otherwise be out of service permanently although it is
+    /// correct.
     fn spare_unhealable(&self, verification: &mut Verification) {
         for member in &mut verification.members {
             let is_outvoted = member.agreement == Agreement::Diverged && member.digest.is_some();
@@ -152,7 +154,8 @@ impl Heard {
     }
 }
 
-/// If every voter has diverged, the majority that has outvoted them was removed. No state is better than theirs any longer.
+/// If every voter has diverged, the majority that outvoted them has been removed. No better state
+/// is left, so they keep serving.
 fn keep_voters_in_service(findings: &mut Findings, membership: &Membership) {
     let has_diverged = |id: &NodeId| {
         let mut suspects = findings.suspects.iter();

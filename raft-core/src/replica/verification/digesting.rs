@@ -1,4 +1,5 @@
-//! A member's part in a verification: it computes one digest at a time, and keeps the latest answer.
+//! A member's part in a verification. A digest reads the whole state, so the member computes one at
+//! a time, on a different thread, and keeps the latest answer for the leader's repeated questions.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::AtomicBool;
@@ -25,7 +26,7 @@ pub struct AppliedEntries {
     pub(crate) findings: Option<Box<Findings>>,
     /// The last entry with findings.
     pub(crate) recorded: LogIndex,
-    /// Set if the applier has halted at an entry that its program cannot understand. With the reason, for people.
+    /// Set if the applier has halted at an entry that its program cannot understand. With the reason, as text.
     pub(crate) unknown_entry: Option<Box<str>>,
 }
 

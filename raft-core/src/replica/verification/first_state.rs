@@ -1,4 +1,6 @@
-//! The facts by which a group chooses its first state, and the rule of that choice. `replica/first_state.rs` acts on them.
+//! Chooses the first state of a new group whose members each bring a database. It chooses only if
+//! no data can be lost, and otherwise waits for the operator. `replica/handlers/first_state.rs` has
+//! the protocol.
 
 use std::fmt;
 
@@ -46,7 +48,7 @@ pub(crate) struct Choice {
 pub(crate) enum Undecided {
     /// These voters have made no offer. One of them may have a state.
     Awaits(Vec<NodeId>),
-    /// The voters have these databases, and no fact tells which one is right.
+    /// The voters have these databases, and nothing shows which one is right.
     Differ(Vec<(NodeId, Database)>),
 }
 
@@ -153,7 +155,7 @@ impl FirstState {
             return Err(Undecided::Differ(voters));
         };
 
-        // The message of an earlier choice may still be under way. So that choice stands while a voter could act on it.
+        // The message of an earlier choice may still be in flight. So that choice stands while a voter could act on it.
         let earlier = self.chosen.filter(|choice| choice.term == term);
         let database = earlier
             .map(Choice::database)
@@ -212,7 +214,7 @@ fn first_of_group(databases: &[Database], is_tenant: bool) -> Option<Database> {
 }
 
 impl Undecided {
-    /// The reason and the remedies, for people.
+    /// The reason and the remedies, as text.
     pub(crate) fn describe(&self, is_hosted: bool) -> String {
         match self {
             Self::Awaits(voters) => {

@@ -1,4 +1,5 @@
-//! The records of a member that is healed, and of the leader that heals it. `replica/healing.rs` has the protocol.
+//! The bookkeeping of a healing, on the member and on its leader. `replica/handlers/healing.rs` has
+//! the protocol.
 
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ pub(crate) struct Healing {
     pub(crate) due: Option<Timestamp>,
     /// The beginning of the last attempt, and the pause after it.
     last: Option<(Timestamp, Duration)>,
-    /// The reason why the last copy has failed, for people.
+    /// The reason why the last copy has failed, as text.
     pub(crate) obstacle: Option<String>,
     /// The digest of the snapshot that this member has restored, before any command.
     pub(crate) restored: Option<(LogId, Digest)>,
@@ -36,7 +37,7 @@ pub(crate) struct Healing {
     pub(crate) dismissals: Vec<Dismissal>,
 }
 
-/// A member has stopped applying, to have its state replaced.
+/// One attempt to heal this member, during which it applies no entries.
 #[derive(Debug)]
 pub(crate) struct Attempt {
     /// The entry of the comparison that has ordered it.
@@ -60,7 +61,7 @@ pub(crate) struct Amendment {
 /// Each attempt writes a whole state and transfers one, so the pause between two doubles within these limits.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
-/// After this time without an attempt, the pauses begin again.
+/// After this time without an attempt, the backoff is reset.
 const CALM: Duration = Duration::from_secs(24 * 60 * 60);
 /// More members are seldom healed at once.
 const SENT_MAX: usize = 8;

@@ -42,7 +42,7 @@ pub(crate) enum RemedyMessage {
     Compared { agrees: bool },
     /// The sender's findings, which the receiver may have purged.
     Findings(Findings),
-    /// The leader cannot send its state at present.
+    /// The leader cannot send its state at the moment.
     NoSnapshot,
     /// No member has a state, and the leader has chosen among their databases.
     Chosen(Choice),
@@ -68,7 +68,7 @@ pub(crate) enum Need {
     Heal,
 }
 
-/// A member's last word on its state at an entry. Add variants only at the end.
+/// A member's final answer about its state at an entry. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Answer {
     Digest(Digest),

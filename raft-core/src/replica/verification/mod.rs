@@ -1,4 +1,8 @@
-//! Compares the states of a group's members, without threads, timers or I/O.
+//! Detects members whose state has diverged. Raft gives all members the same log, but a
+//! nondeterministic `apply` or a corrupt database still makes their states differ.
+//!
+//! A *verification* lets every member digest its state at the same log entry, and the leader
+//! compares the digests. Its result, the *findings*, is replicated through the log:
 //!
 //! ```text
 //!  leader                                    each member
@@ -8,8 +12,10 @@
 //!    | -- entry: findings -------------------> |  knows who has diverged, also after a restart
 //! ```
 //!
-//! `schedule` decides when. `round` is the leader's part, `digesting` that of a member, and `compare` and `conclusion` have the
-//! rules. `replica/verifying.rs` connects them with the core, and `replica/healing.rs` replaces a state that differs.
+//! `schedule` decides when. `round` is the leader's part, `digesting` a member's, and `compare` and
+//! `conclusion` have the rules. `replica/handlers/verifying.rs` connects them with the core, and
+//! `replica/handlers/healing.rs` replaces a state that differs. Nothing here uses threads, timers
+//! or I/O.
 
 mod compare;
 mod conclusion;

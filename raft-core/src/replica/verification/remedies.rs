@@ -1,4 +1,5 @@
-//! The records of a member that needs help with its state, and of the leader that gives it. `replica/remedies.rs` acts on them.
+//! The bookkeeping of a member that asks for help with its state, and of the leader that gives it,
+//! with backoff. `replica/handlers/remedies.rs` has the protocol.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use crate::time::Timestamp;
 pub(crate) struct Remedies {
     /// The check that this member's state has failed, with the applied index then.
     pub(crate) failed_check: Option<(StateMachineError, LogIndex)>,
-    /// The entry at which this member waits for an upgrade, and the reason, for people.
+    /// The entry at which this member waits for an upgrade, and the reason, as text.
     pub(crate) unknown_entry: Option<Box<str>>,
     /// The last command that this member has applied.
     pub(crate) changed_at: LogIndex,

@@ -1,4 +1,5 @@
-//! The leader's part in one verification.
+//! The leader's part in one verification: it appends the entry at which all members digest their
+//! state, collects the digests, and appends the findings.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

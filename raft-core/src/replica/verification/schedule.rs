@@ -1,4 +1,5 @@
-//! Decides when a group is compared without anybody asking. Its host then gives it a turn (`host/groups/comparisons.rs`).
+//! Decides when a group's states are compared automatically. A comparison reads the whole state, so
+//! the pauses grow, and the groups of a host take turns (`host/groups/comparisons.rs`).
 //!
 //! Only a leader compares, but every member keeps a schedule. A follower asks its leader once after its start, so the end of a
 //! rollout is compared whichever member has started last.

@@ -1,7 +1,7 @@
-//! Passes the bytes of a backup through the state machine's check.
+//! Checks a backup in one pass, however large it is.
 //!
-//! The check reads the bytes, and everything that it reads is also verified. So the data is read once,
-//! however large it is.
+//! The state machine's restore check reads the bytes, and their size and checksum are verified as
+//! they pass.
 
 use std::fmt;
 use std::io::{self, Read};

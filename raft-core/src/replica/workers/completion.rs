@@ -30,11 +30,11 @@ pub enum Completion {
     Applied(Progress),
     /// This node's own snapshot is durable, or could not be written.
     SnapshotWritten(Result<SnapshotMeta, String>),
-    /// The disk has no room for this node's own snapshot. With the reason, for people.
+    /// The disk has no room for this node's own snapshot. With the reason, as text.
     SnapshotTooLarge(String),
-    /// The state machine cannot read this node's own snapshot. With the reason, for people.
+    /// The state machine cannot read this node's own snapshot. With the reason, as text.
     SnapshotUnloadable(String),
-    /// A state that is in no snapshot could not be given to the transport. With the reason, for people.
+    /// A state that is in no snapshot could not be given to the transport. With the reason, as text.
     StateNotSent(Delivery, String),
     /// This node's own snapshot was not written, because the state has failed a check.
     CheckFailed(StateMachineError),
@@ -52,7 +52,7 @@ pub enum Completion {
         to: NodeId,
         /// The term in which it was to be sent.
         term: Term,
-        /// The reason, for people.
+        /// The reason, as text.
         detail: String,
     },
     /// The disk is nearly full, or has room again.

@@ -15,12 +15,12 @@ use crate::snapshot::{SnapshotHeader, SnapshotMeta};
 use crate::state_machine::SnapshotView;
 use crate::time::ClusterTime;
 
-/// A job. Jobs are done in order.
+/// One job for the applier. Jobs are done in order.
 #[derive(Debug)]
 pub enum Job {
     /// Apply entries.
     Apply(Entries),
-    /// As `Apply`, for an entry that may end a restoration.
+    /// As `Apply`, for an entry that may end a restore.
     End(Entry),
     /// Replace the machine's state by a snapshot.
     Restore(SnapshotMeta),
@@ -46,7 +46,7 @@ pub enum Job {
     DigestSnapshot,
 }
 
-/// The completed work.
+/// The applier's report on the jobs that it has completed.
 #[derive(Debug, Default)]
 pub struct Progress {
     /// Everything through this entry is applied; `None` if nothing was applied.
@@ -65,7 +65,7 @@ pub struct Progress {
     pub unstored: Vec<UnstoredState>,
     /// Backups that have become the state.
     pub replaced: Vec<Replaced>,
-    /// Whether the requested snapshot has to wait for the end of a restoration.
+    /// Whether the requested snapshot has to wait for the end of a restore.
     pub is_delayed: bool,
     /// Set if entries of a verification were applied, or if the applier has halted.
     pub verification: Option<Box<AppliedEntries>>,
@@ -88,7 +88,7 @@ pub struct OpenRestore {
 }
 
 impl Job {
-    /// Makes the jobs that apply these entries. The end of a restoration is a job of its own.
+    /// Makes the jobs that apply these entries. The end of a restore is a separate job.
     pub fn apply(entries: Entries, mut give: impl FnMut(Self)) {
         if !entries.iter().any(may_end_restoration) {
             return give(Self::Apply(entries));
@@ -115,7 +115,7 @@ fn may_end_restoration(entry: &Entry) -> bool {
     part.is_some_and(Restoration::is_end)
 }
 
-/// A snapshot that is not written yet.
+/// A frozen view of the state, with the header of the snapshot that it will become.
 pub type Frozen = (SnapshotHeader, SnapshotView);
 
 /// The core's request to send a snapshot.

@@ -1,6 +1,7 @@
-//! The parts of a replica that its handles use, and lose when it stops.
+//! Lends a replica's snapshot store and restore check to its handles, and takes them back when the
+//! replica stops.
 //!
-//! These parts may lock the data directory, or that of the state machine. A handle that kept them would prevent the next start.
+//! Both may hold the lock of a directory. A handle that kept them would prevent the next start.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Reads entries that are no longer in memory: on the reader thread, or in place.
+//! Reads entries that are no longer in memory, for a follower or a subscription that lags, or for a
+//! replay. Runs on the reader thread, or on the event loop for a store that never blocks.
 
 use std::sync::Arc;
 

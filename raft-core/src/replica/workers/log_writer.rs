@@ -1,4 +1,5 @@
-//! Performs the core's writes: on the log thread, or in place for stores that never block.
+//! Makes the core's writes durable, in order, with one fsync for each batch (group commit). Runs on
+//! the log thread, or on the event loop for stores that never block.
 
 use std::fmt;
 

@@ -1,9 +1,10 @@
 //! Replaces the state by a backup that is in the log.
 //!
-//! When the end of a restoration is applied, its pieces are read from this node's own log and become a
-//! snapshot at that entry. The machine is restored from it as from any other snapshot. So the backup is
-//! collected only in the log, a crash finds either the log or the snapshot, and the pieces can be purged at
-//! once. One piece of the log at a time is in memory. A checkpoint takes a shorter way (`spooling.rs`).
+//! When the end of a restore is applied, its chunks are read from this node's own log, and become a
+//! snapshot at that entry. The state machine is restored from it as from any other snapshot. So the
+//! backup is collected only in the log, a crash finds either the log or the snapshot, and the
+//! chunks can be purged at once. Only one piece of the log is in memory at a time. A checkpoint
+//! takes a shorter way (`spooling.rs`).
 
 use std::io::Write;
 use std::ops::Range;

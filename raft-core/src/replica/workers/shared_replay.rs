@@ -1,4 +1,6 @@
-//! Lets the subscriptions of a replica share one copy of the session table (rule 400).
+//! Lets the subscriptions of a replica share one copy of the session table (rule 400). A
+//! subscription must skip the retries that the session layer did not apply, and only a replay of
+//! that table tells which ones those are.
 //!
 //! The subscription that is furthest ahead advances the table, and records the commands that were not applied. Those behind it
 //! only look that up. A second copy exists only while a subscription is outside the range of the first.

@@ -1,4 +1,5 @@
-//! Stores and opens the snapshots of a replica.
+//! Writes a frozen state to the snapshot store, and opens snapshots for members. A write may take
+//! long, so it runs beside the applier, and gives up if the node stops or the disk runs full.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};

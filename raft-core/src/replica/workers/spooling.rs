@@ -1,4 +1,6 @@
-//! Moves the chunks of a backup out of the log, into the directory of a machine whose snapshots are checkpoints.
+//! Lets a large backup be restored without holding it twice, in the log and as a snapshot. If the
+//! state machine's snapshots are checkpoints, the chunks move to a *spool* in its directory as they
+//! arrive, and the log is purged behind them.
 //!
 //! ```text
 //! | begin | chunk | chunk | empty | chunk | chunk | empty | chunk | end |
@@ -6,10 +8,11 @@
 //!                           a placeholder is frozen   and stored, so the log before it is purged
 //! ```
 //!
-//! A placeholder never leaves its node, so unlike other snapshots it may end within a restore. It names the spool, and
-//! says how much of the backup is there. But no member can be sent a snapshot until the restore ends, and a group that
-//! needs such a member for its quorum would never get there. So entries are purged only if every voter has them. The
-//! leader says so with an empty chunk, which covers all entries through the previous one.
+//! A placeholder snapshot never leaves its node, so unlike other snapshots it may end within a
+//! restore. It names the spool, and says how much of the backup is there. But no member can be sent
+//! a snapshot until the restore ends, and a group that needs such a member for its quorum would be
+//! stuck. So entries are purged only if every voter has them. The leader announces that with an
+//! empty chunk, which covers all entries through the previous empty one.
 //!
 //! An error costs nothing until the trial of the backup: the chunks stay in the log, and the next one tries again.
 
@@ -44,7 +47,7 @@ pub(crate) struct Spooling {
     pub(super) has_no_placeholders: bool,
 }
 
-/// The beginning of a backup: its size, and the entry after its last chunk.
+/// A prefix of the backup: its size, and the entry after its last chunk.
 #[derive(Clone, Copy)]
 struct Place {
     bytes: u64,
@@ -54,7 +57,7 @@ struct Place {
 enum Form {
     /// No manifest was found yet.
     Unknown(Search),
-    /// The backup is no checkpoint, so it stays in the log.
+    /// The backup is not a checkpoint, so it stays in the log.
     Stream,
     /// A placeholder names the spool with this number, which is not open yet.
     Named(u64),
@@ -100,7 +103,7 @@ impl Spooling {
             .is_some_and(|open| open.begin == self.restore.begin)
     }
 
-    /// The number of bytes that the backup still has to write here. `None` if it is no checkpoint.
+    /// The number of bytes that the backup still has to write here. `None` if it is not a checkpoint.
     pub(super) fn lacks(&self) -> Option<u64> {
         let lacking = self
             .restore
@@ -149,7 +152,7 @@ impl Spooling {
         stored.transpose()
     }
 
-    /// The backup, whose chunks are all before the entry `end`. `None` if it is no checkpoint.
+    /// The backup, whose chunks are all before the entry `end`. `None` if it is not a checkpoint.
     pub(super) fn staged(
         &mut self,
         log: &mut dyn LogReader,
@@ -163,7 +166,7 @@ impl Spooling {
         Ok(Some(Staged { data, switch_bytes }))
     }
 
-    /// Makes the spool durable, with all chunks before the entry `end`. `None` if the backup is no checkpoint.
+    /// Makes the spool durable, with all chunks before the entry `end`. `None` if the backup is not a checkpoint.
     fn complete(
         &mut self,
         log: &mut dyn LogReader,

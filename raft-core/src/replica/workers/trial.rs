@@ -1,4 +1,5 @@
-//! Shows that a staged backup could become the state of this member, without touching the current state.
+//! Checks that a backup could become this member's state, without touching the current state. A
+//! backup that fails only at the switch would stop every member.
 //!
 //! A backup is staged when all of it is in the member's log or spool. A trial checks the disk space that the switch
 //! needs, reads the backup back, and passes it to the state machine's check. It runs beside the applier, so commands

@@ -10,7 +10,7 @@ use crate::time::Timestamp;
 /// The last attempt to take a snapshot, which has failed.
 #[derive(Debug)]
 pub(crate) struct SnapshotFailure {
-    /// The error, for people.
+    /// The error, as text.
     pub(crate) detail: String,
     pub(crate) cause: FailureCause,
     /// Whether a placeholder would have been enough.

@@ -25,7 +25,7 @@ impl Applier {
         self.call(|machine| Ok(machine.restore_check()))
     }
 
-    /// Whether the last applied entry is part of a restoration that has not ended.
+    /// Whether the last applied entry is part of a restore that has not ended.
     pub fn is_within_restoration(&self) -> bool {
         self.gathering.is_open()
     }
@@ -45,7 +45,8 @@ impl Applier {
         self.spooling = resumed.map(resume).filter(|it| it.is_open(&self.gathering));
     }
 
-    /// Whether a backup of a checkpoint leaves the log while it is restored, and so needs room only once.
+    /// Whether a backup of a checkpoint is moved out of the log while it arrives, and so needs disk
+    /// space only once.
     pub(crate) fn spools(&self) -> bool {
         self.spools.is_some()
     }
@@ -132,7 +133,8 @@ impl Applier {
         })))
     }
 
-    /// The rest of a checkpoint goes to its spool. Any other backup is completed in the log, and then copied.
+    /// The disk space that `restore` still needs, in bytes. The rest of a checkpoint goes to its
+    /// spool. Any other backup is completed in the log, and then copied.
     pub(super) fn restore_needs(&self, restore: Unfinished) -> u64 {
         let whole = restore.expected.size;
         let spooled = match &self.spooling {

@@ -1,4 +1,5 @@
-//! Gives a machine in memory the first state of its group. `consensus/election/first_state.rs` puts that state into the log.
+//! Gives an in-memory state machine the first state of its group, because the members' programs may
+//! start with different ones. `consensus/election/first_state.rs` puts that state into the log.
 
 use bytes::Bytes;
 

@@ -1,4 +1,5 @@
-//! Keeps a copy of a state that is about to be healed, and freezes the digests that go with a healing.
+//! Saves a copy of a diverged state before a healing replaces it, because it may hold data that the
+//! operator wants back. Also freezes the state for the digests that check a healing.
 
 use std::fs::{self, File};
 use std::io::BufWriter;

@@ -1,4 +1,5 @@
-//! The jobs of an applier whose machine has a database, and no state of its group yet. `replica/first_state.rs` has the protocol.
+//! Measures a user's database that has no state of its group yet, and adopts it if the group
+//! chooses it. `replica/handlers/first_state.rs` has the protocol.
 
 use std::sync::atomic::AtomicBool;
 

@@ -1,5 +1,7 @@
-//! Applies committed entries to the state machine: on the apply thread, or in place for machines that never
-//! block.
+//! The only caller of the state machine. It performs the replica's [jobs](super::jobs) in order: on
+//! the apply thread, or on the event loop for a state machine that never blocks.
+//!
+//! `entries` is the path of an ordinary command. The other files have the rarer jobs.
 
 mod backups;
 mod beginning;
@@ -38,9 +40,9 @@ use crate::store::{LogReader, SnapshotStore, StoreError};
 /// The state machine, with its position in the log.
 pub struct Applier {
     machine: Box<dyn StateMachine>,
-    /// Names the machine in the log of a host.
+    /// The group, for a host's log messages.
     pub(crate) group: GroupId,
-    /// How far the machine is.
+    /// How far the state machine has applied the log.
     pub position: Position,
     pub(crate) snapshots: Arc<dyn SnapshotStore>,
     /// The log, from which the chunks of a backup are read.
@@ -53,7 +55,7 @@ pub struct Applier {
     /// Set if a backup that is a checkpoint is moved out of the log while it arrives.
     spools: Option<Arc<NodeSnapshots>>,
     spooling: Option<Box<Spooling>>,
-    /// Whether a requested snapshot has to wait for the end of a restoration.
+    /// Whether a requested snapshot has to wait for the end of a restore.
     pub(crate) is_delayed: bool,
     /// Whether a placeholder is enough for that snapshot.
     pub(super) is_for_purge: bool,
@@ -81,11 +83,11 @@ pub struct Applier {
     pub(crate) build: Option<BuildId>,
     /// Whether an entry that the machine cannot understand only halts the applier (`outdated`).
     pub(super) may_wait: bool,
-    /// The entry at which it has halted, and the reason, for people.
+    /// The entry at which it has halted, and the reason, as text.
     pub(crate) unknown_entry: Option<Box<str>>,
 }
 
-/// The time before a machine has the first state of its group.
+/// The parts of the group's first state, while they arrive in the log.
 #[derive(Debug, Default)]
 pub(super) struct Beginning {
     /// The parts so far of a state that has several.
@@ -253,8 +255,8 @@ impl Applier {
         Ok(versions)
     }
 
-    /// Stops the node at such an entry. If the machine skipped it, its state would differ from that of the
-    /// others.
+    /// Fails if `entry` needs a later command version than the state machine knows. Skipping it
+    /// would make this member diverge.
     pub(crate) fn must_know(&self, needed: u16, entry: LogId) -> Result<(), StopReason> {
         let known = self.command_version;
         match needed > known && !self.machine.is_stand_in() {

@@ -19,7 +19,8 @@ impl Applier {
         self.unknown_entry.is_some()
     }
 
-    /// Halts, if a newer program can overcome the failure of a job. Otherwise returns the reason to stop.
+    /// Halts if a newer program could perform the job that has failed. Otherwise returns the reason
+    /// to stop.
     #[cold]
     pub(crate) fn halt_or_fail(
         &mut self,
@@ -68,7 +69,7 @@ impl Applier {
     }
 }
 
-/// The entry and what the program lacks for it, for people. `None` for any other failure.
+/// The entry and what the program lacks for it, as text. `None` for any other failure.
 fn unknown_entry(reason: &StopReason) -> Option<Box<str>> {
     match reason {
         StopReason::ProgramTooOld {

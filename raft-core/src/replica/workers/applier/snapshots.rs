@@ -21,7 +21,8 @@ impl Applier {
         self.enter_group(&meta.header.membership)?;
         let store = Arc::clone(&self.snapshots);
         let unreadable = |error| StopReason::Store(Arc::new(error));
-        // A machine on disk that ignored the corruption would keep a part of the state for good. A checkpoint verifies itself.
+        // A state machine on disk that ignored the corruption would keep a partial state
+        // permanently. A checkpoint verifies itself.
         if !self.has_directory && self.is_on_disk()? {
             open(store.as_ref(), meta, true).map_err(unreadable)?;
         }
@@ -30,7 +31,7 @@ impl Applier {
         let mut data = SnapshotLoad::begin(self.group, &meta, data);
         let restored =
             self.call(|machine| Fuse::new(&mut data).lend(|from| machine.restore(&meta, from)));
-        // The machine may have failed because its snapshot is damaged.
+        // The state machine may have failed because its snapshot is corrupt.
         restored.map_err(|reason| match open(store.as_ref(), &meta, true) {
             Err(error) if error.is_damage() => StopReason::Store(Arc::new(error)),
             Ok(()) | Err(_) => reason,
@@ -41,7 +42,7 @@ impl Applier {
         self.beginning = None;
         self.changed_at = meta.id().index;
         self.position = Position::after(&meta.header);
-        // No snapshot with a state ends within a restoration.
+        // No snapshot with a state ends within a restore.
         self.gathering = Gathering::default();
         self.drop_stale_spool();
         self.is_overtaken = false;
@@ -54,7 +55,7 @@ impl Applier {
         self.is_overtaken || self.gathering.is_open() || self.is_within_first_state()
     }
 
-    /// Takes the requested snapshot, unless it would end within a restoration.
+    /// Takes the requested snapshot, unless it would end within a restore.
     pub(super) fn freeze_delayed(&mut self, progress: &mut Progress) -> Result<(), StopReason> {
         if self.is_delayed
             && !self.holds_snapshots_up()

@@ -1,4 +1,4 @@
-//! Freezes a state that is sent to a member without being stored.
+//! Lets a leader whose disk has no room for a snapshot still send its state to a member.
 
 use super::Applier;
 use crate::replica::api::error::StopReason;
@@ -6,7 +6,8 @@ use crate::replica::workers::jobs::{Delivery, Progress, UnstoredState};
 use crate::state_machine::StateMachine;
 
 impl Applier {
-    /// A transfer begins with the size and the CRC, and a view can be written only once. So this takes two.
+    /// Freezes the state twice, because a transfer begins with the size and the CRC, and a view can
+    /// be written only once.
     #[cold]
     pub(super) fn freeze_for_member(
         &mut self,

@@ -44,8 +44,9 @@ impl Applier {
         })
     }
 
-    /// A digest reads the whole state, so a start repeats none. An idle log ends with its last verification, and does not show
-    /// that the findings are committed, so [`is_over`] cannot tell.
+    /// Whether the digest at `entry` is needed. A digest reads the whole state, so a replay after a
+    /// restart computes none. [`is_over`] cannot detect that case: an idle log ends with its last
+    /// verification, and does not show that the findings are committed.
     fn must_digest(&self, entry: &Entry, batch: &[Entry]) -> bool {
         let end = self.log_end_at_start;
         // A later leader may have replaced the end of that log.
