@@ -96,7 +96,7 @@ impl<'a> Comparer<'a> {
         let new_opaque = new.opaque_positions();
         if old_opaque != new_opaque {
             let first = *old_opaque.iter().chain(&new_opaque).min().unwrap_or(&0);
-            if let Some(value) = new.values.get(first).filter(|it| it.is_undecodable)
+            if let Some(value) = new.values.get(first).filter(|value| value.is_undecodable)
                 && !old_opaque.contains(&first)
             {
                 self.report(path.join(&value.path).has(Edit::Undecodable));
@@ -220,10 +220,15 @@ impl<'a> Comparer<'a> {
             return None;
         }
 
-        if let Some(to) = news.iter().position(|it| self.is_same_variant(old, it)) {
+        if let Some(to) = news
+            .iter()
+            .position(|other| self.is_same_variant(old, other))
+        {
             return Some((old, Edit::MovedVariant { from: index, to }));
         }
-        let from = olds.iter().position(|it| self.is_same_variant(it, new))?;
+        let from = olds
+            .iter()
+            .position(|other| self.is_same_variant(other, new))?;
         Some((new, Edit::MovedVariant { from, to: index }))
     }
 

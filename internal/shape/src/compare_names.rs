@@ -86,7 +86,11 @@ impl<'a> NameComparer<'a, '_> {
             .through(pair.new.definition().unwrap_or(&Definition::Opaque));
         let mut contents = Vec::new();
 
-        for member in pair.old.members().filter(|it| stored_used.contains(&it.id)) {
+        for member in pair
+            .old
+            .members()
+            .filter(|member| stored_used.contains(&member.id))
+        {
             let path = parent.join(format_args!("{separator}{}", member.name));
 
             if let Some((id, new)) = pair.new.member(member.name) {
@@ -117,11 +121,15 @@ impl<'a> NameComparer<'a, '_> {
         let present: Vec<_> = pair
             .old
             .members()
-            .filter(|it| self.stored_used.contains(&it.id) || is_required(it.id))
+            .filter(|field| self.stored_used.contains(&field.id) || is_required(field.id))
             .collect();
 
         // Then no value of this type was ever stored.
-        if !present.is_empty() && !present.iter().any(|it| self.stored_used.contains(&it.id)) {
+        if !present.is_empty()
+            && !present
+                .iter()
+                .any(|field| self.stored_used.contains(&field.id))
+        {
             return;
         }
 

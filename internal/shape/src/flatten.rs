@@ -71,7 +71,7 @@ impl<'a> Flat<'a> {
                 let moved = later
                     .labels
                     .iter()
-                    .find(|it| it.name == label.name && !self.has(it))?;
+                    .find(|other| other.name == label.name && !self.has(other))?;
                 Some((label, moved.values.start))
             })
     }

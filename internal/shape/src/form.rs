@@ -153,7 +153,7 @@ impl TypeShape {
         match self.definition(index) {
             Definition::Struct { fields, .. }
                 if self.by_name.types.contains(&index)
-                    && fields.first().is_some_and(|it| !it.names.is_empty()) =>
+                    && fields.first().is_some_and(|field| !field.names.is_empty()) =>
             {
                 fields
             }
@@ -165,7 +165,7 @@ impl TypeShape {
     pub fn name_of(&self, id: VariantId) -> String {
         let owner = self.describe(&Form::Type(id.of_type));
         let field = self.named_fields_of(id.of_type).get(id.index);
-        if let Some(name) = field.and_then(|it| it.names.first()) {
+        if let Some(name) = field.and_then(|field| field.names.first()) {
             return format!("{owner}.{name}");
         }
 
@@ -202,7 +202,7 @@ impl TypeShape {
             Form::Option(inner) => format!("Option<{}>", self.describe(inner)),
             Form::List(element) => format!("[{}]", self.describe(element)),
             Form::Tuple(elements) => {
-                let elements: Vec<_> = elements.iter().map(|it| self.describe(it)).collect();
+                let elements: Vec<_> = elements.iter().map(|form| self.describe(form)).collect();
                 format!("({})", elements.join(", "))
             }
             Form::Type(index) => match self.definition(*index) {

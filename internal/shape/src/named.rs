@@ -39,7 +39,7 @@ impl<'a> NamedPart<'a> {
 
     /// The field or the variant with this name, and its content.
     pub fn member(self, name: &str) -> Option<(VariantId, Self)> {
-        let member = self.members().find(|it| it.name == name)?;
+        let member = self.members().find(|member| member.name == name)?;
         Some((member.id, Self::new(self.shape, member.content)))
     }
 
@@ -95,7 +95,7 @@ impl<'a> NamedPart<'a> {
     fn unnamed_fields(self) -> &'a [Field] {
         match self.definition() {
             Some(Definition::Struct { fields, .. })
-                if fields.iter().all(|it| it.names.is_empty()) =>
+                if fields.iter().all(|field| field.names.is_empty()) =>
             {
                 fields
             }

@@ -332,7 +332,7 @@ impl<'de> MapAccess<'de> for Access<'_, '_, 'de> {
         if let Step::Fill = self.step {
             let name = self.probe.given.get(self.position - 1);
             return name
-                .map(|it| seed.deserialize(StrDeserializer::new(it)))
+                .map(|name| seed.deserialize(StrDeserializer::new(name)))
                 .transpose();
         }
 

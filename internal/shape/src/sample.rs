@@ -39,7 +39,7 @@ pub(super) enum Stop {
 /// The candidates that have been tried.
 pub(super) struct Samples<'de> {
     real: &'de RealSamples,
-    failures: BTreeMap<Place, usize>,
+    failures: BTreeMap<ElementKey, usize>,
     /// The candidate for the value that is being made.
     candidate: usize,
     depth: usize,
@@ -59,7 +59,7 @@ pub(super) struct Samples<'de> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct ElementKey {
     position: usize,
     parent: &'static str,
     value: &'static str,
@@ -138,7 +138,7 @@ impl<'de> Samples<'de> {
         position: usize,
         seed: S,
     ) -> Result<S::Value, Stop> {
-        let place = Place {
+        let place = ElementKey {
             position,
             parent,
             value: type_name::<S::Value>(),
@@ -155,7 +155,7 @@ impl<'de> Samples<'de> {
     }
 
     /// Chooses the candidate. Returns it if it is a real sample.
-    fn enter(&mut self, place: Place) -> Result<Option<&'de [u8]>, Stop> {
+    fn enter(&mut self, place: ElementKey) -> Result<Option<&'de [u8]>, Stop> {
         if self.depth == 0 {
             self.obstacle = Some(place.value);
         }
@@ -178,7 +178,7 @@ impl<'de> Samples<'de> {
         Ok(real.map(Vec::as_slice))
     }
 
-    fn leave(&mut self, place: Place, is_made: bool) {
+    fn leave(&mut self, place: ElementKey, is_made: bool) {
         self.depth -= 1;
         if is_made && self.depth == 0 {
             self.obstacle = None;

@@ -82,7 +82,9 @@ impl<'a, 'f> Scanner<'a, 'f> {
                 [_] => self.value(inner, depth),
             },
             Form::List(element) => self.list(element, depth),
-            Form::Tuple(elements) => elements.iter().try_for_each(|it| self.element(it, depth)),
+            Form::Tuple(elements) => elements
+                .iter()
+                .try_for_each(|form| self.element(form, depth)),
             Form::Type(index) => self.named(*index, depth),
         }
     }

@@ -215,7 +215,7 @@ fn each_use_of_a_generic_type_has_its_own_shape() {
     let paths: BTreeSet<_> = compared
         .mismatches
         .iter()
-        .map(|it| it.path.as_str())
+        .map(|mismatch| mismatch.path.as_str())
         .collect();
     assert_eq!(paths, [".1::Ok", ".3.value", ".3.next.value"].into());
 }

@@ -174,7 +174,7 @@ impl Tracer<'_> {
         if len > ELEMENTS_MAX {
             return vec![Form::Opaque];
         }
-        (0..len).map(|it| self.element(it, depth)).collect()
+        (0..len).map(|at| self.element(at, depth)).collect()
     }
 
     /// Reads a struct or an enum at its first occurrence.
@@ -273,9 +273,11 @@ impl Tracer<'_> {
         names
             .iter()
             .map(|name| {
-                let member = members.iter().find(|it| it.iter().any(|it| it == name));
+                let member = members
+                    .iter()
+                    .find(|aliases| aliases.iter().any(|alias| alias == name));
                 let mut names = member.cloned().unwrap_or_else(|| vec![(*name).to_owned()]);
-                names.sort_by_key(|it| it != name);
+                names.sort_by_key(|alias| alias != name);
 
                 let form = self.after(Step::Named(name), |tracer| tracer.form(0));
                 Field { names, form }
@@ -294,7 +296,7 @@ impl Tracer<'_> {
 
         self.given
             .drain(..)
-            .filter_map(|name| names.iter().position(|it| *it == name))
+            .filter_map(|name| names.iter().position(|known| *known == name))
             .collect()
     }
 
@@ -317,7 +319,10 @@ impl Tracer<'_> {
         if self.is_by_name {
             return Definition::Enum {
                 name: name.to_owned(),
-                variants: names.iter().map(|it| self.variant_by_name(it)).collect(),
+                variants: names
+                    .iter()
+                    .map(|name| self.variant_by_name(name))
+                    .collect(),
             };
         }
 
@@ -375,7 +380,7 @@ impl Tracer<'_> {
         // Identifiers that are not enums all have the same identity.
         if by_identity.len() == 1 && names.len() > 1 {
             let second = self.identify(Step::IdentifyIndex(1));
-            if second.is_some_and(|it| by_identity.contains_key(&it)) {
+            if second.is_some_and(|id| by_identity.contains_key(&id)) {
                 return None;
             }
         }

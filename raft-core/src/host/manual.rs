@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 
 use super::groups::Parts;
 use crate::config::ConfigError;
-use crate::node::handle::{Shared, Surroundings};
+use crate::node::handle::{HostShared, ReplicaShared};
 use crate::node::{Node, StopReason};
 use crate::replica::Replica;
 use crate::replica::api::events::Signals;
@@ -34,7 +34,7 @@ pub struct ManualNode {
 impl ManualNode {
     /// A handle of the replica that was [attached](super::groups::Driver::attach) with these arguments.
     pub fn new(key: ReplicaKey, replica: &Replica, parts: &Parts) -> Self {
-        let host = Arc::new(Surroundings {
+        let host = Arc::new(HostShared {
             address: None,
             transport: None,
             is_new_to_network: false,
@@ -106,11 +106,11 @@ pub(super) fn shared_of(
     key: ReplicaKey,
     replica: &Replica,
     parts: &Parts,
-    host: Arc<Surroundings>,
+    host: Arc<HostShared>,
     clock: Clock,
-) -> Shared {
+) -> ReplicaShared {
     let config = replica.raft().config();
-    Shared {
+    ReplicaShared {
         key,
         identity: parts.identity,
         is_internal: false,

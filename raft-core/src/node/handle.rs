@@ -39,13 +39,13 @@ use crate::transport::Transport;
 #[derive(Clone)]
 #[doc(alias("NodeHost", "server", "replica"))]
 pub struct Node {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<ReplicaShared>,
     /// The event loop ends when the last of these is dropped.
     pub(crate) requests: Requests,
 }
 
 /// The state that all replicas of a host share with their handles.
-pub(crate) struct Surroundings {
+pub(crate) struct HostShared {
     /// The address at which the transport listens; `None` if it has none.
     pub(crate) address: Option<String>,
     /// A handle must not keep the transport of a stopped node. `None` in the simulator.
@@ -62,14 +62,14 @@ pub(crate) struct Surroundings {
 }
 
 /// The state that the handles of one replica share with each other and with the event loop.
-pub(crate) struct Shared {
+pub(crate) struct ReplicaShared {
     pub(crate) key: ReplicaKey,
     pub(crate) identity: Identity,
     /// Whether this is a replica of a cluster's directory, which its host hides from users.
     pub(crate) is_internal: bool,
     /// The bootstrap id of a host's replica, once the host knows it.
     pub(crate) bootstrap: Mutex<Option<FoundingId>>,
-    pub(crate) host: Arc<Surroundings>,
+    pub(crate) host: Arc<HostShared>,
     pub(crate) leadership: Arc<Watched<Leadership>>,
     /// The current settings. Only the event loop changes them.
     pub(crate) config: Mutex<Arc<Config>>,
@@ -98,17 +98,17 @@ pub(crate) enum Sent<'a> {
     AtOnce,
     InBatch(Caller<'a>),
     /// The node has stopped, or is about to. The responders were dropped, so that no caller waits for them.
-    Refused,
+    Closed,
 }
 
-impl Surroundings {
+impl HostShared {
     /// `None` when the node has stopped.
     pub(crate) fn transport(&self) -> Option<Arc<dyn Transport>> {
         self.transport.as_ref()?.upgrade()
     }
 }
 
-impl Shared {
+impl ReplicaShared {
     pub(crate) fn config(&self) -> Arc<Config> {
         Arc::clone(&self.config.lock())
     }
@@ -129,11 +129,11 @@ impl Node {
             Some(batch) if handover == Handover::InBatch => {
                 let is_open = !shared.is_closed.load(Ordering::Relaxed);
                 let caller = is_open.then(|| batch.add(shared.key, request));
-                caller.flatten().map_or(Sent::Refused, Sent::InBatch)
+                caller.flatten().map_or(Sent::Closed, Sent::InBatch)
             }
             Some(_) | None => match self.send(request) {
                 true => Sent::AtOnce,
-                false => Sent::Refused,
+                false => Sent::Closed,
             },
         }
     }

@@ -155,7 +155,10 @@ impl Node {
         options: ProposeOptions,
         deadline: Option<Timestamp>,
     ) -> Vec<ProposeResult> {
-        let commands: Vec<_> = commands.into_iter().map(|it| self.adapt(it)).collect();
+        let commands: Vec<_> = commands
+            .into_iter()
+            .map(|command| self.adapt(command))
+            .collect();
 
         // They wait together, so that they share the time limit.
         let admissions: Vec<_> = commands
@@ -255,7 +258,7 @@ impl Node {
                 reason: self.stopped().await,
                 outcome: match sent {
                     Sent::AtOnce | Sent::InBatch(_) => Outcome::Unknown,
-                    Sent::Refused => Outcome::NeverApplied,
+                    Sent::Closed => Outcome::NeverApplied,
                 },
             }),
         };

@@ -26,7 +26,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// The way to continue after an attempt with stamps.
-enum Next {
+enum AfterAttempt {
     Return,
     Retry,
     /// Try again in this earlier format.
@@ -59,10 +59,12 @@ impl Node {
                     .after_attempt(stamping, format, &commands, &results, deadline)
                     .await
                 {
-                    Next::Return => break results,
-                    Next::Retry => sleep(PAUSE).await,
-                    Next::FallBack(earlier) => format = earlier,
-                    Next::OmitStamps => break self.submit_many(commands, options, deadline).await,
+                    AfterAttempt::Return => break results,
+                    AfterAttempt::Retry => sleep(PAUSE).await,
+                    AfterAttempt::FallBack(earlier) => format = earlier,
+                    AfterAttempt::OmitStamps => {
+                        break self.submit_many(commands, options, deadline).await;
+                    }
                 }
             };
 
@@ -93,9 +95,9 @@ impl Node {
                 .after_attempt(stamping, format, &[], &results, deadline)
                 .await
             {
-                Next::Return | Next::OmitStamps => return Err(error),
-                Next::Retry => sleep(PAUSE).await,
-                Next::FallBack(earlier) => format = earlier,
+                AfterAttempt::Return | AfterAttempt::OmitStamps => return Err(error),
+                AfterAttempt::Retry => sleep(PAUSE).await,
+                AfterAttempt::FallBack(earlier) => format = earlier,
             }
         }
     }
@@ -195,7 +197,7 @@ impl Node {
         commands: &[Bytes],
         results: &[ProposeResult],
         deadline: Option<Timestamp>,
-    ) -> Next {
+    ) -> AfterAttempt {
         // The format of a member that is known to lack this one.
         let mut outdated = None;
         let mut is_silent = false;
@@ -206,23 +208,27 @@ impl Node {
                     known: Some(known), ..
                 }) if known / STAMP_VERSION < format => outdated = Some(known / STAMP_VERSION),
                 Err(error) if error.outcome() == Outcome::NeverApplied => {} // Safe to propose again.
-                Ok(_) | Err(_) => return Next::Return,
+                Ok(_) | Err(_) => return AfterAttempt::Return,
             }
         }
         if outdated.is_none() && !is_silent {
-            return Next::Return;
+            return AfterAttempt::Return;
         }
 
         if outdated.is_none() && Handle::try_current().is_ok() {
             let now = self.shared.clock.now();
             if now < *stamping.silent_since.get_or_init(|| now) + SILENCE_MAX {
                 let has_time = deadline.is_none_or(|deadline| now + PAUSE < deadline);
-                return if has_time { Next::Retry } else { Next::Return };
+                return if has_time {
+                    AfterAttempt::Retry
+                } else {
+                    AfterAttempt::Return
+                };
             }
         }
 
         let Ok(status) = self.status().await else {
-            return Next::Return;
+            return AfterAttempt::Return;
         };
         let in_log = status.raft.command_version;
         let earlier = outdated.unwrap_or(0).max(in_log / STAMP_VERSION);
@@ -232,9 +238,9 @@ impl Node {
         // A member or a log with a later format seems to know every version of an earlier one, so the leader's check does not suffice.
         let is_known = earlier < format && (outdated.is_some() || commands.iter().all(is_in_use));
         match earlier {
-            1.. if is_known => Next::FallBack(earlier),
-            0 if is_known && stamping.stamper.is_optional() => Next::OmitStamps,
-            _ => Next::Return,
+            1.. if is_known => AfterAttempt::FallBack(earlier),
+            0 if is_known && stamping.stamper.is_optional() => AfterAttempt::OmitStamps,
+            _ => AfterAttempt::Return,
         }
     }
 }

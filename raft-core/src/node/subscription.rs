@@ -44,18 +44,18 @@ struct Cursor {
     gathering: Gathering,
     /// The end of a restore for whose begin the cursor has moved back.
     doubtful_end: Option<LogId>,
-    sessions: Sessions,
+    sessions: SessionReplay,
     feed: FeedReader,
-    reading: Question<Result<Entries, LogIndex>>,
-    starting: Question<Started>,
+    reading: PendingRequest<Result<Entries, LogIndex>>,
+    starting: PendingRequest<Started>,
 }
 
 /// A request that survives the cancellation of the call that made it. Otherwise a caller who
 /// cancels faster than the node answers would never advance, and would flood the node with
 /// requests.
-struct Question<T>(Option<oneshot::Receiver<T>>);
+struct PendingRequest<T>(Option<oneshot::Receiver<T>>);
 
-enum Sessions {
+enum SessionReplay {
     /// The state machine has none.
     Unused,
     /// The table must be loaded, from a snapshot that ends at this index or later.
@@ -106,10 +106,12 @@ impl Node {
             entries: Entries::default(),
             gathering: Gathering::default(),
             doubtful_end: None,
-            sessions: begin.map_or(Sessions::Unused, |it| Sessions::Needed(it, LogIndex::ZERO)),
+            sessions: begin.map_or(SessionReplay::Unused, |begin| {
+                SessionReplay::Needed(begin, LogIndex::ZERO)
+            }),
             feed,
-            reading: Question(None),
-            starting: Question(None),
+            reading: PendingRequest(None),
+            starting: PendingRequest(None),
         });
         Subscription { next, cursor }
     }
@@ -146,7 +148,7 @@ impl Cursor {
     /// The first command at `next` or later. Advances `next`.
     async fn next(&mut self, next: &mut LogIndex) -> Result<Committed, SubscriptionError> {
         loop {
-            if let Sessions::Needed(begin, at_least) = self.sessions {
+            if let SessionReplay::Needed(begin, at_least) = self.sessions {
                 self.load_sessions(begin, at_least, *next).await?;
             }
             self.hold.move_to(self.taken);
@@ -199,7 +201,7 @@ impl Cursor {
             (_, Some(Restoration::End { begin, .. }))
                 if is_wanted
                     && begin.previous() < self.start
-                    && matches!(self.sessions, Sessions::Unused) =>
+                    && matches!(self.sessions, SessionReplay::Unused) =>
             {
                 self.doubtful_end = Some(entry.id());
                 self.move_to(begin.previous());
@@ -208,7 +210,7 @@ impl Cursor {
         }
 
         let command = match (&mut self.sessions, entry.payload()) {
-            (Sessions::Replayed(_, replay), _) => {
+            (SessionReplay::Replayed(_, replay), _) => {
                 match replay.take(entry).map_err(SubscriptionError::Unreadable)? {
                     Decision::Applied(command) => Some(command),
                     Decision::Skipped => None,
@@ -219,8 +221,8 @@ impl Cursor {
                     }
                 }
             }
-            (Sessions::Unused, Payload::Command(command)) => Some(command.clone()),
-            (Sessions::Unused | Sessions::Needed(..), _) => None,
+            (SessionReplay::Unused, Payload::Command(command)) => Some(command.clone()),
+            (SessionReplay::Unused | SessionReplay::Needed(..), _) => None,
         };
         let (id, time) = (entry.id(), entry.time());
         Ok(command.map(|command| Committed { id, time, command }))
@@ -244,7 +246,7 @@ impl Cursor {
                 self.entries = entries;
                 self.join_replay_ahead();
             }
-            (Err(purged), Sessions::Unused) => {
+            (Err(purged), SessionReplay::Unused) => {
                 // A leader proposes an end only after all chunks, so the restore has almost certainly taken effect.
                 if let Some(at) = self.doubtful_end.filter(|end| end.index == next) {
                     return Err(SubscriptionError::Restored { at });
@@ -259,7 +261,7 @@ impl Cursor {
 
     /// Lets go of a copy of the session table if a different one has reached the same place.
     fn join_replay_ahead(&mut self) {
-        if let Sessions::Replayed(_, replay) = &mut self.sessions
+        if let SessionReplay::Replayed(_, replay) = &mut self.sessions
             && let Some(replays) = self.node.shared.replays.get()
             && let Some(ahead) = replays.covering(self.taken)
         {
@@ -288,7 +290,7 @@ impl Cursor {
         let (after, gathering, replay) = started?;
         self.move_to(after);
         self.gathering = gathering;
-        self.sessions = Sessions::Replayed(begin, replay);
+        self.sessions = SessionReplay::Replayed(begin, replay);
         Ok(())
     }
 
@@ -318,7 +320,7 @@ impl Drop for Cursor {
     }
 }
 
-impl<T> Question<T> {
+impl<T> PendingRequest<T> {
     fn is_open(&self) -> bool {
         self.0.is_some()
     }
@@ -344,7 +346,7 @@ impl<T> Question<T> {
     }
 }
 
-impl Sessions {
+impl SessionReplay {
     /// Gives up the table, for that of a snapshot which ends at `at_least` or later.
     fn reload(&mut self, at_least: LogIndex) {
         if let Self::Replayed(begin, _) = self {

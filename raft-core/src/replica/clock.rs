@@ -19,7 +19,7 @@ use crate::time::Timestamp;
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
     start: Instant,
-    asleep: Asleep,
+    asleep: SuspendedTime,
     /// The time from the computer's boot to `start`. `None` if the system does not report it, or if
     /// a test could pause this clock.
     boot_to_start: Option<Duration>,
@@ -27,7 +27,7 @@ pub(crate) struct Clock {
 
 /// The time for which the computer is known to have been suspended. Clones share it.
 #[derive(Clone, Debug)]
-struct Asleep {
+struct SuspendedTime {
     before: Duration,
     /// In nanoseconds since the start.
     since: Arc<AtomicU64>,
@@ -43,7 +43,9 @@ impl Clock {
             boot_to_start: None,
             start: Instant::now(),
             // The longest of three measurements is used, because a short one would later look like a sleep.
-            asleep: Asleep::start(time_suspended().max(time_suspended()).max(time_suspended())),
+            asleep: SuspendedTime::start(
+                time_suspended().max(time_suspended()).max(time_suspended()),
+            ),
         }
     }
 
@@ -94,7 +96,7 @@ pub(crate) fn stopwatch() -> impl Fn() -> Duration {
     move || start.elapsed()
 }
 
-impl Asleep {
+impl SuspendedTime {
     fn start(before: Duration) -> Self {
         let since = Arc::default();
         Self { before, since }
@@ -159,7 +161,7 @@ mod tests {
 
     #[test]
     fn time_that_the_machine_has_slept_has_passed() {
-        let asleep = Asleep::start(HOUR);
+        let asleep = SuspendedTime::start(HOUR);
         assert_eq!(asleep.observe(HOUR), Duration::ZERO);
         assert_eq!(asleep.observe(3 * HOUR), 2 * HOUR);
         // The thread was interrupted between the clocks; later measurements have only small differences.
@@ -190,7 +192,7 @@ mod tests {
     /// No administrator sets either clock.
     #[test]
     fn a_machine_that_is_awake_measures_the_same_again() {
-        let asleep = Asleep::start(time_suspended());
+        let asleep = SuspendedTime::start(time_suspended());
         assert!(asleep.observe(time_suspended()) < HOUR);
     }
 }

@@ -122,7 +122,7 @@ pub struct Replica {
     pending: PendingRequests,
     restoring: Option<Box<Restoring>>,
     /// The commit index of the first leader that this replica has known since its start. Entries up
-    /// to there are replayed history, and cause no events.
+    /// to there are replayed history, so a restore among them is not reported.
     history_end: Option<LogIndex>,
     /// The last end of a restore that the machine was given, or zero.
     restore_end: LogIndex,
@@ -312,17 +312,17 @@ impl Replica {
             self.addresses_deadline(),
             self.schedule.deadline(),
             self.snapshotting.retry_at(),
-            self.verifying.as_ref().and_then(|it| it.deadline()),
+            self.verifying.as_ref().and_then(|state| state.deadline()),
         ])
     }
 
     /// The time at which the next caller stops waiting.
     pub fn callers_deadline(&self) -> Option<Timestamp> {
-        let snapshotting = Some(&self.snapshotting).filter(|it| it.is_in_progress());
+        let snapshotting = Some(&self.snapshotting).filter(|state| state.is_in_progress());
         earliest([
             self.pending.deadline(),
-            self.held.as_ref().and_then(|it| it.deadline()),
-            self.restoring.as_ref().and_then(|it| it.deadline()),
+            self.held.as_ref().and_then(|held| held.deadline()),
+            self.restoring.as_ref().and_then(|state| state.deadline()),
             self.status_waiters.iter().map(|it| it.deadline).min(),
             snapshotting.and_then(Snapshotting::deadline),
         ])
@@ -388,7 +388,7 @@ impl Replica {
         if let Some(claim) = claims_to_lead {
             let now = self.raft.leadership();
             if (now.leader, now.term) == claim {
-                let heard = match now.leader.is_some_and(|it| self.raft.is_delegated(it)) {
+                let heard = match now.leader.is_some_and(|id| self.raft.is_delegated(id)) {
                     true => DELEGATED,
                     false => self.now.as_nanos().saturating_add(1),
                 };

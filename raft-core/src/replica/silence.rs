@@ -66,13 +66,15 @@ impl Silence {
     /// The member cannot be reached. Returns whether it has become silent.
     pub(super) fn lose(&mut self, node: NodeId) -> bool {
         let contact = self.members.get_mut(&node);
-        contact.is_some_and(|it| std::mem::replace(it, Contact::Silent) != Contact::Silent)
+        contact
+            .is_some_and(|contact| std::mem::replace(contact, Contact::Silent) != Contact::Silent)
     }
 
     /// Returns whether the member was silent.
     pub(super) fn heartbeat_answered(&mut self, from: NodeId) -> bool {
         let contact = self.members.get_mut(&from);
-        contact.is_some_and(|it| std::mem::replace(it, Contact::Answered) == Contact::Silent)
+        contact
+            .is_some_and(|contact| std::mem::replace(contact, Contact::Answered) == Contact::Silent)
     }
 
     /// Returns the members that have become silent since the last heartbeat.

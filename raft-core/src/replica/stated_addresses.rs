@@ -76,7 +76,8 @@ impl StatedAddresses {
         let stated = self.stated.get(&node);
         if stated.is_none_or(|stated| Some(&stated.address) == in_force) {
             // A node that catches up takes old memberships for newer than what the member has told it.
-            let is_confirmed = stated.is_some_and(|it| it.first_hand.as_ref() == Some(&address));
+            let is_confirmed =
+                stated.is_some_and(|stated| stated.first_hand.as_ref() == Some(&address));
             self.note(node, address, !is_confirmed);
         }
     }
@@ -95,7 +96,7 @@ impl StatedAddresses {
     /// Whether a membership that has `node` at a different address is in force, or the node has stated one before.
     pub(super) fn is_news(&self, node: NodeId, address: &str) -> bool {
         self.stated.contains_key(&node)
-            || address_of(&self.membership, node).is_some_and(|it| it != address)
+            || address_of(&self.membership, node).is_some_and(|known| known != address)
     }
 
     fn note(&mut self, node: NodeId, address: String, is_hearsay: bool) {
@@ -195,7 +196,10 @@ pub(super) fn change_of(moved: &[(NodeId, String)]) -> Option<MembershipChange> 
 }
 
 fn address_of(membership: &Membership, node: NodeId) -> Option<&String> {
-    membership.members().get(&node).map(|it| &it.address)
+    membership
+        .members()
+        .get(&node)
+        .map(|member| &member.address)
 }
 
 #[cfg(test)]

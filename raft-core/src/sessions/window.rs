@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::request::Call;
 use super::{Sequence, SessionId};
-use crate::replica::requests::waiting_line::{Origin, Place, WaitingLine};
+use crate::replica::requests::waiting_line::{Origin, QueueTicket, WaitingLine};
 use crate::time::Timestamp;
 
 /// The client's side of the window of one session.
@@ -45,13 +45,13 @@ pub struct Ticket {
     /// The caller's position in the queue if it had to wait, until it has its answer. If it gives
     /// up after leaving the queue, the queue is told. Otherwise overload could go unnoticed: every
     /// caller might get a slot just before its deadline, and none would time out in the queue.
-    waited: Option<Place>,
+    waited: Option<QueueTicket>,
 }
 
 /// A caller in the queue. Dropping it leaves the queue.
 struct Waiter<'a> {
     window: &'a Window,
-    place: Place,
+    place: QueueTicket,
     turn: oneshot::Receiver<u64>,
 }
 

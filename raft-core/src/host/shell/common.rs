@@ -11,17 +11,17 @@ use crate::host::groups::Settings;
 use crate::host::status::HostEvent;
 use crate::id::{FoundingId, GroupId};
 use crate::node::StopReason;
-use crate::node::handle::{Shared, Surroundings};
+use crate::node::handle::{HostShared, ReplicaShared};
 use crate::replica::api::events::Signals;
 
 pub(in crate::host) struct Common {
     pub(in crate::host) settings: Settings,
-    pub(in crate::host) surroundings: Arc<Surroundings>,
+    pub(in crate::host) surroundings: Arc<HostShared>,
     /// The directory of the store.
     pub(in crate::host) directory: Option<PathBuf>,
     pub(in crate::host) signals: Arc<Signals<HostEvent>>,
     /// The replicas whose end is not announced yet.
-    pub(super) replicas: RwLock<BTreeMap<GroupId, Arc<Shared>>>,
+    pub(super) replicas: RwLock<BTreeMap<GroupId, Arc<ReplicaShared>>>,
     /// Set by the layer that keeps the cluster directory.
     pub(in crate::host) is_hidden: OnceLock<ReplicaFilter>,
 }
@@ -31,7 +31,7 @@ type ReplicaFilter = Box<dyn Fn(GroupId, FoundingId) -> bool + Send + Sync>;
 
 impl Common {
     /// Whether the program must not get this replica.
-    pub(in crate::host) fn hides(&self, replica: &Shared) -> bool {
+    pub(in crate::host) fn hides(&self, replica: &ReplicaShared) -> bool {
         // A program may take the id from a client, whose commands must not reach the cluster's directory.
         if replica.is_internal {
             return true;
@@ -45,13 +45,13 @@ impl Common {
     }
 
     /// The replica of a group, if it runs.
-    pub(in crate::host) fn replica(&self, group: GroupId) -> Option<Arc<Shared>> {
+    pub(in crate::host) fn replica(&self, group: GroupId) -> Option<Arc<ReplicaShared>> {
         let replicas = self.replicas.read();
-        let runs = |shared: &&Arc<Shared>| !shared.is_closed.load(Ordering::Relaxed);
+        let runs = |shared: &&Arc<ReplicaShared>| !shared.is_closed.load(Ordering::Relaxed);
         replicas.get(&group).filter(runs).cloned()
     }
 
-    pub(super) fn replicas(&self) -> RwLockWriteGuard<'_, BTreeMap<GroupId, Arc<Shared>>> {
+    pub(super) fn replicas(&self) -> RwLockWriteGuard<'_, BTreeMap<GroupId, Arc<ReplicaShared>>> {
         self.replicas.write()
     }
 
@@ -71,7 +71,7 @@ impl Common {
 }
 
 /// The workers of the replica have ended by then, so a caller can open its stores again.
-pub(super) fn announce_end(shared: Arc<Shared>, reason: StopReason) {
+pub(super) fn announce_end(shared: Arc<ReplicaShared>, reason: StopReason) {
     shared.is_closed.store(true, Ordering::Relaxed);
     let signals = Arc::clone(&shared.signals);
     drop(shared);

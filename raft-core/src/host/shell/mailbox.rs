@@ -13,7 +13,7 @@ use super::threads::Reports;
 use crate::host::snapshot_gate::GateGuard;
 use crate::host::work::Report;
 use crate::node::StopReason;
-use crate::node::handle::Shared;
+use crate::node::handle::ReplicaShared;
 use crate::replica::api::error::panic_message;
 use crate::replica::workers::applier::Applier;
 use crate::replica::workers::completion::Completion;
@@ -34,7 +34,7 @@ pub(super) trait Worker: Send + 'static {
 
 /// The workers of a replica share this. When the last one is dropped, the replica is released.
 pub(super) struct Context {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<ReplicaShared>,
     pub(super) reports: Reports,
     /// The replica's own inbox. `None` for a lone node.
     pub(super) hosted_inbox: Option<Inbox>,

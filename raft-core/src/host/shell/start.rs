@@ -38,7 +38,7 @@ use crate::host::snapshot_gate::{GateGuard, SnapshotGate};
 use crate::host::work::Report;
 use crate::id::NodeId;
 use crate::membership::Peer;
-use crate::node::handle::Surroundings;
+use crate::node::handle::HostShared;
 use crate::node::{Node, SessionMeter, StartError, StopReason};
 use crate::replica::api::error::panic_message;
 use crate::replica::api::events::Signals;
@@ -427,7 +427,7 @@ fn common(launch: &Launch, reception: &Reception) -> Arc<Common> {
             ledger,
             ..Settings::new(launch.identity, launch.config.clone(), limits)
         },
-        surroundings: Arc::new(Surroundings {
+        surroundings: Arc::new(HostShared {
             address: transport.local_address(),
             transport: Some(Arc::downgrade(transport)),
             is_new_to_network: reception.inbox.is_new_to_network(),

@@ -25,7 +25,7 @@ use crate::host::status::{HostEvent, HostStatus};
 use crate::host::work::{LifecycleJob, LifecycleStep, LogJob, Report};
 use crate::id::{FoundingId, GroupId, NodeId};
 use crate::membership::Peer;
-use crate::node::handle::Shared;
+use crate::node::handle::ReplicaShared;
 use crate::node::{SessionMeter, StartError, Status};
 use crate::replica::Replica;
 use crate::replica::clock::Clock;
@@ -62,14 +62,14 @@ pub(in crate::host) struct Shell {
     pub(super) done: Vec<Report>,
     /// Empty buffers for the jobs of state machines on the event loop. An idle replica keeps none.
     pub(super) spare_jobs: Vec<Vec<Job>>,
-    pub(super) callers: HostCallers<Arc<Shared>>,
+    pub(super) callers: HostCallers<Arc<ReplicaShared>>,
     /// Each is called after every turn, until it returns true.
     pub(super) conditions: Vec<Condition>,
     /// The groups with the internal label. Listeners hear nothing of them.
     pub(super) internal: Vec<GroupId>,
 }
 
-pub(in crate::host) type Answer = HostAnswer<Arc<Shared>>;
+pub(in crate::host) type Answer = HostAnswer<Arc<ReplicaShared>>;
 type Condition = Box<dyn FnMut(&Groups<Shell>) -> bool + Send>;
 
 /// A pool is `None` if the event loop does its work.
@@ -82,7 +82,7 @@ pub(super) struct Pools {
 
 /// The workers of one replica, with its jobs of the current turn. A thread gets them together.
 pub(in crate::host) struct Workers {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<ReplicaShared>,
     inbox: Inbox,
     reader: Arc<Mailbox<Box<dyn LogReader>>>,
     reads: Vec<ReadJob>,
@@ -125,7 +125,7 @@ impl Driver for Shell {
                 .session_meter
                 .clone()
         };
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(ReplicaShared {
             session_meter: self.session_meter.clone().or_else(of_machine),
             is_internal: self.internal.contains(&identity.group),
             ..shared_of(key, replica, &parts, host, self.clock.clone())
@@ -415,7 +415,7 @@ impl Shell {
         }));
     }
 
-    fn complete_replica_status(&self, shared: &Shared, status: &mut Status) {
+    fn complete_replica_status(&self, shared: &ReplicaShared, status: &mut Status) {
         status.counters.proposals_failed = shared.proposals_failed.load(Ordering::Relaxed);
         status.peer_connections = self.transport.connections();
         status.sessions = shared.session_meter.as_ref().map(SessionMeter::usage);

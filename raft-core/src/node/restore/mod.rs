@@ -42,12 +42,12 @@ use crate::store::SnapshotStore;
 use crate::time::Timestamp;
 
 /// A caller's wait for its restore. Dropping it cancels the restore.
-struct Call<'a> {
+struct CancelOnDrop<'a> {
     node: &'a Node,
     answer: oneshot::Receiver<RestoreResult>,
 }
 
-impl Drop for Call<'_> {
+impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         self.answer.close();
         self.node.send(Request::Turn);
@@ -186,7 +186,7 @@ impl Node {
         self.check_own_space(backup)?;
 
         let now = self.shared.clock.now();
-        let within = deadline.map_or(LOSS_HOOK_WITHIN, |it| it.since(now) / 2);
+        let within = deadline.map_or(LOSS_HOOK_WITHIN, |deadline| deadline.since(now) / 2);
         hook.before(self.identity().group, StateLoss::Restore, within)
             .await
             .map_err(|reason| BackupRejection::StateNotSaved { reason }.into())
@@ -231,7 +231,7 @@ impl Node {
                 RestoreError::Data(format!("failed to start a thread to read it: {error}"))
             })?;
 
-        let mut call = Call { node: self, answer };
+        let mut call = CancelOnDrop { node: self, answer };
         self.send(Request::Restore(Box::new(order)));
         match (&mut call.answer).await {
             Ok(result) => result,

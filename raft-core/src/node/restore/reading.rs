@@ -71,7 +71,7 @@ impl BackupReader {
             RestoreError::Unreadable,
         )?;
 
-        let uses_placeholders = loan.with_snapshots(|it| Ok(it.uses_placeholders()));
+        let uses_placeholders = loan.with_snapshots(|store| Ok(store.uses_placeholders()));
         let spools = node.shared.spools_backups;
         let purge_step = (node.config().snapshot_bytes / 4).clamp(1, PURGE_STEP_BYTES_MAX);
         Ok(OpenedBackup {

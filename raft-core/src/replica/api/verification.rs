@@ -55,13 +55,13 @@ impl Verification {
     pub fn is_unanimous(&self) -> bool {
         self.members
             .iter()
-            .all(|it| it.agreement == Agreement::Agrees)
+            .all(|member| member.agreement == Agreement::Agrees)
     }
 
     /// Whether a member has diverged, or is disputed.
     pub fn has_mismatch(&self) -> bool {
         let mut members = self.members.iter();
-        members.any(|it| matches!(it.agreement, Agreement::Diverged | Agreement::Disputed))
+        members.any(|member| matches!(member.agreement, Agreement::Diverged | Agreement::Disputed))
     }
 }
 

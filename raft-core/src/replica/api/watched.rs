@@ -5,10 +5,10 @@ use tokio::sync::watch;
 
 /// Has one writer.
 #[derive(Debug)]
-pub(crate) struct Watched<T>(Mutex<State<T>>);
+pub(crate) struct Watched<T>(Mutex<WatchedValue<T>>);
 
 #[derive(Debug)]
-struct State<T> {
+struct WatchedValue<T> {
     value: T,
     channel: Option<watch::Sender<T>>,
     has_changed: bool,
@@ -17,7 +17,7 @@ struct State<T> {
 
 impl<T: Clone> Watched<T> {
     pub(crate) fn new(value: T) -> Self {
-        Self(Mutex::new(State {
+        Self(Mutex::new(WatchedValue {
             value,
             channel: None,
             has_changed: false,

@@ -17,13 +17,13 @@ use crate::store::records;
 #[derive(Debug)]
 pub struct BuildLedger {
     build: BuildId,
-    contents: Mutex<Contents>,
+    contents: Mutex<LedgerContents>,
     records_changed: Notify,
 }
 
 #[derive(Debug)]
-struct Contents {
-    stored: Stored,
+struct LedgerContents {
+    stored: StoredLedger,
     is_saved: bool,
     /// The groups whose state is in memory, and has changed since their last snapshot.
     to_snapshot: BTreeSet<GroupId>,
@@ -31,7 +31,7 @@ struct Contents {
 
 /// The part that outlasts the process. It is encoded after [`FORMAT`], and before a checksum.
 #[derive(Debug, Serialize, Deserialize)]
-struct Stored {
+struct StoredLedger {
     build: BuildId,
     /// Whether the data directory has only ever had this build, so that no entry is foreign.
     is_first_build: bool,
@@ -75,12 +75,12 @@ impl BuildLedger {
 
     /// The ledger of a data directory that has none, so that all its entries count as foreign.
     pub fn after_unknown_build(build: BuildId) -> Self {
-        let stored = Stored {
+        let stored = StoredLedger {
             build,
             is_first_build: false,
             records: BTreeMap::new(),
         };
-        let contents = Contents {
+        let contents = LedgerContents {
             stored,
             is_saved: false,
             to_snapshot: BTreeSet::new(),
@@ -98,7 +98,7 @@ impl BuildLedger {
     /// # Errors
     /// [`UnreadableLedger`] if the bytes are corrupt, or of a later release.
     pub fn decode(build: BuildId, sealed: &[u8]) -> Result<Self, UnreadableLedger> {
-        let mut stored: Stored = match records::unseal(NAME, NAME, sealed) {
+        let mut stored: StoredLedger = match records::unseal(NAME, NAME, sealed) {
             Ok([FORMAT, encoded @ ..]) => {
                 codec::decode_large(NAME, encoded).map_err(|_| UnreadableLedger::Corrupt)?
             }
@@ -190,12 +190,12 @@ impl BuildLedger {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Contents> {
+    fn lock(&self) -> MutexGuard<'_, LedgerContents> {
         self.contents.lock()
     }
 }
 
-impl Stored {
+impl StoredLedger {
     /// Makes all entries foreign.
     fn change_build(&mut self, build: BuildId) {
         self.build = build;

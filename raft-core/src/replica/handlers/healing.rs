@@ -264,7 +264,7 @@ impl Replica {
 
         (is_ordered || has_begun)
             && is_allowed
-            && self.snapshot_refusal().is_none()
+            && self.snapshot_rejection().is_none()
             && !self.remedies().keeps_failing(member)
     }
 

@@ -92,7 +92,7 @@ impl Replica {
     /// While the link works, the leader counts as heard until the end of a delegation.
     pub(crate) fn publish_end_of_delegation(&mut self) {
         let leader = self.raft.leadership().leader;
-        if self.shows_delegation && !leader.is_some_and(|it| self.raft.is_delegated(it)) {
+        if self.shows_delegation && !leader.is_some_and(|leader| self.raft.is_delegated(leader)) {
             self.publish_leader_heard(self.now.as_nanos().saturating_add(1));
         }
     }

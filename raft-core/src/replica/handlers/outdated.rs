@@ -24,8 +24,8 @@ impl Replica {
         self.restores = 0;
 
         self.review_reads();
-        if let Some(refusal) = self.snapshot_refusal() {
-            self.snapshotting.refuse_all(&refusal);
+        if let Some(rejection) = self.snapshot_rejection() {
+            self.snapshotting.reject_all(&rejection);
         }
     }
 
@@ -51,7 +51,7 @@ impl Replica {
         }
 
         let request = verifying.remedies.requests.get(&node);
-        request.is_some_and(|it| it.need == Need::Upgrade)
+        request.is_some_and(|request| request.need == Need::Upgrade)
     }
 
     pub(crate) fn outdated_members(&self) -> Vec<NodeId> {

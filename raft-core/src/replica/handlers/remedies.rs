@@ -45,15 +45,15 @@ impl Replica {
     }
 
     /// The error for new snapshots and backups, if this replica must not take any.
-    pub(super) fn snapshot_refusal(&self) -> Option<SnapshotError> {
+    pub(super) fn snapshot_rejection(&self) -> Option<SnapshotError> {
         let withheld = || Some(SnapshotError::Failed(self.withheld_reason()?.to_string()));
-        self.bad_state_refusal().or_else(withheld)
+        self.bad_state_rejection().or_else(withheld)
     }
 
     /// The error for stored snapshots, if even those must not leave this replica.
-    pub(super) fn bad_state_refusal(&self) -> Option<SnapshotError> {
+    pub(super) fn bad_state_rejection(&self) -> Option<SnapshotError> {
         if let Some((error, _)) = &self.verifying.as_ref()?.remedies.failed_check {
-            return Some(refusal_for(error));
+            return Some(rejection_for(error));
         }
         if self.raft.integrity() == Integrity::Missing {
             return Some(SnapshotError::Failed(ReadError::Repairing.to_string()));
@@ -77,8 +77,9 @@ impl Replica {
             );
         }
         let request = verifying.remedies.requests.get(&node);
-        request
-            .is_some_and(|it| matches!(it.need, Need::Check | Need::Snapshot) && it.offer.is_none())
+        request.is_some_and(|request| {
+            matches!(request.need, Need::Check | Need::Snapshot) && request.offer.is_none()
+        })
     }
 
     /// Whether a finding, or the integrity of its own state, needs the records in `verifying`.
@@ -110,9 +111,9 @@ impl Replica {
 
     /// The check of a snapshot has found corruption.
     pub(super) fn on_check_failed(&mut self, error: StateMachineError) {
-        let refusal = refusal_for(&error);
+        let rejection = rejection_for(&error);
         self.doubt_state(error);
-        self.on_snapshot_ended(&Err(refusal));
+        self.on_snapshot_ended(&Err(rejection));
     }
 
     fn doubt_state(&mut self, error: StateMachineError) {
@@ -121,7 +122,7 @@ impl Replica {
         }
 
         tracing::error!(group = %self.identity.group, "{error}; the state stays until a different member shows an intact one");
-        self.snapshotting.refuse_all(&refusal_for(&error));
+        self.snapshotting.reject_all(&rejection_for(&error));
         self.remedies().failed_check = Some((error, self.applied));
         self.raft.set_in_doubt(true);
     }
@@ -149,7 +150,7 @@ impl Replica {
         let leads = self.leads();
         self.remedies()
             .requests
-            .retain(|_, it| leads && now < it.expires);
+            .retain(|_, request| leads && now < request.expires);
         let halted = self.remedies().halted_members();
         self.raft.set_halted_peers(halted);
 
@@ -233,15 +234,15 @@ impl Replica {
             self.measure_database();
         }
         if need == Need::Snapshot
-            && (self.snapshot_refusal().is_some() || self.remedies().keeps_failing(member))
+            && (self.snapshot_rejection().is_some() || self.remedies().keeps_failing(member))
         {
             self.tell_remedy(member, RemedyMessage::NoSnapshot);
         }
 
         let is_able = match need {
-            Need::Check => self.snapshot_refusal().is_none(),
+            Need::Check => self.snapshot_rejection().is_none(),
             Need::Snapshot => {
-                self.snapshot_refusal().is_none()
+                self.snapshot_rejection().is_none()
                     && self.applied >= applied
                     && !self.raft.sends_snapshot_to(member)
             }
@@ -290,7 +291,7 @@ impl Replica {
         };
 
         if let Some(request) = verifying.remedies.requests.get_mut(&to) {
-            request.work.take_if(|it| matches!(it, Work::Sending));
+            request.work.take_if(|work| matches!(work, Work::Sending));
         }
     }
 
@@ -313,7 +314,7 @@ impl Replica {
             && self
                 .raft
                 .suspect(message.from)
-                .is_some_and(|it| it.has_diverged);
+                .is_some_and(|suspect| suspect.has_diverged);
         if is_intercepted {
             self.tell_findings(message.from);
         }
@@ -348,7 +349,7 @@ impl Replica {
     }
 }
 
-fn refusal_for(failed_check: &StateMachineError) -> SnapshotError {
+fn rejection_for(failed_check: &StateMachineError) -> SnapshotError {
     SnapshotError::Failed(format!(
         "{failed_check}. Use a different member. If all have this fault, fix its cause, and run `raftctl verify`"
     ))

@@ -248,7 +248,7 @@ impl Replica {
 
     /// Changes the settings. The caller has checked them.
     pub fn configure(&mut self, config: Config) {
-        self.pending.set_patience(&config);
+        self.pending.set_leader_wait(&config);
         self.stated_addresses.set_pause(config.election_timeout);
         self.silence.set_election_timeout(config.election_timeout);
         if config.verify_interval != self.raft.config().verify_interval {

@@ -87,8 +87,9 @@ impl Replica {
             restoring.wakes_at = self.now + self.raft.config().heartbeat_interval;
         }
         let Some(attempt) = &mut restoring.attempt else {
-            self.restoring
-                .take_if(|it| !it.is_leading() && it.open.is_none() && it.trial.is_none());
+            self.restoring.take_if(|state| {
+                !state.is_leading() && state.open.is_none() && state.trial.is_none()
+            });
             return false;
         };
 
@@ -162,11 +163,11 @@ impl Replica {
             attempt.on_state_located(is_on_disk);
         }
         let open = progress.open_restore.take();
-        restoring.open = open.as_ref().map(|it| it.restore);
-        let begin = restoring.open.map(|it| it.begin);
-        restoring.trial.take_if(|it| Some(it.begin) != begin);
-        self.claim_space(open.as_ref().map_or(0, |it| it.needed_bytes));
-        if let Some(trial) = open.and_then(|it| it.trial) {
+        restoring.open = open.as_ref().map(|open| open.restore);
+        let begin = restoring.open.map(|open| open.begin);
+        restoring.trial.take_if(|trial| Some(trial.begin) != begin);
+        self.claim_space(open.as_ref().map_or(0, |open| open.needed_bytes));
+        if let Some(trial) = open.and_then(|open| open.trial) {
             self.output(Output::TryBackup(trial));
         }
     }
@@ -188,8 +189,11 @@ impl Replica {
     }
 
     pub(super) fn on_tried(&mut self, tried: Tried) {
-        let own = self.restoring.as_mut().and_then(|it| it.trial.as_mut());
-        let Some(own) = own.filter(|it| it.begin == tried.begin) else {
+        let own = self
+            .restoring
+            .as_mut()
+            .and_then(|state| state.trial.as_mut());
+        let Some(own) = own.filter(|own| own.begin == tried.begin) else {
             return;
         };
         own.readiness = match tried.result {
@@ -221,7 +225,11 @@ impl Replica {
                 }
             }
             Notice::JumpAnswer { member, index_max } => {
-                if let Some(attempt) = self.restoring.as_mut().and_then(|it| it.attempt.as_mut()) {
+                if let Some(attempt) = self
+                    .restoring
+                    .as_mut()
+                    .and_then(|state| state.attempt.as_mut())
+                {
                     attempt.note_upgraded(member, index_max);
                 }
             }
@@ -230,7 +238,11 @@ impl Replica {
                 begin,
                 readiness,
             } => {
-                if let Some(attempt) = self.restoring.as_mut().and_then(|it| it.attempt.as_mut()) {
+                if let Some(attempt) = self
+                    .restoring
+                    .as_mut()
+                    .and_then(|state| state.attempt.as_mut())
+                {
                     attempt.hear(member, begin, readiness);
                 }
             }
@@ -243,7 +255,11 @@ impl Replica {
         if leadership.term != begin.term || leadership.leader != Some(leader) {
             return;
         }
-        let readiness = match self.restoring.as_ref().and_then(|it| it.trial.as_ref()) {
+        let readiness = match self
+            .restoring
+            .as_ref()
+            .and_then(|state| state.trial.as_ref())
+        {
             Some(own) if own.begin == begin => own.readiness.clone(),
             Some(own) if own.begin > begin => return, // The question is late.
             // The leader would wait for this member, and may have no snapshot for it before the restore ends.

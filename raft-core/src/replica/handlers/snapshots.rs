@@ -26,9 +26,9 @@ impl Replica {
     /// As [`Self::snapshot`], with this deadline.
     pub fn snapshot_within(&mut self, within: Duration, reply: oneshot::Sender<SnapshotResult>) {
         let deadline = self.now + within;
-        if let Some(refusal) = self.snapshot_refusal() {
+        if let Some(rejection) = self.snapshot_rejection() {
             // Fails if the caller has gone.
-            let _ = reply.send(Err(refusal));
+            let _ = reply.send(Err(rejection));
         } else if self.snapshotting.caller_asks(self.applied, reply, deadline) {
             self.begin_snapshot(Job::TakeSnapshot);
         }
@@ -98,8 +98,8 @@ impl Replica {
 
     /// Sends the newest snapshot to a member, unless that would spread a diverged or corrupt state.
     pub(super) fn deliver(&mut self, delivery: Delivery) {
-        match self.bad_state_refusal() {
-            Some(refusal) => self.fail_delivery(&delivery, &refusal),
+        match self.bad_state_rejection() {
+            Some(rejection) => self.fail_delivery(&delivery, &rejection),
             None => self.output(Output::SendSnapshot(delivery)),
         }
     }
@@ -126,7 +126,7 @@ impl Replica {
 
     fn note_failed_snapshot(&mut self, detail: &str, cause: FailureCause) {
         // A state that is corrupt or missing has its own report and its own remedy.
-        if self.snapshot_refusal().is_none() {
+        if self.snapshot_rejection().is_none() {
             self.snapshotting.note_failure(detail, cause, self.now);
         }
     }
@@ -149,7 +149,7 @@ impl Replica {
     pub(crate) fn retry_snapshot(&mut self) {
         let free_bytes = self.raft.snapshot_cost().room.free_bytes;
         let margin = self.raft.config().disk_reserve / 8;
-        let has_state = self.snapshot_refusal().is_none() && !self.is_installing_snapshot();
+        let has_state = self.snapshot_rejection().is_none() && !self.is_installing_snapshot();
         let Some(failure) = &mut self.snapshotting.failure else {
             return;
         };
@@ -168,8 +168,8 @@ impl Replica {
 
     /// As [`Self::deliver`], for a state that is in no snapshot.
     pub(super) fn deliver_unstored(&mut self, state: UnstoredState) {
-        match self.snapshot_refusal() {
-            Some(refusal) => self.fail_delivery(&state.delivery, &refusal),
+        match self.snapshot_rejection() {
+            Some(rejection) => self.fail_delivery(&state.delivery, &rejection),
             None => self.output(Output::SendState(Box::new(state))),
         }
     }
@@ -192,13 +192,15 @@ impl Replica {
     /// A view of the state was frozen, or there is no state yet.
     pub(super) fn on_frozen(&mut self, frozen: Option<Box<Frozen>>) {
         if let Some(restoring) = &mut self.restoring
-            && frozen.as_ref().is_some_and(|it| it.1.is_placeholder())
+            && frozen
+                .as_ref()
+                .is_some_and(|frozen| frozen.1.is_placeholder())
         {
             restoring.note_placeholder();
         }
 
         // Neither copies anything, whatever the size of the state.
-        let body = frozen.as_ref().map(|it| it.1.body());
+        let body = frozen.as_ref().map(|frozen| frozen.1.body());
         let cost = self.raft.snapshot_cost();
         cost.room.copies_nothing |=
             matches!(body, Some(Body::Checkpoint(_) | Body::Placeholder(_)));

@@ -130,7 +130,11 @@ impl Replica {
         let is_asked = round.is_asked;
         self.schedule.abandon_timing();
 
-        let next = self.raft.config().verify_interval.map(|it| self.now + it);
+        let next = self
+            .raft
+            .config()
+            .verify_interval
+            .map(|pause| self.now + pause);
         let now = self.now;
         let verifying = self.verifying();
         if is_asked && verifying.scheduled.is_some_and(|due| due <= now) {
@@ -302,7 +306,7 @@ impl Replica {
         if corruption.is_some() {
             self.verifying().corruption = corruption;
         }
-        self.snapshotting.refuse_all(&SnapshotError::Diverged);
+        self.snapshotting.reject_all(&SnapshotError::Diverged);
         if !had_diverged {
             tracing::error!(group = %self.identity.group, "{}", SnapshotError::Diverged);
         }
@@ -324,9 +328,13 @@ impl Replica {
 
     /// The members whose state is in doubt: those that have diverged, or the others.
     pub(super) fn suspects(&self, has_diverged: bool) -> Vec<NodeId> {
-        let suspects = self.raft.findings().into_iter().flat_map(|it| it.suspects);
-        let suspects = suspects.filter(|it| it.has_diverged == has_diverged);
-        suspects.map(|it| it.node).collect()
+        let suspects = self
+            .raft
+            .findings()
+            .into_iter()
+            .flat_map(|found| found.suspects);
+        let suspects = suspects.filter(|suspect| suspect.has_diverged == has_diverged);
+        suspects.map(|suspect| suspect.node).collect()
     }
 
     pub(crate) fn verifying(&mut self) -> &mut Verifying {

@@ -85,7 +85,7 @@ impl GroupClock {
 
     /// The leader has appended the first of these commands as `entry`.
     pub(crate) fn appended(&mut self, forward: ForwardId, entry: LogId) {
-        if let Some(probe) = self.probe.as_mut().filter(|it| it.forward == forward) {
+        if let Some(probe) = self.probe.as_mut().filter(|probe| probe.forward == forward) {
             probe.entry = Some(entry);
         }
     }
@@ -96,7 +96,10 @@ impl GroupClock {
         let is_new = self.last_seen.replace(end.id.index)? != end.id.index;
 
         let has_arrived = |entry: LogId| entry.term == end.id.term && entry.index <= end.id.index;
-        if let Some(probe) = self.probe.take_if(|it| it.entry.is_some_and(has_arrived)) {
+        if let Some(probe) = self
+            .probe
+            .take_if(|probe| probe.entry.is_some_and(has_arrived))
+        {
             return Some(self.set(end.time, probe.sent_at));
         }
         if !is_new {
@@ -107,12 +110,12 @@ impl GroupClock {
         let estimate = self.time.map(|time| Sample { time, at }.time_at(now));
         if end.is_in_flight && end.is_own {
             let tolerated = end.time..end.time.plus(TOLERANCE);
-            let is_good = estimate.is_some_and(|it| tolerated.contains(&it));
+            let is_good = estimate.is_some_and(|time| tolerated.contains(&time));
             return (!is_good).then(|| self.set(end.time, now));
         }
 
         // An entry beyond the bound comes from a leader with a fast clock, or follows a restore.
-        let is_informative = estimate.map_or(end.is_in_flight, |it| it < end.time);
+        let is_informative = estimate.map_or(end.is_in_flight, |time| time < end.time);
         is_informative.then(|| self.set(end.time, at))
     }
 

@@ -112,7 +112,8 @@ impl Published {
     }
 
     pub(super) fn set(&self, view: &ReadView) {
-        let word = |time: Option<Timestamp>| time.map_or(0, |it| it.as_nanos().saturating_add(1));
+        let word =
+            |time: Option<Timestamp>| time.map_or(0, |time| time.as_nanos().saturating_add(1));
         self.view.words.write([
             view.applied.index.get(),
             view.applied.time.as_micros(),

@@ -49,7 +49,10 @@ impl<const N: usize> SeqLock<N> {
     #[inline]
     pub(crate) fn read(&self) -> Option<[u64; N]> {
         let version = self.version.load(Ordering::Acquire);
-        let words = self.words.each_ref().map(|it| it.load(Ordering::Relaxed));
+        let words = self
+            .words
+            .each_ref()
+            .map(|word| word.load(Ordering::Relaxed));
         fence(Ordering::Acquire);
         let is_whole = version & 1 == 0 && self.version.load(Ordering::Relaxed) == version;
         is_whole.then_some(words)

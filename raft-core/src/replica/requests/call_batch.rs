@@ -43,13 +43,13 @@ pub(crate) enum Handover {
 /// The calls to all replicas of a host that wait for its event loop.
 #[derive(Default)]
 pub(crate) struct CallBatch {
-    state: Mutex<State>,
+    state: Mutex<GatheredCalls>,
     /// The callers without an answer, also those of earlier batches.
     callers: AtomicUsize,
 }
 
 #[derive(Default)]
-struct State {
+struct GatheredCalls {
     calls: Vec<(ReplicaKey, Request)>,
     /// The number of batches that the event loop has taken.
     serial: u64,
@@ -99,7 +99,7 @@ impl CallBatch {
         })
     }
 
-    fn hand_over(mut state: MutexGuard<'_, State>) {
+    fn hand_over(mut state: MutexGuard<'_, GatheredCalls>) {
         state.is_due = true;
         state.gatherer = None;
         let event_loop = state.event_loop.take();
@@ -109,7 +109,7 @@ impl CallBatch {
         event_loop.into_iter().for_each(Waker::wake);
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, GatheredCalls> {
         self.state.lock()
     }
 }

@@ -34,13 +34,13 @@ fn how_to_restart(fixed: &[SettingChange]) -> &'static str {
 
 /// Validates the settings `next` for a running node, and returns what they change.
 pub(crate) fn check_change(
-    present: &Config,
+    current: &Config,
     next: &Config,
     transport: &dyn Transport,
 ) -> Result<Vec<SettingChange>, SetConfigError> {
     next.validate()?;
     check_transport(transport, next)?;
-    let changes = present.changes_to(next);
+    let changes = current.changes_to(next);
     let fixed = changes.iter().filter(|change| change.needs_restart);
     let fixed: Vec<SettingChange> = fixed.cloned().collect();
     match fixed.is_empty() {

@@ -22,7 +22,7 @@ use crate::replica::workers::log_reader::PART_BYTES_MAX;
 pub(crate) struct Feed {
     /// The entries that the state machine was given, and that are not readable yet. Only the replica locks this.
     applying: Mutex<VecDeque<Entries>>,
-    state: Mutex<State>,
+    state: Mutex<FeedBuffer>,
     news: Notify,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct FeedReader {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct FeedBuffer {
     /// `None` while the replica does not serve the feed.
     horizon: Option<Horizon>,
     /// In rising order, possibly with gaps.
@@ -177,7 +177,7 @@ impl Drop for FeedReader {
     }
 }
 
-impl State {
+impl FeedBuffer {
     fn entries_from(&self, from: LogIndex) -> Option<Entries> {
         let at = self.parts.partition_point(|part| part.last < from);
         let part = self.parts.get(at)?;

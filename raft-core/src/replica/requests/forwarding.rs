@@ -40,7 +40,7 @@ pub(crate) struct Forwarding {
     applied_term: Term,
     /// The time since which no leader is known; `None` if there is one.
     leaderless: Option<Timestamp>,
-    patience: Duration,
+    leader_wait: Duration,
 }
 
 /// The number of responses that are kept for late answers.
@@ -49,8 +49,8 @@ const RECENT_MAX: usize = 4_096;
 const RECENT_BYTES_MAX: usize = 1 << 20;
 
 impl Forwarding {
-    /// A named entry waits for `patience` without a leader.
-    pub(crate) fn new(patience: Duration, applied: LogIndex) -> Self {
+    /// A named entry waits for `leader_wait` without a leader.
+    pub(crate) fn new(leader_wait: Duration, applied: LogIndex) -> Self {
         Self {
             next: 0,
             slots: BTreeMap::new(),
@@ -64,13 +64,13 @@ impl Forwarding {
             applied,
             applied_term: Term::new(0),
             leaderless: None,
-            patience,
+            leader_wait,
         }
     }
 
     /// Sets the time for which a named entry waits without a leader.
-    pub(crate) fn set_patience(&mut self, patience: Duration) {
-        self.patience = patience;
+    pub(crate) fn set_leader_wait(&mut self, leader_wait: Duration) {
+        self.leader_wait = leader_wait;
     }
 
     /// The number of waiting proposals.
@@ -203,7 +203,7 @@ impl Forwarding {
     fn lonely_deadline(&self) -> Option<Timestamp> {
         let is_awaited = !self.placed.is_empty();
         let since = self.leaderless.filter(|_| is_awaited);
-        since.map(|since| since + self.patience)
+        since.map(|since| since + self.leader_wait)
     }
 
     /// Answers the callers that have waited for too long.

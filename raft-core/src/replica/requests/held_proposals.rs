@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::commit_window::CommitWindow;
 use super::pending_proposals::Responder;
-use super::waiting_line::{NOTICED_WITHIN, Place, WaitingLine};
+use super::waiting_line::{NOTICED_WITHIN, QueueTicket, WaitingLine};
 use crate::consensus::Conditions;
 use crate::entry::Proposal;
 use crate::id::LogIndex;
@@ -19,13 +19,13 @@ use crate::time::{Timestamp, earliest};
 #[derive(Debug, Default)]
 pub(crate) struct HeldProposals {
     line: WaitingLine<Call>,
-    deadlines: BTreeSet<(Timestamp, Place)>,
+    deadlines: BTreeSet<(Timestamp, QueueTicket)>,
     count: usize,
     bytes: usize,
     /// The time of the next search for callers that have left.
     search_at: Timestamp,
     /// The position at which that search continues. `None` for the start of the queue.
-    search_from: Option<Place>,
+    search_from: Option<QueueTicket>,
     /// The time from the append of a proposal to its commit.
     commit_time: Duration,
     /// The entry whose commit is being timed, and the time of its append.
@@ -78,7 +78,7 @@ impl HeldProposals {
         self.bytes += call.bytes();
 
         let place = self.line.join(origin, call, now);
-        self.deadlines.extend(deadline.map(|it| (it, place)));
+        self.deadlines.extend(deadline.map(|at| (at, place)));
     }
 
     /// Takes the call whose turn it is. Adds the proposals of callers that have given up before it to `rejected`.
@@ -107,7 +107,7 @@ impl HeldProposals {
         let mut over = Vec::from_iter(due.map(|(_, place)| *place));
 
         if self.search_at <= now {
-            let from = self.search_from.unwrap_or(Place::FIRST);
+            let from = self.search_from.unwrap_or(QueueTicket::FIRST);
             let mut calls = self.line.iter_from(from);
             let searched = calls.by_ref().take(SEARCHED_MAX);
             over.extend(
@@ -125,7 +125,11 @@ impl HeldProposals {
 
     /// Answers every caller with `error`.
     pub(crate) fn fail_all(mut self, error: &ProposeError) {
-        while let Some(call) = self.line.oldest().and_then(|it| self.line.serve(it)) {
+        while let Some(call) = self
+            .line
+            .oldest()
+            .and_then(|oldest| self.line.serve(oldest))
+        {
             call.fail(error);
         }
     }
@@ -149,7 +153,7 @@ impl HeldProposals {
     }
 
     /// Returns the number of rejected proposals.
-    fn reject(&mut self, place: Place, now: Timestamp) -> u64 {
+    fn reject(&mut self, place: QueueTicket, now: Timestamp) -> u64 {
         let Some(call) = self.line.give_up(place, now) else {
             return 0;
         };
@@ -160,10 +164,10 @@ impl HeldProposals {
         count
     }
 
-    fn forget(&mut self, place: Place, call: &Call) {
+    fn forget(&mut self, place: QueueTicket, call: &Call) {
         self.count -= call.proposals.len();
         self.bytes -= call.bytes();
-        if let Some(deadline) = call.caller().and_then(|it| it.deadline) {
+        if let Some(deadline) = call.caller().and_then(|caller| caller.deadline) {
             self.deadlines.remove(&(deadline, place));
         }
     }
@@ -175,7 +179,10 @@ impl Call {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.proposals.iter().map(|(it, _)| it.len()).sum()
+        self.proposals
+            .iter()
+            .map(|(proposal, _)| proposal.len())
+            .sum()
     }
 
     fn is_wanted(&self, now: Timestamp) -> bool {

@@ -177,7 +177,7 @@ mod tests {
 
         fn window(&self) -> usize {
             (0..100_000)
-                .take_while(|it| self.pace.has_room(*it))
+                .take_while(|count| self.pace.has_room(*count))
                 .count()
         }
 

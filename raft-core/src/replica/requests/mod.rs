@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use self::forwarding::Forwarding;
 use self::owed_responses::OwedResponses;
-use self::pending_changes::Administration;
+use self::pending_changes::PendingChanges;
 use self::pending_proposals::PendingProposals;
 use super::api::error::StopReason;
 use super::api::results::ReadPoint;
@@ -37,7 +37,7 @@ use crate::id::LogIndex;
 use crate::time::{ClusterTime, Timestamp, earliest};
 
 /// The time for which a forwarded proposal or a change of membership waits for a leader, in election timeouts.
-const FORWARD_PATIENCE: u32 = 10;
+const LEADER_WAIT_TIMEOUTS: u32 = 10;
 
 /// All waiting callers. Each is answered, whatever happens to the node (rule 6).
 #[derive(Debug)]
@@ -49,11 +49,11 @@ pub(crate) struct PendingRequests {
     /// Other nodes that wait for this leader.
     pub(crate) owed: OwedResponses,
     /// Changes of membership and transfers.
-    pub(crate) administration: Administration,
+    pub(crate) administration: PendingChanges,
     /// The time of the last applied entry.
     pub(crate) time: ClusterTime,
     /// The time for which a caller waits for the next leader.
-    patience: Duration,
+    leader_wait: Duration,
 }
 
 impl PendingRequests {
@@ -61,22 +61,22 @@ impl PendingRequests {
     pub(crate) fn new(config: &Config, applied: LogIndex) -> Self {
         Self {
             proposals: PendingProposals::default(),
-            forwarding: Forwarding::new(patience(config), applied),
+            forwarding: Forwarding::new(leader_wait(config), applied),
             owed: OwedResponses::default(),
-            administration: Administration::default(),
+            administration: PendingChanges::default(),
             time: ClusterTime::ZERO,
-            patience: patience(config),
+            leader_wait: leader_wait(config),
         }
     }
 
     /// The settings have changed.
-    pub(crate) fn set_patience(&mut self, config: &Config) {
-        self.patience = patience(config);
-        self.forwarding.set_patience(self.patience);
+    pub(crate) fn set_leader_wait(&mut self, config: &Config) {
+        self.leader_wait = leader_wait(config);
+        self.forwarding.set_leader_wait(self.leader_wait);
     }
 
     /// Answers the callers that an effect of the core concerns. The ends of transfers are left to the
-    /// replica, which knows their callers ([`Administration::transfer_ended`]).
+    /// replica, which knows their callers ([`PendingChanges::transfer_ended`]).
     pub(crate) fn hear(&mut self, said: &Effect, now: Timestamp) {
         match said {
             Effect::Apply(entries) => {
@@ -122,7 +122,7 @@ impl PendingRequests {
             Effect::ReadFailed { reads, reason } => self.proposals.reads_failed(reads, reason),
             Effect::LeadershipLost { term } => {
                 self.proposals.leadership_lost(*term);
-                self.administration.leadership_lost(now + self.patience);
+                self.administration.leadership_lost(now + self.leader_wait);
             }
             Effect::ChangeAnswered(answer) => self.administration.change_answered(answer.clone()),
             Effect::MembershipSettled { at } => self.administration.settled(*at),
@@ -191,6 +191,6 @@ impl PendingRequests {
 }
 
 /// The time for which a forwarded proposal waits for a leader.
-fn patience(config: &Config) -> Duration {
-    FORWARD_PATIENCE * config.election_timeout
+fn leader_wait(config: &Config) -> Duration {
+    LEADER_WAIT_TIMEOUTS * config.election_timeout
 }

@@ -19,11 +19,11 @@ pub type TransferResult = Result<NodeId, TransferLeadershipError>;
 
 /// The waiting callers. Each is answered, whatever happens to the node (rule 6).
 #[derive(Debug, Default)]
-pub(crate) struct Administration {
+pub(crate) struct PendingChanges {
     /// The change that is being stepped.
     changing: Option<oneshot::Sender<ChangeResult>>,
     /// The changes that have begun.
-    changes: Vec<Changing>,
+    changes: Vec<BegunChange>,
     /// The membership in force, if it has changed since the start.
     membership: Option<Arc<Membership>>,
     /// The transfer that is being stepped.
@@ -34,7 +34,7 @@ pub(crate) struct Administration {
 
 /// A caller whose change has begun.
 #[derive(Debug)]
-struct Changing {
+struct BegunChange {
     reply: oneshot::Sender<ChangeResult>,
     begun: LogId,
     /// The voters at the end of the change. If the group settles with different ones, the change was aborted.
@@ -45,7 +45,7 @@ struct Changing {
     foreign: Option<NodeId>,
 }
 
-impl Changing {
+impl BegunChange {
     /// The group has settled with `membership`, of the entry `at`.
     fn settle(self, at: LogId, membership: &Membership) {
         let answer = match self.foreign {
@@ -66,7 +66,7 @@ impl Changing {
     }
 }
 
-impl Administration {
+impl PendingChanges {
     /// Called before a change is stepped. The step answers it.
     pub(crate) fn change_asked(&mut self, reply: oneshot::Sender<ChangeResult>) {
         self.changing = Some(reply);
@@ -111,21 +111,21 @@ impl Administration {
                 .clone()
         };
         match answer {
-            Ok(begun) => self.changes.push(Changing {
+            Ok(begun) => self.changes.push(BegunChange {
                 reply,
                 begun,
                 voters: self.membership.as_deref().map(end).unwrap_or_default(),
                 until: None,
                 foreign: None,
             }),
-            Err(refusal) => drop(reply.send(Err(ChangeMembershipError::Refused(refusal)))),
+            Err(rejection) => drop(reply.send(Err(ChangeMembershipError::Refused(rejection)))),
         }
     }
 
     /// `node` has the data of a different group, so a change that waits for it is aborted.
     pub(crate) fn note_foreign(&mut self, node: NodeId) {
         let membership = self.membership.as_ref();
-        if membership.is_some_and(|it| it.joining().contains(&node)) {
+        if membership.is_some_and(|current| current.joining().contains(&node)) {
             for change in &mut self.changes {
                 change.foreign = Some(node);
             }
@@ -155,14 +155,16 @@ impl Administration {
         }
         for entry in entries {
             let at = entry.id();
-            let is_replaced = |it: &mut Changing| it.begun.index == at.index && it.begun != at;
+            let is_replaced = |it: &mut BegunChange| it.begun.index == at.index && it.begun != at;
             self.changes
                 .extract_if(.., is_replaced)
-                .for_each(Changing::give_up);
+                .for_each(BegunChange::give_up);
             if let Payload::Membership { membership, .. } = entry.payload()
                 && membership.goal().is_none()
             {
-                let ended = self.changes.extract_if(.., |it| it.begun.index <= at.index);
+                let ended = self
+                    .changes
+                    .extract_if(.., |change| change.begun.index <= at.index);
                 ended.for_each(|change| change.settle(at, membership));
             }
         }
@@ -178,7 +180,7 @@ impl Administration {
         let over = self
             .changes
             .extract_if(.., |change| change.until.is_some_and(&is_over));
-        over.for_each(Changing::give_up);
+        over.for_each(BegunChange::give_up);
     }
 
     /// A transfer has ended: the one that was just requested, or otherwise the one in progress.

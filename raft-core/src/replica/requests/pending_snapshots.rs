@@ -143,7 +143,8 @@ impl Snapshotting {
 
         if self.in_progress {
             // A snapshot that hangs would otherwise collect the callers that have given up.
-            self.waiting_for_next.retain(|it| !it.reply.is_closed());
+            self.waiting_for_next
+                .retain(|caller| !caller.reply.is_closed());
             self.waiting_for_next.push(Caller { reply, deadline });
             return false;
         }
@@ -171,7 +172,7 @@ impl Snapshotting {
     /// is unknown (rule 6).
     pub(crate) fn delayed(&mut self) {
         self.is_delayed = true;
-        self.refuse_all(&SnapshotError::Restoring);
+        self.reject_all(&SnapshotError::Restoring);
     }
 
     /// Whether the core or a caller waits for the current snapshot, and not only members.
@@ -222,14 +223,14 @@ impl Snapshotting {
     #[cold]
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         let callers = self.waiting.iter().chain(&self.waiting_for_next);
-        callers.map(|it| it.deadline).min()
+        callers.map(|caller| caller.deadline).min()
     }
 
     /// Answers the callers whose deadline has passed.
     #[cold]
     pub(crate) fn expire(&mut self, now: Timestamp) {
         for callers in [&mut self.waiting, &mut self.waiting_for_next] {
-            for caller in callers.extract_if(.., |it| it.deadline <= now) {
+            for caller in callers.extract_if(.., |caller| caller.deadline <= now) {
                 // Fails if the caller has gone.
                 let _ = caller.reply.send(Err(SnapshotError::TimedOut));
             }
@@ -238,10 +239,10 @@ impl Snapshotting {
 
     /// Answers every caller, because the node stops.
     pub(crate) fn fail_all(&mut self, reason: &StopReason) {
-        self.refuse_all(&SnapshotError::Stopped(reason.clone()));
+        self.reject_all(&SnapshotError::Stopped(reason.clone()));
     }
 
-    pub(crate) fn refuse_all(&mut self, error: &SnapshotError) {
+    pub(crate) fn reject_all(&mut self, error: &SnapshotError) {
         let next = self.waiting_for_next.drain(..);
         for Caller { reply, .. } in self.waiting.drain(..).chain(next) {
             // Fails if the caller has gone.

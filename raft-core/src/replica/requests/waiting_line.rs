@@ -22,9 +22,9 @@ use crate::time::Timestamp;
 /// Callers that wait for their turn, each with a `T`.
 #[derive(Debug)]
 pub(crate) struct WaitingLine<T> {
-    callers: BTreeMap<Place, (Origin, T)>,
+    callers: BTreeMap<QueueTicket, (Origin, T)>,
     /// The callers by origin, so that none overtakes an earlier one from the same task.
-    ordered: BTreeSet<(Origin, Place)>,
+    ordered: BTreeSet<(Origin, QueueTicket)>,
     next_serial: u64,
     /// The number of callers that it has served.
     served: u64,
@@ -34,7 +34,7 @@ pub(crate) struct WaitingLine<T> {
 
 /// Identifies a caller in the queue. Sorted by arrival.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct QueueTicket {
     pub(crate) since: Timestamp,
     serial: u64,
     /// The number of callers that the queue had served when this one joined.
@@ -96,7 +96,7 @@ impl Origin {
     }
 }
 
-impl Place {
+impl QueueTicket {
     /// Sorts before all others.
     pub(crate) const FIRST: Self = Self::first_since(Timestamp::ZERO);
 
@@ -115,19 +115,19 @@ impl<T> WaitingLine<T> {
     }
 
     /// The place of the caller that has waited longest.
-    pub(crate) fn oldest(&self) -> Option<Place> {
+    pub(crate) fn oldest(&self) -> Option<QueueTicket> {
         self.callers.keys().next().copied()
     }
 
     /// The callers from `place` on, in the order of their arrival.
-    pub(crate) fn iter_from(&self, place: Place) -> impl Iterator<Item = (Place, &T)> {
+    pub(crate) fn iter_from(&self, place: QueueTicket) -> impl Iterator<Item = (QueueTicket, &T)> {
         self.callers
             .range(place..)
             .map(|(place, (_, caller))| (*place, caller))
     }
 
-    pub(crate) fn join(&mut self, origin: Origin, caller: T, now: Timestamp) -> Place {
-        let place = Place {
+    pub(crate) fn join(&mut self, origin: Origin, caller: T, now: Timestamp) -> QueueTicket {
+        let place = QueueTicket {
             since: now,
             serial: self.next_serial,
             served: self.served,
@@ -142,14 +142,14 @@ impl<T> WaitingLine<T> {
     }
 
     /// The caller whose turn it is. It stays in the line.
-    pub(crate) fn next(&self, now: Timestamp) -> Option<(Place, &T)> {
+    pub(crate) fn next(&self, now: Timestamp) -> Option<(QueueTicket, &T)> {
         let (place, (origin, _)) = self.preferred(now)?;
         let earlier = self.first_ordered(*origin).unwrap_or(*place);
         self.iter_from(earlier.min(*place)).next()
     }
 
     /// Removes a caller to serve it. `None` if it is not in the queue.
-    pub(crate) fn serve(&mut self, place: Place) -> Option<T> {
+    pub(crate) fn serve(&mut self, place: QueueTicket) -> Option<T> {
         let caller = self.remove(place)?;
         self.served += 1;
         Some(caller)
@@ -157,7 +157,7 @@ impl<T> WaitingLine<T> {
 
     /// Removes a caller that has left, or whose deadline has passed. `None` if it is not in the
     /// queue.
-    pub(crate) fn give_up(&mut self, place: Place, now: Timestamp) -> Option<T> {
+    pub(crate) fn give_up(&mut self, place: QueueTicket, now: Timestamp) -> Option<T> {
         let is_overlong = self.callers.len() as u64 > self.served - place.served;
         let caller = self.remove(place)?;
         self.learn(now.since(place.since), is_overlong, now);
@@ -165,11 +165,11 @@ impl<T> WaitingLine<T> {
     }
 
     /// Learns from a caller whose turn came so late that it has given up afterwards.
-    pub(crate) fn note_late_turn(&mut self, place: Place, now: Timestamp) {
+    pub(crate) fn note_late_turn(&mut self, place: QueueTicket, now: Timestamp) {
         self.learn(now.since(place.since), true, now);
     }
 
-    fn remove(&mut self, place: Place) -> Option<T> {
+    fn remove(&mut self, place: QueueTicket) -> Option<T> {
         let (origin, caller) = self.callers.remove(&place)?;
         self.ordered.remove(&(origin, place));
         Some(caller)
@@ -193,7 +193,7 @@ impl<T> WaitingLine<T> {
         });
     }
 
-    fn preferred(&self, now: Timestamp) -> Option<(&Place, &(Origin, T))> {
+    fn preferred(&self, now: Timestamp) -> Option<(&QueueTicket, &(Origin, T))> {
         let oldest = self.callers.first_key_value()?;
         let waited = now.since(oldest.0.since);
         let timeout = self.recent_timeout(now).map(|timeout| timeout.waited);
@@ -201,13 +201,13 @@ impl<T> WaitingLine<T> {
             return Some(oldest);
         };
 
-        let fresh = Place::first_since(now.before(timeout / FRESH_PARTS));
+        let fresh = QueueTicket::first_since(now.before(timeout / FRESH_PARTS));
         let oldest_fresh = self.callers.range(fresh..).next();
         oldest_fresh.or_else(|| self.callers.last_key_value())
     }
 
-    fn first_ordered(&self, origin: Origin) -> Option<Place> {
-        let (other, place) = self.ordered.range((origin, Place::FIRST)..).next()?;
+    fn first_ordered(&self, origin: Origin) -> Option<QueueTicket> {
+        let (other, place) = self.ordered.range((origin, QueueTicket::FIRST)..).next()?;
         (*other == origin).then_some(*place)
     }
 
@@ -262,7 +262,7 @@ mod tests {
     }
 
     fn give_up(line: &mut WaitingLine<u64>, arrival: u64, now: u64) {
-        let first = Place::first_since(at(arrival));
+        let first = QueueTicket::first_since(at(arrival));
         let (place, _) = line.iter_from(first).next().unwrap();
         assert_eq!(line.give_up(place, at(now)), Some(arrival));
     }
@@ -315,7 +315,7 @@ mod tests {
         let mut line = line_of(&[0, 1, 2, 3, 100, 2_900]);
         for arrival in 1..=3 {
             let (place, _) = line
-                .iter_from(Place::first_since(at(arrival)))
+                .iter_from(QueueTicket::first_since(at(arrival)))
                 .next()
                 .unwrap();
             line.serve(place);

@@ -415,7 +415,8 @@ impl Attempt {
     fn voters(&mut self, raft: &Raft, wanted: LogIndex, now: Timestamp) -> Voters {
         let status = raft.status();
         let peers = status.peers.iter();
-        let behind = peers.filter(|it| status.membership.is_voter(it.id) && it.matched < wanted);
+        let behind =
+            peers.filter(|peer| status.membership.is_voter(peer.id) && peer.matched < wanted);
         let Some(last) = behind.min_by_key(|peer| peer.matched) else {
             self.slowest = None;
             return Voters::HaveAll;

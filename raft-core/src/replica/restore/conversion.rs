@@ -20,7 +20,7 @@ pub(crate) fn convert(
     meta: &mut SnapshotMeta,
     data: &mut Box<dyn Read + Send>,
 ) -> Result<(), String> {
-    let Some(convert) = check.and_then(|it| it.capabilities.convert_backup.as_ref()) else {
+    let Some(convert) = check.and_then(|check| check.capabilities.convert_backup.as_ref()) else {
         return Ok(());
     };
 
@@ -55,7 +55,7 @@ pub(crate) fn rewrite_import<E: Display>(
 ) -> Result<(), E> {
     // Only raw bytes come from no log, and so have no term.
     let check = check.filter(|_| meta.id().term == Term::ZERO);
-    let Some(rewrite) = check.and_then(|it| it.capabilities.rewrite_import.as_ref()) else {
+    let Some(rewrite) = check.and_then(|check| check.capabilities.rewrite_import.as_ref()) else {
         return Ok(());
     };
 

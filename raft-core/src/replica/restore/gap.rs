@@ -120,9 +120,12 @@ impl Gap {
         let status = raft.status();
         let knows_jumps = |id| id == status.id || self.upgraded.contains(&id);
         let timeout = raft.config().election_timeout;
-        let running = status.peers.iter().filter(|it| it.last_contact < timeout);
+        let running = status
+            .peers
+            .iter()
+            .filter(|peer| peer.last_contact < timeout);
         let awaited: Vec<NodeId> = running
-            .map(|it| it.id)
+            .map(|peer| peer.id)
             .filter(|id| !knows_jumps(*id))
             .collect();
         let may_jump = awaited.is_empty() && has_majority(&status.membership, knows_jumps);

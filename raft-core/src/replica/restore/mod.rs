@@ -54,7 +54,10 @@ pub(super) struct OwnTrial {
 
 impl Restoring {
     pub(super) fn deadline(&self) -> Option<Timestamp> {
-        let callers = self.attempt.as_ref().and_then(|it| it.order.deadline);
+        let callers = self
+            .attempt
+            .as_ref()
+            .and_then(|attempt| attempt.order.deadline);
         let due = callers.map_or(self.wakes_at, |due| due.min(self.wakes_at));
         self.is_leading().then_some(due)
     }

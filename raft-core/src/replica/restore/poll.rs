@@ -87,7 +87,7 @@ impl Poll {
         let has_answered = |id| {
             self.members
                 .get(&id)
-                .is_some_and(|it| it.readiness.is_some())
+                .is_some_and(|member| member.readiness.is_some())
         };
         let membership = &status.membership;
         let mut members = membership.members().keys().copied();

@@ -28,12 +28,12 @@ pub(super) fn has_outlived_log(
 ) -> Result<bool, StoreError> {
     let is_covered = |end: LogId| applied == end || applied.index < end.index;
     if applied.term >= identity.epoch.first_term()
-        || newest.is_some_and(|it| is_covered(it.id()))
+        || newest.is_some_and(|meta| is_covered(meta.id()))
         || is_covered(log.bounds()?.purged.id)
     {
         return Ok(false);
     }
-    Ok(entry_at(log, applied.index)?.is_none_or(|it| it.id() != applied))
+    Ok(entry_at(log, applied.index)?.is_none_or(|entry| entry.id() != applied))
 }
 
 /// Stores the machine's state as a snapshot that takes the place of the forced membership, above every index that the state
@@ -52,7 +52,7 @@ pub(super) fn adopt_state(
             vote: Some(identity.node),
         });
     let last = entry_at(log, log.bounds()?.last.id.index)?;
-    let Some(forced) = last.filter(|it| is_recovered_here && it.term() == term) else {
+    let Some(forced) = last.filter(|entry| is_recovered_here && entry.term() == term) else {
         return Ok(None);
     };
     let Payload::Membership { membership, .. } = forced.payload() else {

@@ -149,7 +149,10 @@ mod tests {
     impl LogReader for Log {
         fn read(&mut self, range: Range<LogIndex>, _: usize) -> Result<Vec<Entry>, StoreError> {
             self.read += 1;
-            let found = self.entries.iter().find(|it| it.index() == range.start);
+            let found = self
+                .entries
+                .iter()
+                .find(|entry| entry.index() == range.start);
             Ok(found.cloned().into_iter().collect())
         }
     }

@@ -176,7 +176,7 @@ pub(super) fn machine_behind(placeholder: &SnapshotMeta, kept: Option<LogId>) ->
 }
 
 fn move_aside(paths: &[PathBuf], stores: Option<&Path>) -> io::Result<()> {
-    let stores = stores.and_then(|it| it.canonicalize().ok());
+    let stores = stores.and_then(|path| path.canonicalize().ok());
     let has_log = |path: &PathBuf| {
         let both = stores.as_ref().zip(path.canonicalize().ok());
         both.is_some_and(|(stores, path)| stores.starts_with(path))

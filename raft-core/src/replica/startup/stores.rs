@@ -208,8 +208,8 @@ pub(crate) fn recover(
     let recovery = begin_recovery(config, is_hosted, hard_state, base.clone(), bounds.purged)?;
     let mut scan = Scan::new(recovery.after(former), base.as_ref(), kept);
     let state = base.as_ref().filter(|_| !lacks_state);
-    let spooled = state.map_or(Ok(None), |it| snapshots.spooled(it))?;
-    scan.gathering.open = spooled.as_ref().map(|it| it.restore);
+    let spooled = state.map_or(Ok(None), |meta| snapshots.spooled(meta))?;
+    scan.gathering.open = spooled.as_ref().map(|spooled| spooled.restore);
     scan.read_all(reader.as_mut(), &bounds, &log.outline()?)?;
     let mut recovery = scan.recovery.of_epoch(identity.epoch);
     recovery.stored_snapshots = stored_snapshots;
@@ -226,7 +226,7 @@ pub(crate) fn recover(
     applier.ownership = ownership;
     applier.group = spec.group;
     applier.log_end_at_start = bounds.last.id;
-    let base_end = base.as_ref().map(|it| it.id().index);
+    let base_end = base.as_ref().map(|meta| meta.id().index);
     applier.spool_into(&snapshots, spooled.zip(base_end));
     let command_versions = applier.learn_versions().map_err(StartError::StateMachine)?;
     begin_tracked(&mut applier, state, kept.or(ahead), builds.as_deref_mut())?;
@@ -375,7 +375,7 @@ fn claim_stores(
             Process::Lone(state) => state,
             Process::Host => None,
         };
-        let founded = bootstrap(
+        let first_snapshot = bootstrap(
             spec,
             identity,
             initial_state,
@@ -383,7 +383,7 @@ fn claim_stores(
             snapshots,
             log.as_mut(),
         )?;
-        list.extend(founded);
+        list.extend(first_snapshot);
     }
 
     let is_repairing = damaged_before.is_some_and(|former| !former.is_repaired);
@@ -459,7 +459,7 @@ fn claim(
     finish_new_incarnation(stable)?;
     // Rebuilt stores keep their owner.
     let before = former.and_then(|former| former.identity);
-    if let Some(found) = before.filter(|it| *it != expected(it.incarnation, it.epoch)) {
+    if let Some(found) = before.filter(|owner| *owner != expected(owner.incarnation, owner.epoch)) {
         return Err(StartError::WrongIdentity {
             found: Box::new(found),
             expected: Box::new(expected(found.incarnation, found.epoch)),
@@ -502,8 +502,8 @@ fn bootstrap(
     log: &mut dyn LogStore,
 ) -> Result<Option<SnapshotMeta>, StartError> {
     // A group of a later epoch was recovered. Nodes join it, and never bootstrap it again.
-    let founds = identity.epoch == RecoveryEpoch::default();
-    let Some(membership) = spec.initial_membership.clone().filter(|_| founds) else {
+    let may_bootstrap = identity.epoch == RecoveryEpoch::default();
+    let Some(membership) = spec.initial_membership.clone().filter(|_| may_bootstrap) else {
         tracing::warn!(
             node = %spec.node,
             "empty stores and no initial membership: the node waits to be added to a group"
@@ -562,7 +562,7 @@ pub(crate) fn stage_if_empty(
 fn newest_usable(
     snapshots: &NodeSnapshots,
     list: Vec<SnapshotMeta>,
-    mut damage: Option<StoreError>,
+    mut corruption: Option<StoreError>,
     purged: LogId,
     kept: Option<LogId>,
 ) -> Result<Option<SnapshotMeta>, StartError> {
@@ -582,13 +582,13 @@ fn newest_usable(
             Ok(()) => return Ok(Some(meta)),
             Err(error) if error.is_damage() => {
                 tracing::warn!(%error, "a snapshot is corrupt: falling back to the previous one");
-                damage.get_or_insert(error);
+                corruption.get_or_insert(error);
             }
             Err(error) => return Err(error.into()),
         }
     }
 
-    match damage {
+    match corruption {
         // Without the snapshot the log would not be the whole history.
         Some(error) if purged != LogId::ORIGIN => Err(error.into()),
         _ => Ok(None),

@@ -35,7 +35,7 @@ pub(super) fn compare(
     let is_agreed = |sum: &u128| has_majority(membership, |id| has_sum(id, *sum));
     let agreed = digests().map(|digest| digest.sum).find(is_agreed);
     let is_outvoted =
-        |own: &Digest| digests().any(|it| Some(it.sum) == agreed && own.contradicts(it));
+        |own: &Digest| digests().any(|other| Some(other.sum) == agreed && own.contradicts(other));
     let outvoted = if decides {
         Agreement::Diverged
     } else {
@@ -46,7 +46,7 @@ pub(super) fn compare(
         let member = |agreement, detail: Option<&str>| VerifiedMember {
             id,
             agreement,
-            digest: digest_of(id).map(|it| format!("{:032x}", it.sum)),
+            digest: digest_of(id).map(|digest| format!("{:032x}", digest.sum)),
             detail: detail.map(str::to_owned),
         };
         let Some((_, answer)) = answers.get(&id) else {
@@ -61,7 +61,7 @@ pub(super) fn compare(
             }
             (Answer::Digest(own), Some(_)) if is_outvoted(own) => member(outvoted, None),
             (Answer::Digest(_), Some(_)) => member(Agreement::Unknown, Some(OTHER_VERSION)),
-            (Answer::Digest(own), None) if digests().any(|it| own.contradicts(it)) => {
+            (Answer::Digest(own), None) if digests().any(|other| own.contradicts(other)) => {
                 member(Agreement::Disputed, None)
             }
             (Answer::Digest(_), None) => member(Agreement::Unknown, Some(TOO_FEW)),
@@ -82,12 +82,15 @@ pub(super) fn findings(
 ) -> Findings {
     let suspects = verification.members.iter().filter_map(|member| {
         let incarnation = answers.get(&member.id).map(|(incarnation, _)| *incarnation);
-        let former = former.iter().copied().find(|it| it.node == member.id);
+        let former = former
+            .iter()
+            .copied()
+            .find(|suspect| suspect.node == member.id);
         let has_diverged = match member.agreement {
             Agreement::Agrees => return None,
             Agreement::Unknown => return former,
             Agreement::Diverged => true,
-            Agreement::Disputed => former.is_some_and(|it| it.has_diverged),
+            Agreement::Disputed => former.is_some_and(|suspect| suspect.has_diverged),
         };
         Some(Suspect {
             node: member.id,
@@ -146,7 +149,7 @@ mod tests {
             ("a!!", [Unknown, Disputed, Disputed]),
         ] {
             let members = compared(states).members;
-            let found: Vec<_> = members.iter().map(|it| it.agreement).collect();
+            let found: Vec<_> = members.iter().map(|member| member.agreement).collect();
             assert_eq!(found, expected, "{states}");
         }
     }
@@ -160,7 +163,7 @@ mod tests {
                 has_diverged: true,
             };
             let now = findings(&compared(states), &answers(states), &[former]);
-            now.suspects.iter().any(|it| it.has_diverged)
+            now.suspects.iter().any(|suspect| suspect.has_diverged)
         };
         assert!(lasts("aa-", 7));
         assert!(lasts("a-b", 7));

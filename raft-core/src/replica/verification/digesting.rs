@@ -122,14 +122,14 @@ impl Digesting {
 
     /// The answer to the question for the digest at the entry `at`. `None` while it is to come.
     pub(crate) fn answer(&self, at: LogId, applied: LogIndex) -> Option<Answer> {
-        let is_queued = self.waiting.as_ref().is_some_and(|it| it.at == at);
+        let is_queued = self.waiting.as_ref().is_some_and(|job| job.at == at);
         if applied < at.index || is_queued || self.running == Some(at) {
             return None;
         }
         let text =
             |error: &StateMachineError| error.to_string().chars().take(DETAIL_CHARS_MAX).collect();
         let done = self.done.as_ref().filter(|it| it.at == at);
-        let answer = match done.map(|it| &it.result) {
+        let answer = match done.map(|done| &done.result) {
             Some(Ok(digest)) => Answer::Digest(*digest),
             Some(Err(error)) if error.is_corruption() => Answer::Corrupt(text(error)),
             Some(Err(error)) => Answer::Missing(text(error)),
@@ -140,8 +140,8 @@ impl Digesting {
 
     /// The verification at this index is over. Returns the corruption that its digest has found, if any.
     pub(crate) fn end(&mut self, index: LogIndex) -> Option<StateMachineError> {
-        self.waiting.take_if(|it| it.at.index <= index);
-        let done = self.done.take_if(|it| it.at.index == index)?;
+        self.waiting.take_if(|job| job.at.index <= index);
+        let done = self.done.take_if(|done| done.at.index == index)?;
         done.result.err().filter(StateMachineError::is_corruption)
     }
 }

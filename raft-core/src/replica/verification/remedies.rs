@@ -69,7 +69,7 @@ impl Remedies {
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         self.requests
             .values()
-            .map(|it| it.expires)
+            .map(|request| request.expires)
             .chain(self.asks_at)
             .min()
     }
@@ -128,7 +128,7 @@ impl Remedies {
         election_timeout: Duration,
     ) -> &mut HelpRequest {
         self.requests
-            .retain(|id, it| *id != from || it.need == need);
+            .retain(|id, request| *id != from || request.need == need);
         let request = self.requests.entry(from).or_insert(HelpRequest {
             need,
             offer: None,
@@ -152,8 +152,8 @@ impl Remedies {
     pub(crate) fn halted_members(&self) -> Vec<NodeId> {
         self.requests
             .iter()
-            .filter(|(_, it)| matches!(it.need, Need::Upgrade | Need::Snapshot))
-            .filter(|(_, it)| it.offer.is_none())
+            .filter(|(_, request)| matches!(request.need, Need::Upgrade | Need::Snapshot))
+            .filter(|(_, request)| request.offer.is_none())
             .map(|(member, _)| *member)
             .collect()
     }

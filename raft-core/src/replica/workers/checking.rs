@@ -34,7 +34,7 @@ pub(crate) fn pass_all<T, E: fmt::Display>(
     mut next: impl FnMut() -> Result<Bytes, E>,
     unreadable: impl FnOnce(String) -> E,
 ) -> Result<T, E> {
-    let mut passing = Passing {
+    let mut passing = VerifyingReader {
         next: &mut next,
         rest: Bytes::new(),
         failed: None,
@@ -94,7 +94,7 @@ pub(crate) fn next_piece(
 }
 
 /// The reader that the check gets.
-struct Passing<'a, N, E> {
+struct VerifyingReader<'a, N, E> {
     next: &'a mut N,
     /// The part of the last piece that the check has not read.
     rest: Bytes,
@@ -102,7 +102,7 @@ struct Passing<'a, N, E> {
     failed: Option<E>,
 }
 
-impl<N: FnMut() -> Result<Bytes, E>, E: fmt::Display> Read for Passing<'_, N, E> {
+impl<N: FnMut() -> Result<Bytes, E>, E: fmt::Display> Read for VerifyingReader<'_, N, E> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if self.rest.is_empty() && self.failed.is_none() {
             match (self.next)() {

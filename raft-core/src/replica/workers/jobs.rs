@@ -90,14 +90,12 @@ pub struct OpenRestore {
 impl Job {
     /// Makes the jobs that apply these entries. The end of a restore is a separate job.
     pub fn apply(entries: Entries, mut give: impl FnMut(Self)) {
-        if !entries.iter().any(may_end_restoration) {
+        if !entries.iter().any(may_end_restore) {
             return give(Self::Apply(entries));
         }
-        for part in
-            entries.chunk_by(|one, next| !may_end_restoration(one) && !may_end_restoration(next))
-        {
+        for part in entries.chunk_by(|one, next| !may_end_restore(one) && !may_end_restore(next)) {
             give(match part {
-                [end] if may_end_restoration(end) => Self::End(end.clone()),
+                [end] if may_end_restore(end) => Self::End(end.clone()),
                 entries => Self::Apply(entries.iter().cloned().collect()),
             });
         }
@@ -110,7 +108,7 @@ impl Job {
 }
 
 /// Whether the entry may need more than the machine.
-fn may_end_restoration(entry: &Entry) -> bool {
+fn may_end_restore(entry: &Entry) -> bool {
     let part = entry.payload().as_restoration();
     part.is_some_and(Restoration::is_end)
 }

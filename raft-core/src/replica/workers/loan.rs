@@ -11,9 +11,9 @@ use crate::checkpoint::store::NodeSnapshots;
 use crate::state_machine::RestoreCheck;
 use crate::store::{SnapshotStore as _, StoreError};
 
-pub(crate) struct Loan(RwLock<State>);
+pub(crate) struct Loan(RwLock<LentParts>);
 
-enum State {
+enum LentParts {
     Running {
         snapshots: Arc<NodeSnapshots>,
         /// It may contain anything of the state machine.
@@ -27,7 +27,7 @@ enum State {
 
 impl Loan {
     pub(crate) fn new(snapshots: Arc<NodeSnapshots>, restore_check: Option<RestoreCheck>) -> Self {
-        Self(RwLock::new(State::Running {
+        Self(RwLock::new(LentParts::Running {
             snapshots,
             restore_check,
         }))
@@ -39,43 +39,43 @@ impl Loan {
         call: impl FnOnce(&NodeSnapshots) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         match &*self.0.read() {
-            State::Running { snapshots, .. } => call(snapshots),
-            State::Measured { .. } | State::Ended => Err(stopped()),
+            LentParts::Running { snapshots, .. } => call(snapshots),
+            LentParts::Measured { .. } | LentParts::Ended => Err(stopped()),
         }
     }
 
     /// The state machine's check of a backup. `None` also if the replica has stopped.
     pub(crate) fn restore_check(&self) -> Option<RestoreCheck> {
         match &*self.0.read() {
-            State::Running { restore_check, .. } => restore_check.clone(),
-            State::Measured { .. } | State::Ended => None,
+            LentParts::Running { restore_check, .. } => restore_check.clone(),
+            LentParts::Measured { .. } | LentParts::Ended => None,
         }
     }
 
     pub(crate) fn stored_bytes(&self) -> Result<Option<u64>, StoreError> {
         match &*self.0.read() {
-            State::Running { snapshots, .. } => snapshots.stored_bytes(),
-            State::Measured { stored_bytes } => Ok(*stored_bytes),
-            State::Ended => Err(stopped()),
+            LentParts::Running { snapshots, .. } => snapshots.stored_bytes(),
+            LentParts::Measured { stored_bytes } => Ok(*stored_bytes),
+            LentParts::Ended => Err(stopped()),
         }
     }
 
     /// Waits for the calls in progress, and drops the parts.
     pub(crate) fn end(&self) {
-        self.replace(State::Ended);
+        self.replace(LentParts::Ended);
     }
 
     /// As [`Loan::end`], for a lone node, which still tells the size of its files when it has stopped.
     pub(crate) fn measure_and_end(&self) {
         let measured = self.stored_bytes();
         self.replace(
-            measured.map_or(State::Ended, |stored_bytes| State::Measured {
+            measured.map_or(LentParts::Ended, |stored_bytes| LentParts::Measured {
                 stored_bytes,
             }),
         );
     }
 
-    fn replace(&self, new: State) {
+    fn replace(&self, new: LentParts) {
         let mut state = self.0.write();
         let former = std::mem::replace(&mut *state, new);
         // Dropping the parts may take long, and no handle has to wait for that.

@@ -59,7 +59,7 @@ impl ReplayStart {
                 gathering.open = snapshots
                     .spooled(&meta)
                     .map_err(failed)?
-                    .map(|it| it.restore);
+                    .map(|spooled| spooled.restore);
                 (id.index, Box::new(data))
             }
             None if self.within.start == LogIndex::ZERO => (LogIndex::ZERO, Box::new(io::empty())),

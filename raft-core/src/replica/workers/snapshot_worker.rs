@@ -52,7 +52,7 @@ impl<'a> SnapshotKeeper<'a> {
             self.check_room(view.scratch_bytes())?;
         }
 
-        let mut out = Interruptible {
+        let mut out = InterruptibleWriter {
             sink: Digesting::new(io::sink()),
             stopping: self.stopping,
         };
@@ -112,7 +112,7 @@ impl<'a> SnapshotKeeper<'a> {
             return Ok(placeholder_is_enough.then_some(meta));
         }
         let (sink, stopping) = (io::sink(), self.stopping);
-        match io::copy(&mut data, &mut Interruptible { sink, stopping }) {
+        match io::copy(&mut data, &mut InterruptibleWriter { sink, stopping }) {
             Ok(_) => Ok(Some(meta)),
             Err(_) if stopping.load(Ordering::Relaxed) => Ok(None),
             Err(error) => Err(error.to_string()),
@@ -146,13 +146,13 @@ impl<'a> SnapshotKeeper<'a> {
             .snapshots
             .create(&header)
             .map_err(StateMachineError::new)?;
-        let sink = Sparing {
+        let sink = SpaceLimitedWriter {
             sink,
             keeper: self,
             allowed: MEASURE_BYTES,
         };
         let stopping = self.stopping;
-        let mut out = Interruptible { sink, stopping };
+        let mut out = InterruptibleWriter { sink, stopping };
 
         view.write(&mut out)?;
         out.flush()?;
@@ -166,13 +166,13 @@ impl<'a> SnapshotKeeper<'a> {
         sink: impl Write,
     ) -> Result<(), StateMachineError> {
         self.check_files_fit(&view)?;
-        let sink = Sparing {
+        let sink = SpaceLimitedWriter {
             sink,
             keeper: self,
             allowed: MEASURE_BYTES,
         };
         let stopping = self.stopping;
-        let mut out = Interruptible { sink, stopping };
+        let mut out = InterruptibleWriter { sink, stopping };
 
         view.write(&mut out)?;
         Ok(out.flush()?)
@@ -242,14 +242,14 @@ impl<'a> SnapshotKeeper<'a> {
 const MEASURE_BYTES: usize = 1 << 20;
 
 /// Writes as long as the disk has room.
-struct Sparing<'a, W> {
+struct SpaceLimitedWriter<'a, W> {
     sink: W,
     keeper: &'a SnapshotKeeper<'a>,
     /// The bytes until the next measurement.
     allowed: usize,
 }
 
-impl<W: Write> Write for Sparing<'_, W> {
+impl<W: Write> Write for SpaceLimitedWriter<'_, W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.allowed == 0 {
             self.keeper.check_room(MEASURE_BYTES as u64)?;
@@ -268,12 +268,12 @@ impl<W: Write> Write for Sparing<'_, W> {
 }
 
 /// Writes until the node stops.
-struct Interruptible<'a, W> {
+struct InterruptibleWriter<'a, W> {
     sink: W,
     stopping: &'a AtomicBool,
 }
 
-impl<W: Write> Write for Interruptible<'_, W> {
+impl<W: Write> Write for InterruptibleWriter<'_, W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.stopping.load(Ordering::Relaxed) {
             return Err(io::Error::other("the node is stopping"));

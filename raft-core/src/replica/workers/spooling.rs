@@ -37,10 +37,10 @@ pub(crate) struct Spooling {
     snapshots: Arc<NodeSnapshots>,
     /// The restore, as of its begin.
     restore: Unfinished,
-    form: Form,
-    written: Place,
+    form: BackupKind,
+    written: BackupPrefix,
     /// The part that is durable.
-    synced: Place,
+    synced: BackupPrefix,
     /// The placeholder that waits for the next empty chunk.
     pub(super) frozen: Option<Frozen>,
     /// Whether the machine has answered with a different view than a placeholder.
@@ -49,12 +49,12 @@ pub(crate) struct Spooling {
 
 /// A prefix of the backup: its size, and the entry after its last chunk.
 #[derive(Clone, Copy)]
-struct Place {
+struct BackupPrefix {
     bytes: u64,
     next: LogIndex,
 }
 
-enum Form {
+enum BackupKind {
     /// No manifest was found yet.
     Unknown(Search),
     /// The backup is not a checkpoint, so it stays in the log.
@@ -67,14 +67,14 @@ enum Form {
 impl Spooling {
     /// Begins with the first chunk of `restore`.
     pub(super) fn begin(snapshots: Arc<NodeSnapshots>, restore: Unfinished) -> Self {
-        let start = Place {
+        let start = BackupPrefix {
             bytes: 0,
             next: restore.begin.index.next(),
         };
         Self {
             snapshots,
             restore,
-            form: Form::Unknown(Search::new(restore.expected.size)),
+            form: BackupKind::Unknown(Search::new(restore.expected.size)),
             written: start,
             synced: start,
             frozen: None,
@@ -84,12 +84,12 @@ impl Spooling {
 
     /// Continues after a placeholder that ends with the entry `last`.
     pub(super) fn resume(snapshots: Arc<NodeSnapshots>, spooled: &Spooled, last: LogIndex) -> Self {
-        let start = Place {
+        let start = BackupPrefix {
             bytes: spooled.restore.gathered.size,
             next: last.next(),
         };
         Self {
-            form: Form::Named(*spooled.spool),
+            form: BackupKind::Named(*spooled.spool),
             written: start,
             synced: start,
             ..Self::begin(snapshots, spooled.restore)
@@ -110,7 +110,7 @@ impl Spooling {
             .expected
             .size
             .saturating_sub(self.written.bytes);
-        (!matches!(self.form, Form::Stream)).then_some(lacking)
+        (!matches!(self.form, BackupKind::Stream)).then_some(lacking)
     }
 
     /// Takes the chunk in the entry `index`, after the chunks before it that are only in the log.
@@ -130,7 +130,7 @@ impl Spooling {
     /// Makes the spool durable, if it has all chunks of `restore`, and returns what a placeholder records.
     pub(super) fn persist(&mut self, restore: Unfinished) -> Option<Spooled> {
         self.sync().ok()?;
-        let Form::Spool(spool) = &self.form else {
+        let BackupKind::Spool(spool) = &self.form else {
             return None;
         };
         let spool = spool.hold();
@@ -178,7 +178,7 @@ impl Spooling {
         }
         self.open().map_err(|error| self.failed(error))?;
         self.sync().map_err(|error| self.failed(error))?;
-        let Form::Spool(spool) = &self.form else {
+        let BackupKind::Spool(spool) = &self.form else {
             return Ok(None);
         };
         if self.synced.bytes != whole.size {
@@ -192,14 +192,14 @@ impl Spooling {
     pub(super) fn give_up(mut self) {
         // A spool that cannot be opened is swept together with its placeholder.
         let _ = self.open();
-        if let Form::Spool(spool) = self.form {
+        if let BackupKind::Spool(spool) = self.form {
             spool.remove();
         }
     }
 
     /// Takes the chunks before the entry `end` from the log.
     fn catch_up(&mut self, log: &mut dyn LogReader, end: LogIndex) -> Result<(), StoreError> {
-        if matches!(self.form, Form::Stream) {
+        if matches!(self.form, BackupKind::Stream) {
             return Ok(());
         }
         let (begin, all) = (self.restore.begin, self.restore.expected);
@@ -209,11 +209,11 @@ impl Spooling {
 
     fn take(&mut self, index: LogIndex, data: &[u8]) -> Result<(), StoreError> {
         self.write(data).map_err(|error| self.failed(error))?;
-        self.written = Place {
+        self.written = BackupPrefix {
             bytes: self.written.bytes + data.len() as u64,
             next: index.next(),
         };
-        if matches!(&self.form, Form::Spool(spool) if spool.wants_sync()) {
+        if matches!(&self.form, BackupKind::Spool(spool) if spool.wants_sync()) {
             self.sync().map_err(|error| self.failed(error))?;
         }
         Ok(())
@@ -222,33 +222,34 @@ impl Spooling {
     /// Writes the bytes after those that are written. Can be repeated after an error.
     fn write(&mut self, data: &[u8]) -> io::Result<()> {
         self.open()?;
-        if let Form::Unknown(search) = &mut self.form {
+        if let BackupKind::Unknown(search) = &mut self.form {
             let is_new = search.bytes.len() as u64 == self.written.bytes;
             self.form = match search.add(if is_new { data } else { &[] }) {
                 Found::NotYet => return Ok(()),
-                Found::Stream => Form::Stream,
+                Found::Stream => BackupKind::Stream,
                 Found::Checkpoint { head, manifest, .. } => {
                     let whole = self.restore.expected;
                     let spool = self.snapshots.create_spool(head, manifest, whole)?;
-                    spool.map_or(Form::Stream, Form::Spool)
+                    spool.map_or(BackupKind::Stream, BackupKind::Spool)
                 }
             };
         }
         match &mut self.form {
-            Form::Spool(spool) => spool.write(self.written.bytes, data),
-            Form::Unknown(_) | Form::Stream | Form::Named(_) => Ok(()),
+            BackupKind::Spool(spool) => spool.write(self.written.bytes, data),
+            BackupKind::Unknown(_) | BackupKind::Stream | BackupKind::Named(_) => Ok(()),
         }
     }
 
     fn open(&mut self) -> io::Result<()> {
-        if let Form::Named(number) = self.form {
-            self.form = Form::Spool(self.snapshots.open_spool(number, self.restore.expected)?);
+        if let BackupKind::Named(number) = self.form {
+            self.form =
+                BackupKind::Spool(self.snapshots.open_spool(number, self.restore.expected)?);
         }
         Ok(())
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        if let Form::Spool(spool) = &mut self.form {
+        if let BackupKind::Spool(spool) = &mut self.form {
             // A failed fsync may have dropped the written bytes.
             spool.sync().inspect_err(|_| self.written = self.synced)?;
             self.synced = self.written;

@@ -85,7 +85,9 @@ impl Trial {
     fn load(self) -> Result<(), Objection> {
         let request = self.request;
         let not_staged = |reason: &str| Objection::NotStaged(shortened(reason));
-        let mut staged = self.staged.map_err(|it| not_staged(&it.to_string()))?;
+        let mut staged = self
+            .staged
+            .map_err(|error| not_staged(&error.to_string()))?;
         let needed = staged.switch_bytes.saturating_add(request.disk_reserve);
         if let Ok(Some(free)) = self.snapshots.free_bytes()
             && free < needed
@@ -161,8 +163,8 @@ impl Read for Chunks {
         while self.pieces.is_empty() && !self.unread.is_empty() {
             let entries = self.log.read(self.unread.clone(), PIECE_BYTES);
             let entries = entries.map_err(io::Error::other)?;
-            let pieces = entries.iter().filter_map(|it| self.backup.piece(it));
-            self.pieces = pieces.filter(|it| !it.is_empty()).cloned().collect();
+            let pieces = entries.iter().filter_map(|entry| self.backup.piece(entry));
+            self.pieces = pieces.filter(|piece| !piece.is_empty()).cloned().collect();
             let last = entries.last().map_or(self.unread.start, Entry::index);
             self.unread.start = last.next();
         }

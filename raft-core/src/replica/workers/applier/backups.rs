@@ -40,9 +40,12 @@ impl Applier {
         self.has_directory = snapshots.has_directory();
         let spools = self.has_directory && self.may_block();
         self.spools = spools.then(|| Arc::clone(snapshots));
-        let resume = |(it, last)| Box::new(Spooling::resume(Arc::clone(snapshots), &it, last));
+        let resume =
+            |(spooled, last)| Box::new(Spooling::resume(Arc::clone(snapshots), &spooled, last));
         // If the machine is past the restore's end, the spool may have become a snapshot.
-        self.spooling = resumed.map(resume).filter(|it| it.is_open(&self.gathering));
+        self.spooling = resumed
+            .map(resume)
+            .filter(|spool| spool.is_open(&self.gathering));
     }
 
     /// Whether a backup of a checkpoint is moved out of the log while it arrives, and so needs disk
@@ -93,7 +96,10 @@ impl Applier {
 
     /// Removes the spool of a restore that is over, and has not become the state.
     pub(super) fn drop_stale_spool(&mut self) {
-        if let Some(stale) = self.spooling.take_if(|it| !it.is_open(&self.gathering)) {
+        if let Some(stale) = self
+            .spooling
+            .take_if(|spool| !spool.is_open(&self.gathering))
+        {
             stale.give_up();
         }
     }
@@ -103,7 +109,11 @@ impl Applier {
         &mut self,
         restore: Unfinished,
     ) -> Result<Option<Box<Trial>>, StopReason> {
-        let Some(request) = self.trial.take().filter(|it| it.begin == restore.begin) else {
+        let Some(request) = self
+            .trial
+            .take()
+            .filter(|request| request.begin == restore.begin)
+        else {
             return Ok(None);
         };
 
@@ -164,7 +174,7 @@ impl Applier {
         let log = &mut self.log;
         let snapshots = self.snapshots.as_ref();
         let spooling = self.spooling.as_mut();
-        let spooled = spooling.map(|it| it.finish(log, &header, end.index()));
+        let spooled = spooling.map(|spool| spool.finish(log, &header, end.index()));
         let made = spooled.and_then(Result::transpose);
 
         match made.unwrap_or_else(|| make_snapshot(log, snapshots, &header, backup, end.index())) {

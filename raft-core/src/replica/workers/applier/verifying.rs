@@ -57,7 +57,7 @@ impl Applier {
 
 /// Whether `batch` shows that no leader waits for the digest at `entry`. So a member that catches up skips old digests.
 fn is_over(entry: &Entry, batch: &[Entry]) -> bool {
-    let first = batch.partition_point(|it| it.index() <= entry.index());
+    let first = batch.partition_point(|other| other.index() <= entry.index());
     batch
         .iter()
         .skip(first)
