@@ -149,6 +149,7 @@ mod machine_error;
 mod old_formats;
 mod remedy;
 mod replica;
+mod report;
 
 #[doc(inline)]
 pub use raft_shape::codec;

@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use raft_core::Identity;
 use raft_core::change::MembershipChange;
-use raft_core::consensus::{Conditions, Effect, Raft, RaftStatus};
+use raft_core::consensus::{Conditions, Effect, Raft};
 use raft_core::host::{GroupQuery, GroupSummary, HostStatus};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::cluster::MemberLag;
 use raft_core::internal::sim::{Replica, Responder};
 use raft_core::membership::Membership;
-use raft_core::node::ReadMode;
+use raft_core::node::{RaftStatus, ReadMode};
 use raft_core::time::Timestamp;
 use raft_core::transport::Inbound;
 use tokio::sync::oneshot::{self, error::TryRecvError};

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use raft_admin::failure::{Failure, OrFail};
-use raft_core::consensus::TransferTarget;
-use raft_core::node::{Node, ProposeOptions};
+use raft_core::node::{Node, ProposeOptions, TransferTarget};
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{Cluster, Shape};

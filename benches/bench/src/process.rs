@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::terminal::say;
-use raft_core::consensus::{Leadership, RoleName, TransferTarget};
-use raft_core::node::Node;
+use raft_core::node::{Leadership, Node, RoleName, TransferTarget};
 use tokio::time::sleep;
 
 use super::cluster::{Place, counts};

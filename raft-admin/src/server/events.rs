@@ -9,10 +9,9 @@ use std::time::Duration;
 use axum::body::Bytes;
 use parking_lot::Mutex;
 use raft_core::config::SettingChange;
-use raft_core::consensus::Leadership;
 use raft_core::host::{GroupInfo, Host, HostEvent};
 use raft_core::id::{GroupId, LogIndex, NodeId};
-use raft_core::node::{EventStream, Node, NodeEvent, StopReason};
+use raft_core::node::{EventStream, Leadership, Node, NodeEvent, StopReason};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 

@@ -13,7 +13,7 @@ use metrics::{
 use parking_lot::Mutex;
 use raft_admin::http::HttpClient;
 use raft_admin::server::{Access, AdminOptions, router};
-use raft_core::consensus::TransferTarget;
+use raft_core::node::TransferTarget;
 use raft_test_support::{cluster_test, is_hosted};
 
 use crate::common::{Last, fetch, output_of, raftctl, said, serve, until};

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::effect::{Effect, Effects, Fault, InvalidMessage};
+use super::effect::{Effect, Effects};
 use super::state::pending::Deferred;
 use super::state::timer::Timer;
 use super::state::{Jump, NodeState};
@@ -13,6 +13,7 @@ use crate::hard_state::HardState;
 use crate::id::{LogIndex, NodeId, Term};
 use crate::membership::Membership;
 use crate::message::{Body, Message, Round};
+use crate::report::{Fault, InvalidMessage};
 
 impl NodeState {
     /// Whether this node may campaign when it hears no leader. In addition to the conditions of

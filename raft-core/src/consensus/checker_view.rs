@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use super::Raft;
-use super::effect::RoleName;
 use super::state::Repair;
 use super::state::role::Role;
 use super::state::timer::Timer;
 use crate::id::{ChainLink, Incarnation, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
+use crate::report::RoleName;
 use crate::time::Timestamp;
 
 /// A leader's view of one follower.

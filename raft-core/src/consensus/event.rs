@@ -11,6 +11,7 @@ use crate::config::Config;
 use crate::entry::{Entry, Proposal};
 use crate::id::{LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::message::{Message, ReadId};
+use crate::report::TransferTarget;
 use crate::snapshot::SnapshotMeta;
 
 /// An input of [`super::Raft::step`]. Events report what has happened, so their names are in the
@@ -169,13 +170,3 @@ pub enum Reader {
 
 /// A range of indexes, half open.
 pub type IndexRange = Range<LogIndex>;
-
-/// The target of a leadership transfer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TransferTarget {
-    /// The best voter that answers and has caught up: the one with the highest
-    /// [`crate::membership::Priority`], and among equals the one that stores most of the log.
-    Best,
-    /// This voter.
-    Node(NodeId),
-}

@@ -40,7 +40,6 @@ pub(crate) mod hosted;
 mod invariants;
 mod membership;
 mod read;
-mod reasons;
 mod replication;
 mod snapshot;
 mod state;
@@ -49,19 +48,18 @@ mod step;
 mod stored_state;
 mod transitions;
 
-pub use effect::{
-    ChangeRefusal, Effect, Effects, Fault, InvalidMessage, Leadership, Refusal, RoleName,
-    TransferError, Write,
+pub use crate::report::{
+    ChangeRefusal, Fault, InvalidMessage, Leadership, LeadershipReason, Obstacle, PeerStatus,
+    RaftStatus, RecoveryError, RoleName, TransferError, TransferTarget,
 };
-pub use event::{Conditions, Event, IndexRange, Reader, Sequence, TransferTarget};
-pub use reasons::{LeadershipReason, Obstacle};
+pub use effect::{Effect, Effects, Refusal, Write};
+pub use event::{Conditions, Event, IndexRange, Reader, Sequence};
 #[doc(hidden)]
 pub use snapshot::restore::{Backup, Gathered, Gathering};
 pub(crate) use state::Integrity;
 pub(crate) use state::quorum::has_majority;
 pub(crate) use status::LogEnd;
-pub use status::{PeerStatus, RaftStatus};
-pub use stored_state::{Recovery, RecoveryError};
+pub use stored_state::Recovery;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,10 +2,9 @@
 //! each message to its function. Where one is ignored, a comment says why.
 
 use super::Raft;
-use super::effect::{ChangeRefusal, Effect, Effects, InvalidMessage, Refusal, TransferError};
-use super::event::{Conditions, Event, Reader, Sequence, TransferTarget};
+use super::effect::{Effect, Effects, Refusal};
+use super::event::{Conditions, Event, Reader, Sequence};
 use super::invariants::{self, Mark};
-use super::reasons::LeadershipReason;
 use super::replication::admission::DISK_IS_FULL;
 use super::replication::backlog::HAS_BACKLOG;
 use super::state::pending::Deferred;
@@ -16,6 +15,9 @@ use crate::change::MembershipChange;
 use crate::entry::{Entry, Proposal};
 use crate::id::{LogId, LogIndex, NodeId, Term};
 use crate::message::{Body, Message, ReadId, Round};
+use crate::report::{
+    ChangeRefusal, InvalidMessage, LeadershipReason, TransferError, TransferTarget,
+};
 use crate::time::Timestamp;
 
 impl Raft {

@@ -14,6 +14,7 @@ use crate::entry::{Entry, Findings, OutlinedEntry, Payload};
 use crate::hard_state::HardState;
 use crate::hard_state::former_incarnations::FormerIncarnations;
 use crate::id::{ChainLink, LogId, LogIndex, RecoveryEpoch};
+use crate::report::RecoveryError;
 use crate::restoration::Restoration;
 use crate::snapshot::SnapshotMeta;
 use crate::time::ClusterTime;
@@ -50,38 +51,6 @@ pub struct Recovery {
     unfinished_state: LogId,
     /// No entry of a log above this size stays in memory.
     cached_log_bytes_max: u64,
-}
-
-/// Stored parts that do not fit together: the data is corrupt, or comes from several nodes.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum RecoveryError {
-    /// An entry does not follow the one before it.
-    #[error("entry {found} does not follow {previous}: index, term or checksum chain is broken")]
-    BrokenChain {
-        /// The earlier entry.
-        previous: ChainLink,
-        /// The entry that should follow.
-        found: LogId,
-    },
-    /// Entries were purged, but the snapshot that replaces them is missing.
-    #[error(
-        "the log begins after {purged}, and no snapshot covers what was purged (newest: {snapshot:?})"
-    )]
-    SnapshotMissing {
-        /// The last purged entry.
-        purged: LogId,
-        /// The last entry of the newest readable snapshot.
-        snapshot: Option<LogId>,
-    },
-    /// The log has a different entry at the snapshot's last index.
-    #[error("snapshot {snapshot} and log ({log}) disagree about that entry")]
-    SnapshotConflict {
-        /// The last entry of the snapshot.
-        snapshot: ChainLink,
-        /// The log's entry.
-        log: ChainLink,
-    },
 }
 
 impl Recovery {

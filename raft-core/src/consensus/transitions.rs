@@ -2,11 +2,12 @@
 //! leader (thesis §3.3).
 
 use super::Raft;
-use super::effect::{Effects, Leadership};
+use super::effect::Effects;
 use super::state::disk_speed::Unhashed;
 use super::state::role::{Follower, Leader, Role, VoteTally};
 use super::state::timer::Timer;
 use crate::id::{NodeId, Term};
+use crate::report::Leadership;
 
 impl Raft {
     /// The leader of this term, if known.

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::error::GroupError;
 use super::health::{Finding, GroupHealth, HealthSums};
 use super::machines::GroupInfo;
-use crate::consensus::Leadership;
 use crate::id::{GroupId, LogIndex, NodeId};
 use crate::membership::Membership;
 use crate::node::{Healed, Latencies, StopReason};
+use crate::report::Leadership;
 use crate::transport::HostIdentity;
 
 /// One consistent view of a host. Its size, and the time to make it, do not grow with the number of groups.

@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::config::Config;
-use crate::consensus::Leadership;
 use crate::hard_state::Identity;
 use crate::id::{FoundingId, NodeId};
 use crate::replica::api::error::StopReason;
@@ -25,6 +24,7 @@ use crate::replica::requests::reply_queue::ReplyQueues;
 use crate::replica::requests::request::{ProposalLimit, ReplicaKey, Request, Requests};
 use crate::replica::workers::loan::Loan;
 use crate::replica::workers::shared_replay::Replays;
+use crate::report::Leadership;
 use crate::state_machine::CommandVersions;
 use crate::state_machine::meter::SessionMeter;
 use crate::time::Timestamp;

@@ -3,12 +3,12 @@
 use tokio::sync::{oneshot, watch};
 
 use super::handle::Node;
-use crate::consensus::{Leadership, RoleName, TransferTarget};
 use crate::id::{LogIndex, NodeId, Term};
 use crate::replica::api::error::{ReadError, StopReason, TransferLeadershipError};
 use crate::replica::api::results::ReadMode;
 use crate::replica::api::status::Status;
 use crate::replica::requests::request::Request;
+use crate::report::{Leadership, RoleName, TransferTarget};
 
 /// A barrier waits for held proposals for this many election timeouts, as a read does for the state machine.
 const BARRIER_TIMEOUTS: u32 = 20;

@@ -1,11 +1,11 @@
 //! Waits until a started node can serve, and stops it.
 
 use super::handle::Node;
-use crate::consensus::RaftStatus;
 use crate::id::LogIndex;
 use crate::replica::api::error::{ReadError, StopReason};
 use crate::replica::api::results::ReadMode;
 use crate::replica::requests::request::Request;
+use crate::report::RaftStatus;
 
 /// # Readiness and shutdown
 impl Node {

@@ -4,11 +4,11 @@ use tokio::sync::oneshot;
 
 use super::handle::Node;
 use crate::change::{ChangeError, MembershipChange, Remaining};
-use crate::consensus::{ChangeRefusal, RoleName};
 use crate::id::{LogId, NodeId};
 use crate::membership::Peer;
 use crate::replica::api::error::{ChangeMembershipError, ReadError, StopReason};
 use crate::replica::requests::request::Request;
+use crate::report::{ChangeRefusal, RoleName};
 use crate::transport::AddressProbe;
 
 /// # Membership

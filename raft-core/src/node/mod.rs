@@ -46,6 +46,7 @@ mod lifecycle;
 pub(crate) mod handle;
 mod stamped;
 
+pub use crate::entry::Healed;
 pub use crate::host::lone::NodeBuilder;
 pub use crate::replica::api::backup::{
     BackupDescription, BackupMeta, BackupRejection, ForeignBackup,
@@ -61,9 +62,11 @@ pub use crate::replica::api::status::{Counters, RestorePhase, RestoreStatus, Sta
 pub use crate::replica::api::verification::{Agreement, Verification, VerifiedMember};
 pub use crate::replica::requests::check_config::SetConfigError;
 pub use crate::replica::requests::restore_order::Restored;
+pub use crate::report::{
+    ChangeRefusal, Fault, InvalidMessage, Leadership, LeadershipReason, Obstacle, PeerStatus,
+    RaftStatus, RecoveryError, RoleName, TransferError, TransferTarget,
+};
 pub use crate::state_machine::meter::{SessionMeter, SessionUsage};
 pub use handle::Node;
 pub use propose::ProposeOptions;
 pub use subscription::Subscription;
-
-pub use crate::entry::Healed;

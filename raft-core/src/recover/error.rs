@@ -1,10 +1,10 @@
 //! The errors of a recovery.
 
 use crate::codec::CodecError;
-use crate::consensus::RecoveryError;
 use crate::hard_state::Identity;
 use crate::id::{LogId, LogIndex, NodeId, RecoveryEpoch};
 use crate::remedy::ON_A_HOST;
+use crate::report::RecoveryError;
 use crate::store::StoreError;
 
 /// The reason why a recovery plan was rejected, or was not carried out completely. It is safe to

@@ -94,13 +94,12 @@ use self::verification::Verifying;
 use self::verification::schedule::Schedule;
 use self::workers::load_progress::ReplayProgress;
 use self::workers::log_reader::LogRead;
-use crate::consensus::{
-    Effects, Event, Leadership, LeadershipReason, Raft, Recovery, RoleName, Sequence, Setup, Write,
-};
+use crate::consensus::{Effects, Event, Raft, Recovery, Sequence, Setup, Write};
 use crate::hard_state::Identity;
 use crate::id::{FoundingId, LogIndex, NodeId, Term};
 use crate::membership::Peer;
 use crate::message::Body;
+use crate::report::{Leadership, LeadershipReason, RoleName};
 use crate::snapshot::SnapshotMeta;
 use crate::time::{Timestamp, earliest};
 

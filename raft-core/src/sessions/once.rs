@@ -21,7 +21,7 @@ use crate::time::ClusterTime;
 /// [`SessionLimits::lifetime`] after `now` or never, and the group remembers it for that long. Choose a
 /// lifetime longer than `within`. If `now` is further back than the lifetime, the command is rejected.
 ///
-/// [`RaftStatus::time`]: crate::consensus::RaftStatus::time
+/// [`RaftStatus::time`]: crate::node::RaftStatus::time
 ///
 /// # Errors
 /// [`SessionError`]. Its [outcome](SessionError::outcome) says whether the command was applied, as far as

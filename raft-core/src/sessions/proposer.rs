@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::consensus::RoleName;
 use crate::node::{Applied, Node, Outcome, ProposeError, ProposeOptions, StopReason};
+use crate::report::RoleName;
 
 /// Something that passes commands to the group's leader: a node, several nodes of one process, or your own
 /// client of remote nodes.

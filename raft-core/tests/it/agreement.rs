@@ -4,11 +4,12 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use raft_core::HardState;
 use raft_core::config::Config;
-use raft_core::consensus::{Effect, Effects, Event, Raft, Recovery, RoleName, Setup};
+use raft_core::consensus::{Effect, Effects, Event, Raft, Recovery, Setup};
 use raft_core::entry::{Entry, Payload, Proposal};
 use raft_core::id::{ChainLink, GroupId, Incarnation, LogId, LogIndex, NodeId, Term};
 use raft_core::membership::Membership;
 use raft_core::message::{Body, Message, Round};
+use raft_core::node::RoleName;
 use raft_core::time::{ClusterTime, Timestamp};
 
 const LEADER: NodeId = NodeId::new(1);

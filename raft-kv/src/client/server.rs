@@ -17,7 +17,7 @@ use raft_admin::http::HttpClient;
 use raft_admin::online::ClientProof;
 use raft_admin::server::{NodeReport, Problem};
 use raft_core::config::ENTRY_BYTES_LIMIT;
-use raft_core::consensus::RoleName;
+use raft_core::node::RoleName;
 use tokio::time::{Instant, timeout_at};
 
 use super::error::CallError;

@@ -8,8 +8,7 @@
 use std::future::pending;
 use std::time::Duration;
 
-use raft_core::consensus::RoleName;
-use raft_core::node::Node;
+use raft_core::node::{Node, RoleName};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;

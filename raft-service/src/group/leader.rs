@@ -8,9 +8,9 @@ use std::future::pending;
 use std::sync::Arc;
 
 use raft_core::StopReason;
-use raft_core::consensus::RoleName;
 use raft_core::host::{GroupQuery, GroupState, HostEvent};
 use raft_core::id::{GroupId, Term};
+use raft_core::node::RoleName;
 use raft_core::sessions::Proposer as _;
 use tokio::task::JoinSet;
 

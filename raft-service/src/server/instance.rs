@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::reload::{Reloaded, reload};
-use raft_core::consensus::TransferTarget;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::StateRepair;
+use raft_core::node::TransferTarget;
 use raft_core::{Config, Node, ReadMode, StopReason};
 
 use super::repair::{NodeExit, corrupt_state_or, corrupt_stores_or};

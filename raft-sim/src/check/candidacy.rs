@@ -2,8 +2,8 @@
 //! node must not campaign without a vote, a complete state and a working disk, nor right after a
 //! pause.
 
-use raft_core::consensus::RoleName;
 use raft_core::internal::sim::{has_diverged, stall_timeout};
+use raft_core::node::RoleName;
 
 use super::step::{BeforeStep, MessageKind, Step, StepEvent};
 use super::watched::ProcessHistory;

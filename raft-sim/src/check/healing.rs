@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_core::consensus::{Effect, Raft, RoleName};
+use raft_core::consensus::{Effect, Raft};
 use raft_core::id::{LogIndex, NodeId};
 use raft_core::internal::sim::{self, Replica};
-use raft_core::node::Healed;
+use raft_core::node::{Healed, RoleName};
 
 use super::step::Step;
 use super::{CheckResult, broken};

@@ -55,9 +55,10 @@ pub(super) use watched::ProcessHistory;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use raft_core::consensus::{InvalidMessage, Raft};
+use raft_core::consensus::Raft;
 use raft_core::id::{ChainLink, FoundingId, Incarnation, LogId, LogIndex, NodeId, Term};
 use raft_core::message::ReadId;
+use raft_core::node::InvalidMessage;
 use raft_core::time::Timestamp;
 
 use crate::node::SimNode;

@@ -5,12 +5,13 @@
 use std::sync::Arc;
 
 use raft_core::config::Config;
-use raft_core::consensus::{Effect, Event, Raft, RoleName, Sequence};
+use raft_core::consensus::{Effect, Event, Raft, Sequence};
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, Incarnation, LogId, LogIndex, NodeId, Term};
 use raft_core::internal::sim::{self, Belief, Brief, Replica};
 use raft_core::membership::Membership;
 use raft_core::message::{Body, Message, ReadId, Round};
+use raft_core::node::RoleName;
 use raft_core::time::Timestamp;
 
 /// One step of one node, for the checkers.

@@ -8,11 +8,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use raft_core::consensus::{Effect, Raft, RoleName, Sequence};
+use raft_core::consensus::{Effect, Raft, Sequence};
 use raft_core::entry::{Entry, Payload};
 use raft_core::id::{Incarnation, LogIndex, NodeId};
 use raft_core::internal::sim::stall_timeout;
 use raft_core::membership::Membership;
+use raft_core::node::RoleName;
 use raft_core::time::Timestamp;
 
 use super::rounds::Rounds;

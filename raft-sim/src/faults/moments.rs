@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use raft_core::consensus::{Effect, TransferTarget};
+use raft_core::consensus::Effect;
 use raft_core::id::NodeId;
 use raft_core::message::Body;
+use raft_core::node::TransferTarget;
 
 use super::actions::{crash_and_restart, hurry_succession};
 use crate::check::CheckResult;

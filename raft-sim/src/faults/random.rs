@@ -5,9 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use raft_core::change::MembershipChange;
-use raft_core::consensus::{Event, Raft, TransferTarget};
+use raft_core::consensus::{Event, Raft};
 use raft_core::id::NodeId;
 use raft_core::membership::Priority;
+use raft_core::node::TransferTarget;
 
 use super::actions::{burst_at, crash_and_restart};
 use super::partitions::PartitionTimer;

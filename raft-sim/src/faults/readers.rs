@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use raft_core::consensus::{Raft, RoleName};
+use raft_core::consensus::Raft;
 use raft_core::message::Body;
-use raft_core::node::ReadMode;
+use raft_core::node::{ReadMode, RoleName};
 
 use crate::check::CheckResult;
 use crate::workload::Kind;

@@ -6,8 +6,8 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use raft_core::consensus::TransferTarget;
 use raft_core::id::NodeId;
+use raft_core::node::TransferTarget;
 use raft_core::time::Timestamp;
 
 use super::actions::{burst_at, hurry_succession, on_hardware, reach_only};

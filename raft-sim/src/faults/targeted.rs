@@ -5,9 +5,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use raft_core::consensus::{Effect, Event, InvalidMessage};
+use raft_core::consensus::{Effect, Event};
 use raft_core::id::{GroupId, Incarnation, NodeId};
 use raft_core::message::{Body, Message, Round};
+use raft_core::node::InvalidMessage;
 
 use super::actions::{crash_and_restart, hurry_succession};
 use super::overtaking::Overtaking;

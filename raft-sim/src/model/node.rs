@@ -9,13 +9,14 @@ use std::sync::Arc;
 use raft_core::change::MembershipChange;
 use raft_core::config::Config;
 use raft_core::consensus::{
-    Conditions, Effect, Effects, Event, IndexRange, Raft, Reader, Setup, TransferTarget, Write,
+    Conditions, Effect, Effects, Event, IndexRange, Raft, Reader, Setup, Write,
 };
 use raft_core::entry::{Entries, Entry, Proposal};
 use raft_core::id::{ChainLink, Incarnation, LogIndex, NodeId, Term};
 use raft_core::internal::sim::Contact;
 use raft_core::membership::Membership;
 use raft_core::message::{Body, Message, ReadId};
+use raft_core::node::TransferTarget;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::time::Timestamp;
 

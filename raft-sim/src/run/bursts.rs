@@ -5,8 +5,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use raft_core::consensus::{Conditions, TransferTarget};
+use raft_core::consensus::Conditions;
 use raft_core::id::NodeId;
+use raft_core::node::TransferTarget;
 use raft_core::time::Timestamp;
 
 use crate::check::{Asked, Broken, CheckResult, broken};

@@ -4,11 +4,12 @@
 
 use std::time::Duration;
 
-use raft_core::consensus::{Conditions, Event, Obstacle, Raft, RoleName};
+use raft_core::consensus::{Conditions, Event, Raft};
 use raft_core::entry::Proposal;
 use raft_core::id::{LogId, NodeId};
 use raft_core::membership::Membership;
 use raft_core::message::ReadId;
+use raft_core::node::{Obstacle, RoleName};
 use raft_core::time::Timestamp;
 
 use super::command::Command;

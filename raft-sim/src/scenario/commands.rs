@@ -60,12 +60,13 @@ use std::time::Duration;
 
 use raft_core::change::MembershipChange;
 use raft_core::config::Config;
-use raft_core::consensus::{Conditions, Event, TransferTarget};
+use raft_core::consensus::{Conditions, Event};
 use raft_core::entry::Proposal;
 use raft_core::id::{LogIndex, NodeId, RecoveryEpoch, Term};
 use raft_core::internal::sim::Contact;
 use raft_core::membership::Membership;
 use raft_core::message::ReadId;
+use raft_core::node::TransferTarget;
 use raft_core::{FormerIncarnations, HardState};
 
 use super::calm;

@@ -3,14 +3,13 @@
 
 use std::fmt::Display;
 
-use raft_core::consensus::{
-    Effect, IndexRange, InvalidMessage, Leadership, PeerStatus, RaftStatus, Refusal, Write,
-};
+use raft_core::consensus::{Effect, IndexRange, Refusal, Write};
 use raft_core::entry::Entry;
 use raft_core::id::{LogId, NodeId, Term};
 use raft_core::internal::sim::Progress;
 use raft_core::membership::Priority;
 use raft_core::message::{Body, Message, ReadId};
+use raft_core::node::{InvalidMessage, Leadership, PeerStatus, RaftStatus};
 
 use super::machine::command_of;
 use super::member::{Snapshot, written};

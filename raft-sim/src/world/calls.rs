@@ -3,10 +3,10 @@
 //! checked.
 
 use raft_core::change::MembershipChange;
-use raft_core::consensus::{Conditions, TransferTarget};
+use raft_core::consensus::Conditions;
 use raft_core::id::NodeId;
 use raft_core::internal::sim::{ProposeResult, Replica, Report, Responder};
-use raft_core::node::{Applied, Outcome, ProposeError, ReadError, ReadMode};
+use raft_core::node::{Applied, Outcome, ProposeError, ReadError, ReadMode, TransferTarget};
 use raft_core::time::Timestamp;
 
 use super::server::Input;

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::consensus::{Effects, Event, RoleName};
+use raft_core::consensus::{Effects, Event};
 use raft_core::host::HostEvent;
 use raft_core::id::{FoundingId, GroupId, NodeId};
 use raft_core::internal::sim::{
@@ -15,6 +15,7 @@ use raft_core::internal::sim::{
 };
 use raft_core::membership::Peer;
 use raft_core::message::Message;
+use raft_core::node::RoleName;
 use raft_core::time::Timestamp;
 use raft_core::transport::Envelope;
 

@@ -1,11 +1,12 @@
 //! Connects the cluster to the checkers. Every step of a core, and each write, message and report
 //! that it causes, passes through here. The group's `Rigor` decides which checkers run.
 
-use raft_core::consensus::{Effect, Effects, Event, InvalidMessage, Raft, Write};
+use raft_core::consensus::{Effect, Effects, Event, Raft, Write};
 use raft_core::id::{LogIndex, NodeId};
 use raft_core::internal::cluster::EntryKind;
 use raft_core::internal::sim::{Brief, Replica};
 use raft_core::message::Message;
+use raft_core::node::InvalidMessage;
 use raft_core::time::Timestamp;
 
 use super::queries::replica_on;

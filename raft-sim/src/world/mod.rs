@@ -51,7 +51,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::consensus::{Effect, InvalidMessage};
+use raft_core::consensus::Effect;
 use raft_core::entry::Entry;
 use raft_core::host::HostEvent;
 use raft_core::id::{GroupId, LogId, NodeId, RecoveryEpoch, Term};
@@ -60,7 +60,7 @@ use raft_core::internal::sim::{
 };
 use raft_core::membership::Membership;
 use raft_core::message::Message;
-use raft_core::node::StopReason;
+use raft_core::node::{InvalidMessage, StopReason};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::time::Timestamp;
 

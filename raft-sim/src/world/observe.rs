@@ -1,11 +1,11 @@
 //! Detects the rare situations of the coverage report, such as a leader that crashes in a joint
 //! membership. It only counts, and neither checks nor changes the run.
 
-use raft_core::consensus::{Effect, Event, Raft, Reader, Refusal, RoleName, Write};
+use raft_core::consensus::{Effect, Event, Raft, Reader, Refusal, Write};
 use raft_core::id::{NodeId, Term};
 use raft_core::internal::sim::{Brief, Replica};
 use raft_core::message::Body;
-use raft_core::node::ProposeError;
+use raft_core::node::{ProposeError, RoleName};
 
 use super::Cluster;
 use crate::node::disk::CrashLoss;

@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
-use raft_core::consensus::{Effect, RoleName};
+use raft_core::consensus::Effect;
 use raft_core::id::NodeId;
 use raft_core::internal::sim::{Completion, Output};
+use raft_core::node::RoleName;
 
 use super::{Cluster, Happening, Occasion, ReplicaEvent, Rigor, Work};
 use crate::check::{Broken, CheckResult, broken};

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use raft_backends::StoreKind;
 use raft_core::config::Config;
-use raft_core::consensus::TransferTarget;
 use raft_core::id::{LogIndex, NodeId};
 use raft_core::memory::Network;
 use raft_core::message::Body;
+use raft_core::node::TransferTarget;
 use raft_test_support::in_memory;
 
 use super::write::{self, set, set_keys};

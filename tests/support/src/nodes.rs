@@ -4,12 +4,11 @@ use std::io::Read;
 use std::ops::Range;
 
 use raft_core::MembershipChange;
-use raft_core::consensus::RoleName;
 use raft_core::id::{GroupId, LogId, NodeId};
 use raft_core::membership::Membership;
 use raft_core::memory::Network;
 use raft_core::node::{
-    EventStream, FoundError, Node, NodeBuilder, NodeEvent, ReadMode, SnapshotError,
+    EventStream, FoundError, Node, NodeBuilder, NodeEvent, ReadMode, RoleName, SnapshotError,
 };
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::StateMachine;

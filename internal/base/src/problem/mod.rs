@@ -11,12 +11,12 @@ use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTI
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use raft_core::codec::CodecError;
-use raft_core::consensus::{ChangeRefusal, TransferError};
 use raft_core::host::{DestroyedGroup, GroupError};
 use raft_core::id::NodeId;
 use raft_core::node::{
-    ChangeMembershipError, FoundError, Outcome, ProposeError, ReadError, RestoreError,
-    SetConfigError, SnapshotError, StopReason, TransferLeadershipError,
+    ChangeMembershipError, ChangeRefusal, FoundError, Outcome, ProposeError, ReadError,
+    RestoreError, SetConfigError, SnapshotError, StopReason, TransferError,
+    TransferLeadershipError,
 };
 use raft_core::sessions::SessionError;
 use raft_core::typed::TypedError;

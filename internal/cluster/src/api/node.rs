@@ -4,11 +4,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use raft_base::printable;
 use raft_core::Identity;
-use raft_core::consensus::{PeerStatus, RaftStatus};
 use raft_core::id::{Incarnation, LogId, NodeId};
 use raft_core::internal::cluster::{MemberLag, spare_voters};
 use raft_core::membership::Membership;
-use raft_core::node::{Healed, Latencies, Status};
+use raft_core::node::{Healed, Latencies, PeerStatus, RaftStatus, Status};
 use serde::{Deserialize, Serialize};
 
 use super::conditions::{Backups, ConditionKind, NodeCondition};

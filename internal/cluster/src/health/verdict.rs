@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use raft_base::erased::IntoTree as _;
-use raft_core::consensus::RaftStatus;
 use raft_core::internal::cluster::{Evidence, commits, serves, spare_voters};
 pub use raft_core::internal::cluster::{Fault, SILENT_MILLIS};
+use raft_core::node::RaftStatus;
 use serde::{Deserialize, Serialize};
 
 use super::foreign::{cluster_of, clusters, seen_by};

@@ -5,10 +5,9 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::future::join;
 use raft_cluster::internal::join::unmark_promoted;
-use raft_core::consensus::{TransferError, TransferTarget};
 use raft_core::id::NodeId;
 use raft_core::membership::Priority;
-use raft_core::node::TransferLeadershipError;
+use raft_core::node::{TransferError, TransferLeadershipError, TransferTarget};
 
 use super::forward::{Hops, route_of};
 use super::loss::check_removal;

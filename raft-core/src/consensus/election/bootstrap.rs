@@ -16,14 +16,14 @@
 use std::collections::BTreeSet;
 
 use crate::consensus::Raft;
-use crate::consensus::effect::{Effects, InvalidMessage};
-use crate::consensus::reasons::Obstacle;
+use crate::consensus::effect::Effects;
 use crate::consensus::state::role::{Leader, Role, VoteTally};
 use crate::consensus::state::{Freshness, NodeState, quorum};
 use crate::entry::{Entry, Payload};
 use crate::id::{ChainLink, FoundingId, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
 use crate::message::{Body, Message};
+use crate::report::{InvalidMessage, Obstacle};
 
 /// A node does not bootstrap a group if it has heard from a member of an existing one within this
 /// many election timeouts.

@@ -3,10 +3,10 @@
 
 use crate::consensus::Raft;
 use crate::consensus::effect::{Effect, Effects};
-use crate::consensus::reasons::LeadershipReason;
 use crate::consensus::state::role::Role;
 use crate::consensus::state::{LostLeader, NodeState, TransferStage};
 use crate::message::{Body, Message};
+use crate::report::LeadershipReason;
 use crate::time::Timestamp;
 
 /// The number of election timeouts without a leader after which a node reports it.

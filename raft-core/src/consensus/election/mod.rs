@@ -19,13 +19,13 @@ use std::cmp::Reverse;
 
 use super::Raft;
 use super::effect::{Effect, Effects};
-use super::reasons::{LeadershipReason, Obstacle};
 use super::state::pending::Deferred;
 use super::state::role::{Role, VoteTally};
 use super::state::timer::Timer;
 use super::state::{NodeState, Replica, quorum};
 use crate::id::{LogId, NodeId, Term};
 use crate::message::{Body, Message};
+use crate::report::{LeadershipReason, Obstacle};
 use crate::time::Timestamp;
 
 /// A node that knows that there is no leader campaigns within a heartbeat interval divided by this number,

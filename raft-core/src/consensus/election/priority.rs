@@ -12,11 +12,11 @@ use std::collections::BTreeSet;
 
 use crate::consensus::Raft;
 use crate::consensus::effect::Effects;
-use crate::consensus::reasons::LeadershipReason;
 use crate::consensus::state::role::{Leader, Role};
 use crate::consensus::state::{NodeState, PriorityBackoff};
 use crate::id::{LogIndex, NodeId};
 use crate::membership::Priority;
+use crate::report::LeadershipReason;
 
 /// The largest number of election timeouts for which a node lets voters of higher priority go
 /// first. With more, an election would take too long.

@@ -13,11 +13,11 @@
 //! | farther ahead, without such an entry | drops the message, because nodes of one group are never so far apart |
 
 use crate::consensus::Raft;
-use crate::consensus::effect::{Effects, InvalidMessage};
-use crate::consensus::reasons::LeadershipReason;
+use crate::consensus::effect::Effects;
 use crate::entry::Entry;
 use crate::id::{NodeId, Term};
 use crate::message::{Body, Message};
+use crate::report::{InvalidMessage, LeadershipReason};
 
 /// The largest number of terms by which one message can raise the term of its receiver. Between two
 /// messages there are never this many elections.

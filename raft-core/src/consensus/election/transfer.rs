@@ -20,13 +20,13 @@
 use std::collections::BTreeSet;
 
 use crate::consensus::Raft;
-use crate::consensus::effect::{Effect, Effects, TransferError};
-use crate::consensus::event::TransferTarget;
+use crate::consensus::effect::{Effect, Effects};
 use crate::consensus::state::role::{Leader, Role, VoteTally};
 use crate::consensus::state::timer::Timer;
 use crate::consensus::state::{NodeState, Replica, Transfer, TransferStage};
 use crate::id::NodeId;
 use crate::message::Body;
+use crate::report::{TransferError, TransferTarget};
 use crate::time::Timestamp;
 
 /// Within this number of election timeouts, the target must catch up and find a majority. It then has another

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use super::verdict::{Evidence, SILENT_MILLIS, SLOW_MACHINE_MILLIS};
 use crate::consensus::Raft;
-use crate::consensus::reasons::Obstacle;
 use crate::consensus::state::Repair;
 use crate::consensus::state::progress::Replication;
 use crate::id::{LogId, NodeId};
+use crate::report::Obstacle;
 use crate::time::Timestamp;
 
 impl Raft {

@@ -20,7 +20,7 @@ mod repair;
 
 use std::collections::BTreeSet;
 
-use super::effect::{ChangeRefusal, Effect, Effects};
+use super::effect::{Effect, Effects};
 use super::state::progress::Progress;
 use super::state::role::{CatchUp, Leader};
 use super::state::{NodeState, quorum};
@@ -28,6 +28,7 @@ use crate::change::{ChangeError, MembershipChange};
 use crate::entry::Payload;
 use crate::id::{LogId, LogIndex, NodeId};
 use crate::membership::Membership;
+use crate::report::ChangeRefusal;
 
 /// The number of election timeouts for which a leader still sends entries to a removed member, so that the
 /// member learns of its removal.

@@ -20,13 +20,14 @@ use std::time::Duration;
 
 use crate::config::Config;
 use crate::consensus::Raft;
-use crate::consensus::effect::{Effect, Effects, InvalidMessage, Refusal};
+use crate::consensus::effect::{Effect, Effects, Refusal};
 use crate::consensus::state::role::{Leader, Role};
 use crate::consensus::state::timer::Timer;
 use crate::consensus::state::{Forwards, NodeState, PlacedForward, SentForward};
 use crate::entry::{HEADER_BYTES, Proposal};
 use crate::id::{LogIndex, NodeId, Term};
 use crate::message::{Body, ForwardId, Rejection};
+use crate::report::InvalidMessage;
 use crate::time::Timestamp;
 
 /// The leader's answer.

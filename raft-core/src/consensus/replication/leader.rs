@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::consensus::effect::{Effect, Effects, InvalidMessage, Refusal};
+use crate::consensus::effect::{Effect, Effects, Refusal};
 use crate::consensus::event::IndexRange;
-use crate::consensus::reasons::LeadershipReason;
 use crate::consensus::state::append_times::AppendTimes;
 use crate::consensus::state::disk_speed::Unhashed;
 use crate::consensus::state::progress::{Progress, Replication};
@@ -15,6 +14,7 @@ use crate::consensus::state::{NodeState, quorum};
 use crate::entry::{Entries, Entry, Payload, Proposal};
 use crate::id::{ChainLink, Incarnation, LogIndex, NodeId};
 use crate::message::{Acknowledged, Body, Round};
+use crate::report::{InvalidMessage, LeadershipReason};
 use crate::time::{ClusterTime, Timestamp};
 
 /// A group is idle if nothing was written for this many election timeouts.

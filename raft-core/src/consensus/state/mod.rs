@@ -32,7 +32,6 @@ use self::pending::Pending;
 use self::progress::Progress;
 use self::snapshot_cost::SnapshotCost;
 use self::timer::Timers;
-use super::reasons::{LeadershipReason, Obstacle};
 use crate::collections::queue::ShortQueue;
 use crate::config::Config;
 use crate::entry::{Entry, Findings};
@@ -41,6 +40,7 @@ use crate::hard_state::former_incarnations::FormerIncarnations;
 use crate::id::{ChainLink, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::membership::Membership;
 use crate::message::{ForwardId, ReadId};
+use crate::report::{LeadershipReason, Obstacle};
 use crate::time::Timestamp;
 
 /// The state of a node in every role.

@@ -10,9 +10,9 @@ use super::progress::Progress;
 use super::snapshot_attempts::SnapshotAttempts;
 use crate::collections::node_map::NodeMap;
 use crate::collections::queue::ShortQueue;
-use crate::consensus::effect::RoleName;
 use crate::id::{Incarnation, LogId, LogIndex, NodeId, Term};
 use crate::message::{ReadId, Round};
+use crate::report::RoleName;
 use crate::time::{ClusterTime, Timestamp};
 
 /// A node's role. Its data is dropped when the node leaves the role.

@@ -9,11 +9,11 @@ use super::driver::Driver;
 use super::neighbor::{Neighbor, Throttle};
 use super::slots::{Counted, Hosted, PeerState};
 use super::state::Groups;
-use crate::consensus::RoleName;
 use crate::host::limits::HostLimits;
 use crate::host::status::GroupState;
 use crate::id::NodeId;
 use crate::replica::output::Output;
+use crate::report::RoleName;
 use crate::time::Timestamp;
 
 impl<D: Driver> Groups<D> {

@@ -16,7 +16,6 @@ use super::driver::Driver;
 use super::slots::{Delegation, Hosted, PeerState, Slot};
 use super::state::Groups;
 use crate::collections::queue::free_if_empty;
-use crate::consensus::RoleName;
 use crate::consensus::hosted::Contact;
 use crate::host::link::notice::Notice;
 use crate::host::status::{GroupState, LinkState};
@@ -25,6 +24,7 @@ use crate::membership::Peer;
 use crate::replica::peers::peers_of;
 use crate::replica::requests::request::ReplicaKey;
 use crate::replica::workers::completion::Completion;
+use crate::report::RoleName;
 use crate::time::Timestamp;
 use crate::transport::Inbound;
 

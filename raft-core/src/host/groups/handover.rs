@@ -9,12 +9,13 @@ use std::cmp::Reverse;
 use super::driver::Driver;
 use super::slots::Hosted;
 use super::state::{Groups, Queue};
+use crate::consensus::Event;
 use crate::consensus::health::verdict::Fault;
-use crate::consensus::{Event, RoleName, TransferTarget};
 use crate::host::status::LinkState;
 use crate::id::NodeId;
 use crate::membership::Priority;
 use crate::node::StopReason;
+use crate::report::{RoleName, TransferTarget};
 
 /// A leader on a drained host tries this many transfers. It tries again when a link changes.
 const DRAIN_ATTEMPTS: u8 = 2;

@@ -12,11 +12,12 @@ use std::time::Duration;
 use super::driver::Driver;
 use super::slots::{Delegation, Hosted, Stage};
 use super::state::{Groups, Queue};
-use crate::consensus::{Event, RoleName};
+use crate::consensus::Event;
 use crate::host::catalog::INITIAL;
 use crate::host::status::{HostEvent, LinkState};
 use crate::id::NodeId;
 use crate::replica::requests::request::ReplicaKey;
+use crate::report::RoleName;
 use crate::time::Timestamp;
 
 /// After this many election timeouts without a leader, a replica campaigns at the slow rate.

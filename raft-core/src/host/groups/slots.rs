@@ -11,7 +11,6 @@ use tokio::sync::oneshot;
 
 use super::deletion::{Disposal, ReplicaFacts};
 use super::verdicts::Judged;
-use crate::consensus::RoleName;
 use crate::host::catalog::{INITIAL, Origin, Tombstone};
 use crate::host::machines::GroupInfo;
 use crate::host::status::{GroupCounts, GroupState};
@@ -22,6 +21,7 @@ use crate::node::StopReason;
 use crate::replica::Replica;
 use crate::replica::api::results::ReadResult;
 use crate::replica::requests::request::ReplicaKey;
+use crate::report::RoleName;
 use crate::state_machine::StateMachine;
 use crate::time::Timestamp;
 

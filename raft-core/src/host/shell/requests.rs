@@ -8,7 +8,6 @@ use super::spin::Spin;
 use super::workers::{Shell, Workers};
 use crate::change::MembershipChange;
 use crate::config::{Config, ConfigError, SettingChange};
-use crate::consensus::ChangeRefusal;
 use crate::host::groups::{Groups, MEMBERS_MAX};
 use crate::membership::Membership;
 use crate::node::{ChangeMembershipError, FoundError, NodeEvent, SetConfigError};
@@ -16,6 +15,7 @@ use crate::replica::Replica;
 use crate::replica::handlers::dispatch::ForDriver;
 use crate::replica::requests::check_config::{check_change, inbox_bytes_max};
 use crate::replica::requests::request::{ReplicaKey, Request};
+use crate::report::ChangeRefusal;
 
 /// The settings that are the same for all groups of a host.
 const OF_THE_HOST: [&str; 5] = [

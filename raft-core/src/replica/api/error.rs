@@ -9,10 +9,11 @@ use std::time::Duration;
 use super::backup::{BackupRejection, ForeignBackup};
 use crate::change::ChangeError;
 use crate::config::ConfigError;
-use crate::consensus::{ChangeRefusal, Fault, RecoveryError, Refusal, TransferError};
+use crate::consensus::Refusal;
 use crate::hard_state::Identity;
 use crate::id::{LogId, LogIndex, NodeId, Term};
 use crate::remedy::{KEEP_DIRECTORY, ON_A_HOST};
+use crate::report::{ChangeRefusal, Fault, RecoveryError, TransferError};
 use crate::state_machine::StateMachineError;
 use crate::store::StoreError;
 

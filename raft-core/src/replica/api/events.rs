@@ -10,10 +10,10 @@ use super::error::StopReason;
 use super::verification::Verification;
 use super::watched::Watched;
 use crate::config::SettingChange;
-use crate::consensus::{InvalidMessage, Leadership, LeadershipReason, Obstacle};
 use crate::entry::Healed;
 use crate::id::{Incarnation, LogId, LogIndex, NodeId};
 use crate::membership::Membership;
+use crate::report::{InvalidMessage, Leadership, LeadershipReason, Obstacle};
 use crate::snapshot::SnapshotMeta;
 
 /// An event in a node, for monitoring and for applications that react to leadership changes.

@@ -5,10 +5,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::latency::Latencies;
-use crate::consensus::RaftStatus;
 use crate::consensus::health::verdict::MemberLag;
 use crate::hard_state::Identity;
 use crate::id::NodeId;
+use crate::report::RaftStatus;
 use crate::state_machine::meter::SessionUsage;
 use crate::time::Timestamp;
 

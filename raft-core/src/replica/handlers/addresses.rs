@@ -3,12 +3,13 @@
 
 use crate::address::AddressForm;
 use crate::change::{ChangeError, MembershipChange};
-use crate::consensus::{Event, RaftStatus, RoleName};
+use crate::consensus::Event;
 use crate::id::{NodeId, RecoveryEpoch, Term};
 use crate::replica::Replica;
 use crate::replica::api::events::NodeEvent;
 use crate::replica::output::Output;
 use crate::replica::stated_addresses::change_of;
+use crate::report::{RaftStatus, RoleName};
 use crate::time::Timestamp;
 
 impl Replica {

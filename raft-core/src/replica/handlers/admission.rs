@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use crate::consensus::{Conditions, RoleName};
+use crate::consensus::Conditions;
 use crate::entry::Proposal;
 use crate::id::LogIndex;
 use crate::replica::Replica;
@@ -17,6 +17,7 @@ use crate::replica::api::error::ProposeError;
 use crate::replica::requests::held_proposals::{Call, HeldProposals};
 use crate::replica::requests::pending_proposals::Responder;
 use crate::replica::workers::jobs::Progress;
+use crate::report::RoleName;
 
 /// A commit is late after this time, or after an election timeout if that is longer.
 const COMMIT_WAIT_MIN: Duration = Duration::from_secs(1);

@@ -4,9 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::consensus::{
-    Effect, InvalidMessage, Leadership, LeadershipReason, Obstacle, RoleName, Write,
-};
+use crate::consensus::{Effect, Write};
 use crate::entry::{Entries, Entry};
 use crate::id::{Incarnation, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
@@ -20,6 +18,7 @@ use crate::replica::peers::peers_of;
 use crate::replica::requests::retention::Removal;
 use crate::replica::workers::jobs::{Delivery, Job};
 use crate::replica::workers::log_reader::Fetch;
+use crate::report::{InvalidMessage, Leadership, LeadershipReason, Obstacle, RoleName};
 
 impl Replica {
     /// Executes one effect, or turns it into outputs. Never steps the core.

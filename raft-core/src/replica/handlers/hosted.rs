@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use crate::config::Config;
+use crate::consensus::Raft;
 use crate::consensus::hosted::Contact;
-use crate::consensus::{Raft, RoleName};
 use crate::id::{LogIndex, NodeId};
 use crate::replica::api::events::NodeEvent;
 use crate::replica::api::latency::SharedLatencies;
 use crate::replica::published::DELEGATED;
 use crate::replica::{Queues, Replica};
+use crate::report::RoleName;
 use crate::time::Timestamp;
 
 impl Replica {

@@ -2,10 +2,10 @@
 //! as it arrives, so the replica gives it the current history, and handles the snapshots that it
 //! rejects.
 
-use crate::consensus::Fault;
 use crate::id::Term;
 use crate::replica::Replica;
 use crate::replica::api::error::StopReason;
+use crate::report::Fault;
 use crate::snapshot::SnapshotMeta;
 use crate::snapshot::lineage::{Lineage, Objection};
 

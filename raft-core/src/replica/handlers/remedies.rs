@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use crate::consensus::{Integrity, RoleName};
+use crate::consensus::Integrity;
 use crate::entry::Findings;
 use crate::id::{LogIndex, NodeId};
 use crate::message::{Body, Message};
@@ -28,6 +28,7 @@ use crate::replica::verification::first_state::Offer;
 use crate::replica::verification::message::{Need, RemedyMessage};
 use crate::replica::verification::remedies::{Remedies, Work};
 use crate::replica::workers::jobs::Delivery;
+use crate::report::RoleName;
 use crate::state_machine::StateMachineError;
 
 impl Replica {

@@ -7,9 +7,7 @@ use tokio::sync::oneshot;
 
 use crate::change::MembershipChange;
 use crate::config::Config;
-use crate::consensus::{
-    ChangeRefusal, Conditions, Event, Integrity, RoleName, TransferError, TransferTarget,
-};
+use crate::consensus::{Conditions, Event, Integrity};
 use crate::entry::Proposal;
 use crate::id::NodeId;
 use crate::replica::Replica;
@@ -22,6 +20,7 @@ use crate::replica::requests::held_proposals::HeldProposals;
 use crate::replica::requests::pending_changes::{ChangeResult, TransferResult};
 use crate::replica::requests::pending_proposals::Responder;
 use crate::replica::requests::reply_queue::ReplySender;
+use crate::report::{ChangeRefusal, RoleName, TransferError, TransferTarget};
 
 impl Replica {
     /// Adds a proposal to those that wait for [`Self::flush`], however long the backlog is and whatever the state.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use crate::consensus::{Conditions, Event, RoleName};
+use crate::consensus::{Conditions, Event};
 use crate::id::NodeId;
 use crate::replica::Replica;
 use crate::replica::api::error::RestoreError;
@@ -20,6 +20,7 @@ use crate::replica::restore::attempt::{Attempt, Busy, Step};
 use crate::replica::restore::parts::{Answer, Parts, has_room};
 use crate::replica::workers::jobs::{Job, Progress};
 use crate::replica::workers::trial::{TrialRequest, Tried};
+use crate::report::RoleName;
 use crate::restoration::{BACKUP_INDEX_MAX, Restoration};
 use crate::snapshot::SnapshotHeader;
 

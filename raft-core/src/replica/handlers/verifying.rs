@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::consensus::{Conditions, Integrity, RoleName};
+use crate::consensus::{Conditions, Integrity};
 use crate::entry::kind::VerificationEntry;
 use crate::entry::{Findings, Proposal};
 use crate::id::{Incarnation, LogId, LogIndex, NodeId};
@@ -22,6 +22,7 @@ use crate::replica::verification::Verifying;
 use crate::replica::verification::digesting::{AppliedEntries, Digested};
 use crate::replica::verification::message::{Answer, DigestMessage, Need, Statement};
 use crate::replica::verification::round::{Action, Round, UNATTENDED_WITHIN, VerifyResult};
+use crate::report::RoleName;
 use crate::time::{Timestamp, earliest};
 
 const FAULTY_DIGEST: &str = "a member has restored the leader's snapshot, and their digests of that state differ. So the state machine's \

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use crate::consensus::{ChangeRefusal, TransferError};
 use crate::entry::{Entry, Payload};
 use crate::id::{LogId, NodeId};
 use crate::membership::Membership;
 use crate::replica::api::error::{ChangeMembershipError, StopReason, TransferLeadershipError};
+use crate::report::{ChangeRefusal, TransferError};
 use crate::time::Timestamp;
 
 /// The result of a change of the membership.

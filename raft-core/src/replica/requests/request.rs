@@ -15,7 +15,7 @@ use super::restore_order::RestoreOrder;
 use super::retention::Hold;
 use crate::change::MembershipChange;
 use crate::config::{Config, SettingChange};
-use crate::consensus::{Conditions, TransferTarget};
+use crate::consensus::Conditions;
 use crate::entry::Proposal;
 use crate::id::NodeId;
 use crate::membership::Membership;
@@ -29,6 +29,7 @@ use crate::replica::verification::healing::Dismissal;
 use crate::replica::verification::round::VerifyResult;
 use crate::replica::workers::log_reader::LogRead;
 use crate::replica::workers::replay_start::ReplayStart;
+use crate::report::TransferTarget;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::StateMachineError;
 

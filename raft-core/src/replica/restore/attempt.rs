@@ -10,7 +10,7 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 use super::gap::{Crossing, Gap};
 use super::parts::{Answer, Parts, chunk_bytes, failed_at_end, failed_before_end, has_room};
 use super::poll::Poll;
-use crate::consensus::{Raft, RaftStatus};
+use crate::consensus::Raft;
 use crate::id::{LogId, LogIndex, NodeId, Term};
 use crate::replica::api::backup::BackupRejection;
 use crate::replica::api::error::{ProposeError, RestoreError};
@@ -18,6 +18,7 @@ use crate::replica::api::results::Applied;
 use crate::replica::api::status::{RestorePhase, RestoreStatus};
 use crate::replica::peer_request::restore::{Notice, Question, Readiness};
 use crate::replica::requests::restore_order::{Demand, OpenedBackup, RestoreOrder, Restored};
+use crate::report::RaftStatus;
 use crate::restoration::Restoration;
 use crate::time::Timestamp;
 

@@ -8,12 +8,13 @@
 use std::collections::BTreeMap;
 
 use crate::config::Config;
-use crate::consensus::{RaftStatus, has_majority};
+use crate::consensus::has_majority;
 use crate::id::{LogIndex, NodeId};
 use crate::replica::api::backup::BackupRejection;
 use crate::replica::api::error::RestoreError;
 use crate::replica::peer_request::restore::{Question, Readiness};
 use crate::replica::workers::trial::Objection;
+use crate::report::RaftStatus;
 use crate::time::Timestamp;
 
 /// A member is silent after the questions of this many election timeouts. A leader without a quorum steps down earlier.

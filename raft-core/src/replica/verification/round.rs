@@ -8,12 +8,13 @@ use tokio::sync::oneshot;
 
 use super::conclusion::Heard;
 use super::message::DigestMessage;
-use crate::consensus::{Raft, RoleName};
+use crate::consensus::Raft;
 use crate::entry::kind::VerificationEntry;
 use crate::id::{Incarnation, LogId, NodeId};
 use crate::replica::api::error::ProposeError;
 use crate::replica::api::results::ProposeResult;
 use crate::replica::api::verification::Verification;
+use crate::report::RoleName;
 use crate::time::Timestamp;
 
 /// The result of a request for a verification.

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use raft_core::MembershipChange;
-use raft_core::consensus::TransferTarget;
 use raft_core::host::Host;
 use raft_core::id::NodeId;
+use raft_core::node::TransferTarget;
 use raft_core::transport::Inbox;
 use raft_test_support::{AlteredTransport, Disk, Hosts, TIMEOUT, group, members, succeeds};
 use tokio::runtime::Handle;

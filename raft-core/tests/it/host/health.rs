@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::consensus::TransferTarget;
 use raft_core::host::{Finding, GroupQuery, HealthSums};
+use raft_core::node::TransferTarget;
 use raft_test_support::{Disk, Hosts, fails, group, id, succeeds};
 
 async fn sums(hosts: &Hosts, host: u64) -> HealthSums {

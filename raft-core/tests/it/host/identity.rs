@@ -1,10 +1,10 @@
 //! Two groups that were created with the same ID never mix: replicas work together only with the
 //! same label and bootstrap ID.
 
-use raft_core::consensus::TransferTarget;
 use raft_core::host::{Finding, GroupError, GroupState};
 use raft_core::internal::stores::LOST_RECORD;
 use raft_core::membership::Membership;
+use raft_core::node::TransferTarget;
 use raft_core::store::HostStore as _;
 use raft_test_support::{
     Disk, Hosts, TIMEOUT, add_voter, assert_matches, assert_says, cluster_test, fails, group,

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use raft_core::MembershipChange;
-use raft_core::consensus::{RoleName, TransferTarget};
 use raft_core::host::{GroupState, LinkState};
 use raft_core::membership::Priority;
 use raft_core::message::Body;
-use raft_core::node::{ProposeOptions, ReadMode};
+use raft_core::node::{ProposeOptions, ReadMode, RoleName, TransferTarget};
 use raft_test_support::{Hosts, POLL, TIMEOUT, fails, group, id, members, soon, succeeds, write};
 use tokio::time::{Instant, sleep};
 

@@ -7,10 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::change::ChangeError;
 use raft_core::checkpoint::StateDirectory;
-use raft_core::consensus::ChangeRefusal;
 use raft_core::host::{GroupError, GroupInfo, HostLimits, StateMachines};
 use raft_core::memory::MemoryHostStores;
-use raft_core::node::{ChangeMembershipError, FoundError, SnapshotError};
+use raft_core::node::{ChangeMembershipError, ChangeRefusal, FoundError, SnapshotError};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{
     Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use raft_core::consensus::RoleName;
 use raft_core::host::{GroupState, HostEvent};
 use raft_core::message::{Body, Message};
+use raft_core::node::RoleName;
 use raft_test_support::{Disk, Hosts, TIMEOUT, group, id, members, soon, succeeds};
 use tokio::time::{Instant, sleep};
 

@@ -1,9 +1,8 @@
 //! The list of groups, the status and the events of a host.
 
-use raft_core::consensus::RoleName;
 use raft_core::host::{GroupQuery, GroupState, Host, HostEvent, LinkState};
 use raft_core::id::GroupId;
-use raft_core::node::StopReason;
+use raft_core::node::{RoleName, StopReason};
 use raft_test_support::{Hosts, TIMEOUT, assert_matches, group, id, members, soon, succeeds};
 use tokio::time::sleep;
 

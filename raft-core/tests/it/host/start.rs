@@ -1,9 +1,8 @@
 //! Starts of a host on stores that it has written, that a lone node has written, or that are lost.
 
-use raft_core::consensus::TransferTarget;
 use raft_core::host::{GroupState, Host, LinkState};
 use raft_core::id::ClusterId;
-use raft_core::node::{Node, StartError};
+use raft_core::node::{Node, StartError, TransferTarget};
 use raft_core::store::HostStore as _;
 use raft_test_support::{
     Book, Books, Disk, Hosts, TIMEOUT, assert_matches, assert_says, fails, group, known_leader,

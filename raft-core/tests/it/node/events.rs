@@ -1,7 +1,6 @@
 //! The events that a node reports.
 
-use raft_core::consensus::{LeadershipReason, TransferTarget};
-use raft_core::node::NodeEvent;
+use raft_core::node::{LeadershipReason, NodeEvent, TransferTarget};
 use raft_test_support::{Cluster, cluster_test, id, soon, succeeds};
 
 /// More events happen than the stream holds, and nobody reads it.

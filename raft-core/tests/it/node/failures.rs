@@ -2,11 +2,10 @@
 
 use raft_core::change::MembershipChange;
 use raft_core::config::Config;
-use raft_core::consensus::Fault;
 use raft_core::entry::{Payload, Proposal};
 use raft_core::id::{ChainLink, NodeId};
 use raft_core::membership::Membership;
-use raft_core::node::{NodeEvent, Outcome, ProposeError, ReadMode, StopReason};
+use raft_core::node::{Fault, NodeEvent, Outcome, ProposeError, ReadMode, StopReason};
 use raft_core::store::{ProtectiveStop, StableRecord};
 use raft_test_support::{
     BOOKS, Book, Cluster, Disk, POLL, assert_matches, assert_says, block_while_threads_work,

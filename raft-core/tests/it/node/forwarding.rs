@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::config::Config;
-use raft_core::consensus::TransferTarget;
 use raft_core::id::Term;
 use raft_core::internal::calls::in_order;
 use raft_core::message::Body;
-use raft_core::node::{Outcome, ProposeError, ProposeOptions, ReadMode};
+use raft_core::node::{Outcome, ProposeError, ProposeOptions, ReadMode, TransferTarget};
 use raft_test_support::{Book, Cluster, assert_matches, cluster_test, fails, id, soon, succeeds};
 
 /// A group in which all nodes know the leader. Returns it, the leader, and another node.

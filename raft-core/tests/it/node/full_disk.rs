@@ -1,7 +1,6 @@
 //! Disks that are nearly full.
 
-use raft_core::consensus::RoleName;
-use raft_core::node::{NodeEvent, ProposeError};
+use raft_core::node::{NodeEvent, ProposeError, RoleName};
 use raft_test_support::{
     Cluster, assert_matches, cluster_test, event, fails, happens, soon, succeeds, until,
 };

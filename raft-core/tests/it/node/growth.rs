@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use raft_core::consensus::Obstacle;
 use raft_core::id::RecoveryEpoch;
-use raft_core::node::FoundError;
+use raft_core::node::{FoundError, Obstacle};
 use raft_test_support::{
     Book, Cluster, Disk, add_voter, assert_matches, cluster_test, fails, lines, succeeds,
 };

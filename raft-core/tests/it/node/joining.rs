@@ -4,11 +4,11 @@ use std::io::{Cursor, ErrorKind};
 use std::time::Duration;
 
 use raft_core::change::MembershipChange;
-use raft_core::consensus::ChangeRefusal;
 use raft_core::id::LogIndex;
 use raft_core::membership::Membership;
 use raft_core::node::{
-    BackupDescription, ChangeMembershipError, FoundError, ProposeError, ReadError, ReadMode,
+    BackupDescription, ChangeMembershipError, ChangeRefusal, FoundError, ProposeError, ReadError,
+    ReadMode,
 };
 use raft_core::sessions::Sessions;
 use raft_test_support::{

@@ -3,10 +3,9 @@
 
 use std::time::Duration;
 
-use raft_core::consensus::TransferTarget;
 use raft_core::id::Term;
 use raft_core::message::Body;
-use raft_core::node::{Node, NodeEvent, ProposeOptions, ReadError, StopReason};
+use raft_core::node::{Node, NodeEvent, ProposeOptions, ReadError, StopReason, TransferTarget};
 use raft_test_support::{Book, Cluster, cluster_test, event, id, soon};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};

@@ -1,11 +1,11 @@
 //! Changes of the membership and transfers of the leadership.
 
 use raft_core::change::{ChangeError, MembershipChange};
-use raft_core::consensus::{ChangeRefusal, RoleName, TransferError, TransferTarget};
 use raft_core::id::{LogId, NodeId};
 use raft_core::membership::Membership;
 use raft_core::node::{
-    ChangeMembershipError, Node, NodeEvent, StopReason, TransferLeadershipError,
+    ChangeMembershipError, ChangeRefusal, Node, NodeEvent, RoleName, StopReason, TransferError,
+    TransferLeadershipError, TransferTarget,
 };
 use raft_test_support::{
     Book, Cluster, add_voter, assert_matches, cluster_test, found_if_new, happens, id, soon,

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use raft_core::change::MembershipChange;
 use raft_core::config::Config;
-use raft_core::consensus::TransferTarget;
 use raft_core::id::{ClusterId, Term};
 use raft_core::membership::Membership;
-use raft_core::node::{Node, NodeEvent, ProposeOptions, ReadMode, StartError};
+use raft_core::node::{Node, NodeEvent, ProposeOptions, ReadMode, StartError, TransferTarget};
 use raft_test_support::{
     Book, Cluster, assert_matches, assert_says, cluster_test, fails, happens, id, soon, succeeds,
 };

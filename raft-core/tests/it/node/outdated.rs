@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::consensus::TransferTarget;
 use raft_core::internal::cluster::{BuildId, BuildLedger};
 use raft_core::internal::program::not_understood;
-use raft_core::node::{Outcome, ProposeOptions, ReadError, ReadMode};
+use raft_core::node::{Outcome, ProposeOptions, ReadError, ReadMode, TransferTarget};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::CommandVersions;
 use raft_core::{Committed, MembershipChange, SnapshotView, StateMachine, StateMachineError};

@@ -9,9 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use raft_core::change::MembershipChange;
-use raft_core::consensus::TransferTarget;
 use raft_core::membership::Priority;
-use raft_core::node::{Node, Outcome, ProposeError, ProposeOptions, ReadMode};
+use raft_core::node::{Node, Outcome, ProposeError, ProposeOptions, ReadMode, TransferTarget};
 use raft_core::state_machine::Committed;
 use raft_test_support::{
     CLIENT_TIMEOUT, Cluster, assert_matches, cluster_test, each_takes, offer, offer_with_timeouts,

@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft_core::config::Config;
-use raft_core::consensus::TransferTarget;
 use raft_core::id::LogIndex;
 use raft_core::message::{Body, Message};
-use raft_core::node::{Node, ReadError, ReadMode};
+use raft_core::node::{Node, ReadError, ReadMode, TransferTarget};
 use raft_test_support::{Book, Cluster, cluster_test, id, soon};
 use tokio::task::unconstrained;
 use tokio::time::advance;

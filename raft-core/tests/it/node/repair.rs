@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use raft_core::config::Config;
-use raft_core::consensus::TransferTarget;
 use raft_core::id::{LogId, NodeId, RecoveryEpoch};
-use raft_core::node::{Node, NodeEvent, ReadMode, StartError};
+use raft_core::node::{Node, NodeEvent, ReadMode, StartError, TransferTarget};
 use raft_core::store::{StableRecord, StoreError, Stores, begin_new_incarnation};
 use raft_core::{FormerIncarnations, Identity};
 use raft_test_support::{

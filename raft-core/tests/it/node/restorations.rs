@@ -6,11 +6,11 @@ use std::sync::mpsc as threads;
 use std::time::Duration;
 
 use raft_core::config::Config;
-use raft_core::consensus::TransferTarget;
 use raft_core::id::LogIndex;
 use raft_core::message::Body;
 use raft_core::node::{
     BackupMeta, Node, NodeEvent, Outcome, ReadMode, RestoreError, Restored, SnapshotError,
+    TransferTarget,
 };
 use raft_core::snapshot::SnapshotMeta;
 use raft_test_support::{

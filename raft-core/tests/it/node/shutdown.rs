@@ -1,8 +1,7 @@
 //! A leader transfers its leadership before it stops, and never waits long for that.
 
 use raft_core::config::Config;
-use raft_core::consensus::{LeadershipReason, RoleName};
-use raft_core::node::SnapshotError;
+use raft_core::node::{LeadershipReason, RoleName, SnapshotError};
 use raft_test_support::{BOOKS, Cluster, assert_matches, cluster_test, fails, soon, succeeds};
 use tokio::time::Instant;
 

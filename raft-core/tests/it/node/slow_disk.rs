@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::MembershipChange;
-use raft_core::consensus::TransferTarget;
 use raft_core::membership::Priority;
+use raft_core::node::TransferTarget;
 use raft_test_support::{
     Cluster, Gate, TIMEOUT, before_log_write, cluster_test, id, soon, succeeds,
 };

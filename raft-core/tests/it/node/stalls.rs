@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft_core::config::Config;
-use raft_core::consensus::{LeadershipReason, RoleName, TransferTarget};
-use raft_core::node::{ProposeError, ProposeOptions, ReadMode, StopReason};
+use raft_core::node::{
+    LeadershipReason, ProposeError, ProposeOptions, ReadMode, RoleName, StopReason, TransferTarget,
+};
 use raft_core::store::{StoreError, sync_directory};
 use raft_test_support::{
     Altered, Book, Cluster, Gate, LogWrite, Member, assert_matches, assert_says, before_log_write,

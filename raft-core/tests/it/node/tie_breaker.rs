@@ -2,9 +2,8 @@
 
 use raft_core::MembershipChange;
 use raft_core::config::Config;
-use raft_core::consensus::RoleName;
 use raft_core::membership::Priority;
-use raft_core::node::NodeEvent;
+use raft_core::node::{NodeEvent, RoleName};
 use raft_test_support::{Book, Cluster, cluster_test, happens, leads, lines, succeeds};
 
 const TIE_BREAKER: u64 = 3;

@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::consensus::TransferTarget;
 use raft_core::message::Body;
-use raft_core::node::{Agreement, NodeEvent, ProposeOptions, ReadError, ReadMode, Verification};
+use raft_core::node::{
+    Agreement, NodeEvent, ProposeOptions, ReadError, ReadMode, TransferTarget, Verification,
+};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::DigestView;
 use raft_core::{

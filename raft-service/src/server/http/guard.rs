@@ -18,7 +18,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::Route;
 use raft_admin::server::{Access, Fence, Problem, Right};
 use raft_core::Node;
-use raft_core::consensus::Leadership;
+use raft_core::node::Leadership;
 use raft_http::Retry;
 use tokio::sync::watch;
 use tower::layer::layer_fn;

@@ -5,9 +5,8 @@ use std::fs;
 use std::marker::PhantomData;
 
 use axum::Router;
-use raft_core::consensus::TransferTarget;
 use raft_core::id::NodeId;
-use raft_core::node::{ProposeError, ProposeOptions};
+use raft_core::node::{ProposeError, ProposeOptions, TransferTarget};
 use raft_core::sessions::Sessions;
 use raft_core::{EntryMeta, TypedAdapter, codec};
 use serde::de::DeserializeOwned;

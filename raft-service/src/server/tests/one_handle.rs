@@ -3,8 +3,8 @@
 use std::future::{Ready, ready};
 
 use axum::Router;
-use raft_core::consensus::TransferTarget;
 use raft_core::id::{LogIndex, NodeId};
+use raft_core::node::TransferTarget;
 use raft_core::typed::DurableError;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;

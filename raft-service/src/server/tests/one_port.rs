@@ -6,7 +6,7 @@ use std::future::pending;
 use axum::Router;
 use axum::body::Body;
 use axum::routing::{get, post};
-use raft_core::consensus::TransferTarget;
+use raft_core::node::TransferTarget;
 use raft_core::{Node, StateMachineError};
 use raft_http::Streams;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

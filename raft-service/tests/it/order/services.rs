@@ -5,7 +5,7 @@ use std::pin::pin;
 use axum::Router;
 use futures_util::future::join_all;
 use futures_util::poll;
-use raft_core::consensus::TransferTarget;
+use raft_core::node::TransferTarget;
 use raft_service::testing::{Build, TestCluster};
 use raft_service::{Group, Groups, Service};
 use raft_test_support::{sampled, until};

@@ -7,8 +7,8 @@ use std::collections::{BTreeSet, VecDeque};
 use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 
-use raft_core::consensus::RoleName;
 use raft_core::id::NodeId;
+use raft_core::node::RoleName;
 
 use super::super::commands::Harness;
 use super::super::print::Parcel;

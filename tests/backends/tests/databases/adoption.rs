@@ -7,12 +7,11 @@ use std::process::Command;
 use raft_conformance::files::read_files;
 use raft_conformance::{directory, store_snapshot};
 use raft_core::Identity;
-use raft_core::consensus::RoleName;
 use raft_core::host::{GroupInfo, Host};
 use raft_core::id::GroupId;
 use raft_core::membership::Membership;
 use raft_core::memory::Network;
-use raft_core::node::Node;
+use raft_core::node::{Node, RoleName};
 use raft_core::store::{MigrationMarker, StableRecord, StoreError};
 
 use super::host::{catalog, create, entries, stored};

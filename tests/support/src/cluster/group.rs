@@ -6,13 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use raft_core::config::Config;
-use raft_core::consensus::{RoleName, TransferTarget};
 use raft_core::host::{Host, HostBuilder, HostLimits, StateMachines};
 use raft_core::id::{ClusterId, NodeId, RecoveryEpoch};
 use raft_core::membership::Membership;
 use raft_core::memory::Network;
 use raft_core::message::Body;
-use raft_core::node::{Node, Status, TransferLeadershipError};
+use raft_core::node::{Node, RoleName, Status, TransferLeadershipError, TransferTarget};
 use raft_core::state_machine::StateMachine;
 use raft_core::typed::{TypedCommands, TypedNode};
 use tokio::task::JoinHandle;

@@ -20,6 +20,7 @@ const WORDS: Ring = &[
     "message",
     "old_formats",
     "remedy",
+    "report",
     "restoration",
     "snapshot",
     "time",

@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use axum::routing::get;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use raft_admin::failure::{Failure, OrFail as _};
-use raft_core::consensus::RoleName;
+use raft_core::node::RoleName;
 use raft_service::testing::{Build, TestCluster};
 use raft_service::{Group, Groups, Problem, Service};
 

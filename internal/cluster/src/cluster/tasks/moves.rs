@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use raft_base::erased::{join_all, sort_by_key};
 use raft_core::MembershipChange;
-use raft_core::consensus::TransferTarget;
 use raft_core::host::{GroupState, Host};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::cluster::{Holding, ReplicaView};
 use raft_core::internal::program::can_run_on;
+use raft_core::node::TransferTarget;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

@@ -9,7 +9,6 @@
 use bytes::Bytes;
 
 use super::identity::forget_foreign;
-use crate::consensus::RoleName;
 use crate::consensus::hosted::Contact;
 use crate::host::catalog::{Cause, INITIAL, Origin, Tombstone};
 use crate::host::error::GroupError;
@@ -21,6 +20,7 @@ use crate::host::machines::{GroupInfo, INTERNAL_LABEL, is_valid_label};
 use crate::id::{GroupId, NodeId, RecoveryEpoch};
 use crate::membership::Membership;
 use crate::replica::check_initial_membership;
+use crate::report::RoleName;
 
 impl<D: Driver> Groups<D> {
     /// Begins to create a group, whose first leader this host becomes.

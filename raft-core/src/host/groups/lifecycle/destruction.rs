@@ -6,7 +6,6 @@
 use tokio::sync::oneshot;
 
 use crate::change::MembershipChange;
-use crate::consensus::RoleName;
 use crate::host::catalog::{Cause, Tombstone};
 use crate::host::error::{DestroyedGroup, GroupError};
 use crate::host::groups::agenda::Task;
@@ -18,6 +17,7 @@ use crate::host::health::Finding;
 use crate::host::link::notice::Notice;
 use crate::host::status::HostEvent;
 use crate::id::{GroupId, NodeId};
+use crate::report::RoleName;
 
 /// The number of times that the leader is asked. The pauses double from an eighth of an election
 /// timeout, and add up to 16 election timeouts.

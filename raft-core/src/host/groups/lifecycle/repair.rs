@@ -10,7 +10,6 @@
 
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use crate::consensus::RoleName;
 use crate::host::groups::deletion::Evidence;
 use crate::host::groups::driver::Driver;
 use crate::host::groups::slots::{Hosted, QuorumCheck};
@@ -22,6 +21,7 @@ use crate::id::{FoundingId, GroupId, NodeId, RecoveryEpoch};
 use crate::node::ReadMode;
 use crate::replica::requests::request::ReplicaKey;
 use crate::replica::startup::state_repair::{REPAIRS_MAX, StateRepair};
+use crate::report::RoleName;
 
 impl<D: Driver> Groups<D> {
     /// Restarts a replica that has stopped because its state is corrupt, with the next step of the

@@ -3,12 +3,13 @@
 use bytes::Bytes;
 
 use super::{Applier, failed};
-use crate::consensus::{Fault, Gathered};
+use crate::consensus::Gathered;
 use crate::entry::Entry;
 use crate::entry::kind::EntryKind;
 use crate::id::LogId;
 use crate::replica::api::error::StopReason;
 use crate::replica::workers::jobs::Progress;
+use crate::report::Fault;
 use crate::state_machine::{Committed, StateMachineError};
 
 impl Applier {

@@ -7,10 +7,9 @@ mod site;
 use std::fs;
 
 use raft_core::change::{ChangeError, MembershipChange};
-use raft_core::consensus::ChangeRefusal;
 use raft_core::host::GroupState;
 use raft_core::id::LogIndex;
-use raft_core::node::ChangeMembershipError;
+use raft_core::node::{ChangeMembershipError, ChangeRefusal};
 use raft_test_support::{
     GROUP, add_voter, assert_matches, assert_says, cluster_test, is_hosted, soon, succeeds, until,
 };

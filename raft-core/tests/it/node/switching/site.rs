@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use raft_core::change::MembershipChange;
-use raft_core::consensus::RoleName;
 use raft_core::internal::states::place_database;
-use raft_core::node::{ChangeMembershipError, Node};
+use raft_core::node::{ChangeMembershipError, Node, RoleName};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::DigestView;
 use raft_core::typed::{Batch, Durable, DurableError, DurableStateMachine, Records};
@@ -166,7 +165,7 @@ impl Site {
     ) -> Option<Result<(), ChangeMembershipError>> {
         let attempt = async || self.leader().await.change_membership(change.clone()).await;
         let is_decided = |result: &Result<_, ChangeMembershipError>| {
-            use raft_core::consensus::ChangeRefusal::{NotLeader, NotReady};
+            use raft_core::node::ChangeRefusal::{NotLeader, NotReady};
             !matches!(
                 result,
                 Err(ChangeMembershipError::Refused(NotReady | NotLeader(_)))

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use raft_core::change::MembershipChange;
 use raft_core::config::Config;
-use raft_core::consensus::{RoleName, TransferTarget};
 use raft_core::host::{GroupInfo, Host};
 use raft_core::id::{ClusterId, GroupId};
 use raft_core::membership::Membership;
 use raft_core::memory::MemoryHostStores;
-use raft_core::node::{Node, ProposeOptions};
+use raft_core::node::{Node, ProposeOptions, RoleName, TransferTarget};
 use tokio::time::{interval, timeout};
 
 use super::TIMEOUT;

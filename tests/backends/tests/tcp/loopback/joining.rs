@@ -6,11 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::change::{ChangeError, MembershipChange};
 use raft_core::config::Config;
-use raft_core::consensus::{ChangeRefusal, RoleName, TransferTarget};
 use raft_core::id::{ClusterId, LogId, NodeId};
 use raft_core::membership::{Membership, Peer};
 use raft_core::memory::MemoryStores;
-use raft_core::node::{ChangeMembershipError, Node, NodeEvent};
+use raft_core::node::{
+    ChangeMembershipError, ChangeRefusal, Node, NodeEvent, RoleName, TransferTarget,
+};
 use raft_core::recover::{force_membership, plan};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};

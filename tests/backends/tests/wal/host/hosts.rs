@@ -199,7 +199,7 @@ async fn a_host_continues_the_group_of_a_lone_node() {
     let node = node.start().await.expect("it starts");
     soon(node.found()).await.expect("founded");
     let mut leadership = node.watch();
-    soon(leadership.wait_for(|now| now.role == raft_core::consensus::RoleName::Leader))
+    soon(leadership.wait_for(|now| now.role == raft_core::node::RoleName::Leader))
         .await
         .expect("it leads");
     soon(node.propose("a").into_future())

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use raft_core::MembershipChange;
-use raft_core::consensus::TransferTarget;
 use raft_core::id::GroupId;
+use raft_core::node::TransferTarget;
 use raft_core::units::HumanDuration;
 use tokio::time::sleep;
 
