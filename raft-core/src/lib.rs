@@ -1,11 +1,28 @@
-//! An implementation of the Raft consensus algorithm, for services that replicate their state.
+//! The Raft consensus algorithm, with pluggable stores, transports and state machines.
 //!
-//! **To write a service, start with the crate `raft-service`** (`cargo doc --open -p raft-service`). It turns your state and
-//! its HTTP routes into a server, with configuration, TLS, retries, self-repair and an admin API. Use this crate directly to
-//! write a backend, or to run Raft without that server.
+//! A [`Node`] reaches its disk, its network and your state through five traits:
 //!
-//! For the latter, implement a state machine, choose stores and a transport, and start a [`Node`] on each machine. This example
-//! runs three nodes in one process, with stores and a network in memory:
+//! | trait | purpose | implemented by |
+//! |---|---|---|
+//! | [`LogStore`] | stores the log | `raft-store-wal`, `raft-store-redb`, `raft-store-rocksdb` |
+//! | [`StableStore`] | stores the term, the vote and the node's identity | the same three |
+//! | [`SnapshotStore`] | stores snapshots | this crate's [`FileSnapshotStore`](store::FileSnapshotStore), which those three use |
+//! | [`Transport`] | carries messages and snapshots | `raft-transport-tcp`, `raft-transport-quic`, `raft-transport-grpc` |
+//! | [`StateMachine`] | applies committed commands | your program, or `raft-sqlite` |
+//!
+//! [`Stores`] holds the first three. Stores and transports are values, not type parameters, so a
+//! configuration file can select them. [`memory`] implements them for tests, and the crate
+//! `raft-conformance` tests your own implementation against the traits' contracts.
+//!
+//! **To write a service, start with the crate `raft-service`** (`cargo doc --open -p raft-service`).
+//! It turns your state and its HTTP routes into a server, with configuration, TLS, retries,
+//! self-repair and an admin API. Use this crate directly to write a backend, or to run Raft without
+//! that server.
+//!
+//! # Example
+//!
+//! Implement a state machine, choose stores and a transport, and start a [`Node`] on each machine.
+//! This example runs three nodes in one process, with stores and a network in memory:
 //!
 //! ```
 //! use std::io::Read;
@@ -72,22 +89,6 @@
 //! }
 //! ```
 //!
-//! # Stores and transports
-//!
-//! A node reaches its disk, its network and your state through five traits. This crate implements the first four in [`memory`], for
-//! tests. A real service takes them from these crates:
-//!
-//! | trait | purpose | implemented by |
-//! |---|---|---|
-//! | [`LogStore`](store::LogStore) | stores the log | `raft-store-wal`, `raft-store-redb`, `raft-store-rocksdb` |
-//! | [`StableStore`](store::StableStore) | stores the term, the vote and the node's identity | the same three |
-//! | [`SnapshotStore`](store::SnapshotStore) | stores snapshots | this crate's [`FileSnapshotStore`](store::FileSnapshotStore), which those three use |
-//! | [`Transport`] | carries messages and snapshots | `raft-transport-tcp`, `raft-transport-quic`, `raft-transport-grpc` |
-//! | [`StateMachine`] | applies committed commands | your program, or `raft-sqlite` |
-//!
-//! [`Stores`] holds the first three. Stores and transports are values, not type parameters, so a configuration file can select them.
-//! The crate `raft-conformance` tests an implementation against the contracts of these traits.
-//!
 //! # Where to look
 //!
 //! | to | use |
@@ -120,6 +121,7 @@ pub mod address;
 pub mod change;
 pub mod checkpoint;
 pub mod config;
+#[doc(hidden)]
 pub mod consensus;
 pub mod entry;
 pub mod host;
@@ -129,6 +131,7 @@ pub mod internal;
 pub mod membership;
 pub mod memory;
 pub mod message;
+#[doc(hidden)]
 pub mod migrate;
 pub mod recover;
 #[doc(hidden)]
@@ -154,23 +157,45 @@ mod report;
 #[doc(inline)]
 pub use raft_shape::codec;
 
+// The front page lists the re-exports in this order. The blank lines keep rustfmt from sorting it.
+
+// The five traits.
+pub use store::{LogStore, SnapshotStore, StableStore};
+
+pub use transport::Transport;
+
+pub use state_machine::StateMachine;
+
+// Running a group.
+pub use node::{Node, NodeBuilder, Outcome, ProposeError, ReadMode, StopReason};
+
 pub use change::MembershipChange;
-pub use config::{Config, ConfigError};
-pub use hard_state::former_incarnations::FormerIncarnations;
-pub use hard_state::{HardState, Identity};
+pub use config::Config;
 pub use host::Host;
 pub use id::NodeId;
-pub use membership::{Membership, MembershipError};
+pub use membership::Membership;
+
+// Writing a state machine.
+pub use typed::{DurableStateMachine, EntryMeta, TypedAdapter, TypedNode, TypedStateMachine};
+
+pub use typed::{Async, AsyncDurableStateMachine, AsyncStateMachine};
+
+pub use state_machine::{Committed, SnapshotView, StateMachineError};
+
+// Plugging in a backend, and testing without one.
+pub use hard_state::Identity;
 pub use memory::{MemoryStores, Network};
-pub use node::{
-    ChangeMembershipError, FoundError, Node, NodeBuilder, Outcome, ProposeError, ReadError,
-    ReadMode, RestoreError, SetConfigError, SnapshotError, StartError, StopReason,
-    SubscriptionError, TransferLeadershipError,
-};
-pub use state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 pub use store::{StoreError, Stores};
-pub use transport::Transport;
-pub use typed::{
-    Async, AsyncDurableStateMachine, AsyncStateMachine, DurableStateMachine, EntryMeta,
-    TypedAdapter, TypedError, TypedNode, TypedStateMachine,
+
+// Short paths for types that are documented in their modules.
+#[doc(hidden)]
+pub use {
+    config::ConfigError,
+    membership::MembershipError,
+    node::{
+        ChangeMembershipError, FoundError, ReadError, RestoreError, SetConfigError, SnapshotError,
+        StartError, SubscriptionError, TransferLeadershipError,
+    },
+    store::{FormerIncarnations, HardState},
+    typed::TypedError,
 };

@@ -8,7 +8,6 @@
 //! | a state in a database | [`DurableStateMachine`](crate::typed::DurableStateMachine) |
 //! | either of these two, with `async fn` | [`AsyncStateMachine`](crate::AsyncStateMachine), [`AsyncDurableStateMachine`](crate::AsyncDurableStateMachine) |
 //! | commands as bytes, or a wrapper around a machine | [`StateMachine`] |
-//! | commands as bytes, and sessions in a database | that, and [`DurableSessions`](crate::sessions::DurableSessions) |
 //!
 //! A node runs each of them as a [`StateMachine`], so the rules of that trait hold for all.
 

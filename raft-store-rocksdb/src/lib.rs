@@ -33,10 +33,10 @@
 //! | | `log/GROUP` | the last purged link and the last link |
 //! | | `stable/GROUP` | all stable records |
 //!
-//! The values of `records` have checksums, see [`raft_core::store::records`], and so has the record
-//! of each entry. So every read notices a value that was altered, or stored under a different key.
-//! All three records exist from the creation of the database on, so a missing one is corruption and
-//! never "not yet set". Keys contain the group, which is 0 for a lone node.
+//! The values of `records` have checksums, and so has the record of each
+//! entry. So every read notices a value that was altered, or stored under a different key. All three records
+//! exist from the creation of the database on, so a missing one is corruption and never "not yet set". Keys
+//! contain the group, which is 0 for a lone node.
 //!
 //! The log store buffers its writes in memory until `sync`, which is one atomic batch with one
 //! `fdatasync` of the write-ahead log: the range tombstones, the new entries, the log's bounds and

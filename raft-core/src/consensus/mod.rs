@@ -2,7 +2,7 @@
 //!
 //! It uses no clock, thread, IO, async code, hash order or unseeded random numbers. The node, the scenario
 //! tests, the simulator and the model check all call [`Raft::step`], and the same inputs always give the same
-//! outputs. Applications use [`Node`](crate::node::Node), and need this module only for the types in its status.
+//! outputs. Applications use [`Node`](crate::node::Node) instead.
 //!
 //! # Source layout
 //!

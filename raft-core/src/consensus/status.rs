@@ -1,4 +1,4 @@
-//! [`RaftStatus`]: a consistent view of the protocol's state on one node, for monitoring and tools.
+//! Reads the protocol's state without changing it: for the replica, and as a [`RaftStatus`].
 
 use std::sync::Arc;
 

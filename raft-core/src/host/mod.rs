@@ -155,4 +155,5 @@ pub use status::{
     GroupCounts, GroupPage, GroupQuery, GroupState, GroupSummary, HostCounters, HostEvent,
     HostStatus, LinkState, PeerHost,
 };
+#[doc(hidden)]
 pub use stored::{StoredGroup, StoredState};

@@ -21,10 +21,10 @@
 //!
 //! # Corrupt logs
 //!
-//! If the logs of a majority are corrupt, each entry may still be intact somewhere. [`Remains`] reads the intact parts of a
-//! directory. [`JoinedLog`] joins those of several directories by their checksum chain, lists what is missing, and writes
-//! the result to one node's stores. That node is then the survivor of step 2. For a group of hosts,
-//! [`Remains::read_group`] reads each directory.
+//! If the logs of a majority are corrupt, each entry may still be intact somewhere. `raftctl` reads
+//! the intact parts of several data directories, joins them by their checksum chain, lists what is
+//! missing, and writes the result to one node's stores. That node is then the survivor of step 2.
+//! `docs/reference/rare-failures.md` has the command.
 //!
 //! # The fence against the old majority
 //!
@@ -75,10 +75,14 @@ mod survey;
 mod undo_restore;
 
 pub use error::RecoverError;
+#[doc(hidden)]
 pub use file::{FileMember, MembershipFile};
 pub use force::{follow, force_membership, join};
+#[doc(hidden)]
 pub use joined::JoinedLog;
 pub use plan::{RecoveryPlan, plan, plan_read_only};
+#[doc(hidden)]
 pub use remains::Remains;
 pub use survey::{Found, Uncertain};
+#[doc(hidden)]
 pub use undo_restore::undo_restore;

@@ -156,6 +156,7 @@ impl<M: DurableSessions> Sessions<M> {
     ///
     /// # Errors
     /// [`StateMachineError`] if the table cannot be read, or is corrupt.
+    #[doc(hidden)]
     pub fn durable(machine: M) -> Result<Self, StateMachineError> {
         let records = machine.sessions()?;
         Self::with_records(machine, records)

@@ -70,8 +70,7 @@
 //! [applied](crate::state_machine::StateMachine::last_applied) before, and earlier commands are not applied
 //! again. A session table in memory would be lost. So the machine has to store the table in the same
 //! transactions as its state. [`DurableStateMachine`](crate::typed::DurableStateMachine) does that for typed
-//! commands. For commands as bytes, implement [`DurableSessions`] and use [`Sessions::durable`].
-//! [`Sessions::new`] stops the node if the machine reports a stored state.
+//! commands. [`Sessions::new`] stops the node if the machine reports a stored state.
 
 mod answers;
 mod batch;
@@ -98,14 +97,17 @@ mod tests;
 pub(crate) mod window;
 
 pub use client::SessionClient;
+#[doc(hidden)]
 pub use durable::{DurableSessions, RecordsOf, SessionRecord};
 pub use error::SessionError;
 pub use limits::{InvalidLimits, NamedLimits, SessionLimits};
 pub use machine::Sessions;
 pub use once::{execute_named, execute_named_from, execute_named_with, execute_once};
 pub use proposer::Proposer;
+pub use request::plain;
 pub(crate) use request::{Sequence, is_of_a_session};
-pub use request::{UnknownRequest, machine_command, plain};
+#[doc(hidden)]
+pub use request::{UnknownRequest, machine_command};
 pub(crate) use saved::{refuse_sessions, skip_sessions};
 
 use std::fmt;

@@ -59,7 +59,7 @@ pub enum StoreError {
         /// The file or directory.
         place: String,
     },
-    /// The data was [migrated](crate::migrate) to other stores. If this copy were started too, the
+    /// The data was migrated to other stores. If this copy were started too, the
     /// node would run twice.
     #[error(
         "the data of this node was moved to {to}: start the node there; this copy can be removed once that runs"
@@ -81,7 +81,7 @@ pub enum StoreError {
         /// The reason why the node stopped.
         reason: String,
     },
-    /// The stores hold an unfinished [migration](crate::migrate) from other stores.
+    /// The stores hold an unfinished migration from other stores.
     #[error(
         "the stores hold an unfinished copy of {from}: repeat the migration, which resumes where it stopped; or \
          remove this copy and start the node there"

@@ -90,15 +90,20 @@ mod stores;
 pub(crate) mod support;
 pub(crate) mod walk;
 
+pub use crate::hard_state::HardState;
+pub use crate::hard_state::former_incarnations::FormerIncarnations;
 pub use directory_per_group::DirectoryPerGroup;
 pub use error::StoreError;
 pub(crate) use file_snapshot::marks;
 pub use file_snapshot::{FileSnapshotStore, ReadOnlySnapshots};
 pub use host::{HostStore, SpaceMeter};
 pub use log::{LogBounds, LogReader, LogStore};
+#[doc(hidden)]
 pub use migration_marker::MigrationMarker;
+#[doc(hidden)]
 pub use new_incarnation::begin_new_incarnation;
 pub(crate) use new_incarnation::finish_new_incarnation;
+#[doc(hidden)]
 pub use protective_stop::ProtectiveStop;
 pub use read_only::ReadOnlyStores;
 pub use read_only_host::ReadOnlyHostStore;
@@ -112,8 +117,11 @@ pub(crate) use stores::contents;
 pub use support::directory::{create_directory, file_bytes, free_bytes, publish, sync_directory};
 pub use support::lock::DirectoryLock;
 pub use support::other_store::reject_other_store;
+#[doc(hidden)]
 pub use support::records;
+#[doc(hidden)]
 pub use support::stored::{StoredRange, check_ends, stored_entry};
+#[doc(hidden)]
 pub use support::sync_counter::{SyncCounter, SyncMark};
 pub use support::watermark::{Watermark, WatermarkRecord};
 pub use support::write_buffer::WriteBuffer;

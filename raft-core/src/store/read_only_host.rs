@@ -48,7 +48,7 @@ impl ReadOnlyHostStore {
         self
     }
 
-    /// The record of every group, which [`StoredGroup::decode`](crate::host::StoredGroup::decode) reads.
+    /// The host's record of every group, as opaque bytes.
     pub fn catalog(&self) -> &BTreeMap<GroupId, Bytes> {
         &self.catalog
     }

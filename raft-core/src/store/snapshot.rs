@@ -105,7 +105,7 @@ pub trait SnapshotStore: Send + Sync + 'static {
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError>;
 
     /// Removes one listed snapshot durably, even the newest.
-    /// [`undo_restore`](crate::recover::undo_restore) needs this. A node calls it to keep an older
+    /// Undoing a restore needs this. A node calls it to keep an older
     /// snapshot for [subscribers](crate::Node::subscribe) in place of a newer one, and continues if
     /// it fails.
     ///

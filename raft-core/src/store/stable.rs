@@ -48,15 +48,15 @@ pub trait StableStore: Send + 'static {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum StableKey {
-    /// Term and vote ([`crate::HardState`]).
+    /// Term and vote ([`HardState`](super::HardState)).
     HardState,
     /// The owner of the data ([`crate::Identity`]).
     Identity,
-    /// The state of a migration to or from other stores ([`super::MigrationMarker`]).
+    /// The state of a migration to or from other stores.
     MigrationMarker,
-    /// The earlier incarnations of the node whose data was corrupt ([`crate::FormerIncarnations`]).
+    /// The earlier incarnations of the node whose data was corrupt ([`FormerIncarnations`](super::FormerIncarnations)).
     FormerIncarnations,
-    /// The reason why the node stopped to protect its data ([`super::ProtectiveStop`]).
+    /// The reason why the node stopped to protect its data.
     ProtectiveStop,
 }
 
