@@ -293,7 +293,7 @@ impl Replica {
         }
     }
 
-    pub(crate) fn follow_up(&mut self, follow_up: FollowUp) {
+    pub(in crate::replica) fn follow_up(&mut self, follow_up: FollowUp) {
         match follow_up {
             FollowUp::TransferBegun => self.pending.administration.transfer_begun(),
             FollowUp::Restored(count) => {
