@@ -96,7 +96,7 @@ fn run(copy: &Copy, finder: &Finder, mutation: Option<&str>) -> Result<Ended, St
         Finder::Seeds(count) | Finder::HostSeeds(count) | Finder::DurableHostSeeds(count) => {
             seeds(copy, finder, 0..*count)
         }
-        Finder::RandomStories => {
+        Finder::RandomScenarios => {
             let mut command = copy.test("raft-sim", "raft_sim");
             command.args([
                 "--exact",
@@ -105,7 +105,7 @@ fn run(copy: &Copy, finder: &Finder, mutation: Option<&str>) -> Result<Ended, St
             command.env("RAFT_LONG", "1");
             command
         }
-        Finder::Story(name) => {
+        Finder::Scenario(name) => {
             let mut command = copy.test("raft-sim", "raft_sim");
             command.args([
                 "--exact",

@@ -56,7 +56,7 @@ mod tests {
         }
         // A scenario test that does not exist would fail, and so seem to find its mutation.
         for finder in mutations.iter().flat_map(|mutation| &mutation.finders) {
-            if let Finder::Story(name) = finder {
+            if let Finder::Scenario(name) = finder {
                 let file = format!("raft-core/tests/testdata/{name}.txt");
                 if !workspace().join(&file).is_file() {
                     problems.push(format!("{file} does not exist"));

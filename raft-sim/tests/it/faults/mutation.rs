@@ -38,10 +38,10 @@ pub(crate) enum Finder {
     HostSeeds(u64),
     /// `found by N durable host seeds`: the same for hosts whose state machines are on disk.
     DurableHostSeeds(u64),
-    /// `found by random stories`.
-    RandomStories,
-    /// `found by story CHAPTER/NAME`: the mutation changes the output of this scenario test.
-    Story(String),
+    /// `found by random scenarios`.
+    RandomScenarios,
+    /// `found by scenario CHAPTER/NAME`: the mutation changes the output of this scenario test.
+    Scenario(String),
     /// `found by model NAME`: this search of the model check fails.
     Model(String),
     /// `found by unit NAME`: this unit test of `raft-core` fails.
@@ -154,25 +154,25 @@ fn parse_finder(text: &str) -> Finder {
         [count, "seeds"] => Finder::Seeds(number(count)),
         [count, "host", "seeds"] => Finder::HostSeeds(number(count)),
         [count, "durable", "host", "seeds"] => Finder::DurableHostSeeds(number(count)),
-        ["random", "stories"] => Finder::RandomStories,
-        ["story", name] => Finder::Story(name.to_owned()),
+        ["random", "scenarios"] => Finder::RandomScenarios,
+        ["scenario", name] => Finder::Scenario(name.to_owned()),
         ["model", name] => Finder::Model(name.to_owned()),
         ["unit", name] => Finder::Unit(name.to_owned()),
         ["core", name] => Finder::Core(name.to_owned()),
         ["wal", name] => Finder::Wal(name.to_owned()),
         ["cluster", filter] => Finder::Cluster(filter.to_owned()),
         _ => panic!(
-            "`found by {text}`: by N seeds, N host seeds, N durable host seeds, random stories, story NAME, model NAME, unit NAME, core NAME, wal NAME or cluster FILTER"
+            "`found by {text}`: by N seeds, N host seeds, N durable host seeds, random scenarios, scenario NAME, model NAME, unit NAME, core NAME, wal NAME or cluster FILTER"
         ),
     }
 }
 
 #[test]
 fn a_fault_is_read_as_it_is_written() {
-    let text = "A: b\nfound by 50 seeds\nfound by story c/d\nin e.rs\n  f\n-     g\n+ h\n\nB: c\nfound by model i\nin e.rs\n- j\n";
+    let text = "A: b\nfound by 50 seeds\nfound by scenario c/d\nin e.rs\n  f\n-     g\n+ h\n\nB: c\nfound by model i\nin e.rs\n- j\n";
     let mutations = parse(text);
     assert_eq!(mutations.len(), 2);
-    let finders = [Finder::Seeds(50), Finder::Story("c/d".to_owned())];
+    let finders = [Finder::Seeds(50), Finder::Scenario("c/d".to_owned())];
     assert_eq!(
         (&*mutations[0].name, &mutations[0].finders[..]),
         ("A", &finders[..])

@@ -9,7 +9,7 @@ use super::manual::has_fault;
 const RULES: usize = 493;
 /// The beginning of a row that names no test.
 const REASONS: [&str; 2] = ["cannot be broken: ", "does not apply: "];
-/// Functions here are checkers, which run after every step of every story or simulated run.
+/// Functions here are checkers, which run after every step of every scenario or simulated run.
 const CHECKERS: [&str; 2] = [
     "raft-core/src/consensus/invariants.rs",
     "raft-sim/src/check/",
@@ -85,7 +85,7 @@ pub(crate) fn check_citations(path: &str, text: &str) -> Vec<String> {
     findings
 }
 
-/// Whether `name` is a story, a test, a property of the conformance suite, a checker or a planted fault.
+/// Whether `name` is a scenario, a test, a property of the conformance suite, a checker or a mutation.
 fn runs(name: &str, read: &dyn Fn(&str) -> Option<String>) -> bool {
     let Some((file, item)) = name.split_once("::") else {
         return name.starts_with("raft-core/tests/testdata/") && name.ends_with(".txt");
