@@ -1,7 +1,7 @@
 //! A bounded model checker for the consensus core. It tries every interleaving of events within its bounds.
 //!
 //! The simulator follows a few long runs. The model check searches all short ones. It visits the states of
-//! a group of [`Raft`](raft_core::consensus::Raft)s breadth first, tries every possible action in each
+//! a group of consensus cores breadth first, tries every possible action in each
 //! state, visits each state once, and checks every property at every step. So it reports a violation with a
 //! shortest counterexample. `docs/internals/model-check.md` describes what is searched.
 
