@@ -91,7 +91,7 @@ impl AddressForm {
             };
             self.check(address)
                 .map_err(|why| error(format!("{why}. {}", self.advice())))?;
-            let sharing = self.unique_form(address).and_then(|it| owners.get(&it));
+            let sharing = self.unique_form(address).and_then(|form| owners.get(&form));
             if let Some(other) = sharing.into_iter().flatten().find(|other| **other != node) {
                 return Err(error(format!(
                     "node {other} has it. Choose a different address, or remove or move node {other} in the same change"

@@ -345,8 +345,7 @@ impl MembershipChange {
         }
 
         if let Some(goal) = current.goal() {
-            let moves =
-                |it: &Step| matches!(it, Step::SetAddress(id, _) if goal.members.contains_key(id));
+            let moves = |step: &Step| matches!(step, Step::SetAddress(id, _) if goal.members.contains_key(id));
             if self.steps.is_empty() || !self.steps.iter().all(moves) {
                 return Err(ChangeError::InProgress { goal: goal.clone() });
             }

@@ -175,7 +175,9 @@ pub(crate) mod optional_duration {
         fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
             let text = Some(Quoted::DURATION.read(from)?).filter(|text| text != "off");
             let period = text.map(|text| text.parse::<HumanDuration>()).transpose();
-            Ok(Self(period.map_err(D::Error::custom)?.map(|it| it.0)))
+            Ok(Self(
+                period.map_err(D::Error::custom)?.map(|duration| duration.0),
+            ))
         }
     }
 }

@@ -243,7 +243,10 @@ impl StateDirectory {
         // A checkpoint is held until a snapshot names it. So check the holds first, or one could be
         // missed in both.
         let holds = self.0.holds.lock();
-        let held: Vec<u64> = holds.iter().filter_map(|it| Some(*it.upgrade()?)).collect();
+        let held: Vec<u64> = holds
+            .iter()
+            .filter_map(|hold| Some(*hold.upgrade()?))
+            .collect();
         let named = named().map_err(io::Error::other)?;
         needless.retain(|number| !held.contains(number) && !named.contains(number));
         for number in &needless {
@@ -361,7 +364,7 @@ impl Checkpoint {
         let recorded = self.home.recorded_digests()?;
         let listed = stamps.iter().map(|stamp @ (_, name, ..)| {
             let digest = self.home.digest(&files.join(name), stamp)?;
-            if recorded.get(stamp).is_some_and(|it| *it != digest) {
+            if recorded.get(stamp).is_some_and(|known| *known != digest) {
                 // It is a hard link, so the database has the same bytes.
                 let detail = format!(
                     "{} has changed since an earlier checkpoint",

@@ -141,8 +141,8 @@ impl Spool {
     /// The size of the files that a database cannot share with the spool, in bytes.
     pub(crate) fn mutable_bytes(&self) -> u64 {
         let files = self.files.iter().map(|(listed, _)| listed);
-        let mutable = files.filter(|it| !self.home.is_immutable(&it.name));
-        mutable.map(|it| it.digest.content.size).sum()
+        let mutable = files.filter(|file| !self.home.is_immutable(&file.name));
+        mutable.map(|file| file.digest.content.size).sum()
     }
 
     /// The number of the checkpoint. It is not swept while a clone exists.

@@ -102,7 +102,7 @@ impl Stub {
     /// The checkpoint or the spool that the stub names.
     pub(super) fn number(&self) -> Option<u64> {
         match self {
-            Self::Placeholder(spooled) => spooled.as_ref().map(|it| *it.spool),
+            Self::Placeholder(spooled) => spooled.as_ref().map(|spooled| *spooled.spool),
             Self::Checkpoint(number) => Some(*number),
         }
     }

@@ -132,7 +132,9 @@ impl fmt::Display for SettingChange {
 }
 
 fn or_off(duration: Option<Duration>) -> String {
-    duration.map_or("off".to_owned(), |it| HumanDuration(it).to_string())
+    duration.map_or("off".to_owned(), |duration| {
+        HumanDuration(duration).to_string()
+    })
 }
 
 fn or_auto(duration: Option<Duration>) -> String {

@@ -45,11 +45,13 @@ impl NodeState {
     pub(super) fn overload_allowance(&self) -> Duration {
         self.hosting
             .as_ref()
-            .map_or(Duration::ZERO, |it| it.allowance)
+            .map_or(Duration::ZERO, |hosting| hosting.allowance)
     }
 
     pub(super) fn is_stopping(&self) -> bool {
-        self.hosting.as_ref().is_some_and(|it| it.is_stopping)
+        self.hosting
+            .as_ref()
+            .is_some_and(|hosting| hosting.is_stopping)
     }
 
     /// Whether this node could campaign if it were a voter: it meets all other conditions of
@@ -182,7 +184,9 @@ impl NodeState {
 
     /// Called at the start. The only voter campaigns at once, because no other node can lead or hold a lease.
     pub(super) fn await_first_leader(&mut self) {
-        let is_alone = |it: &Membership| it.voters().iter().eq([&self.id]) && !it.is_joint();
+        let is_alone = |membership: &Membership| {
+            membership.voters().iter().eq([&self.id]) && !membership.is_joint()
+        };
         if self.memberships.since(self.committed).all(is_alone) && self.may_campaign() {
             return self.timers.set(Timer::Election, self.now);
         }

@@ -133,7 +133,7 @@ impl Raft {
     /// Whether this node's host is drained, so that it lets other voters campaign first.
     pub fn is_drained(&self) -> bool {
         let hosting = self.state.hosting.as_ref();
-        hosting.is_some_and(|it| it.is_draining)
+        hosting.is_some_and(|hosting| hosting.is_draining)
     }
 
     /// Whether the host has said that the member cannot be reached.

@@ -135,7 +135,7 @@ impl Raft {
             hard_state,
             log,
             memberships: recovery.memberships.of_node(setup.id),
-            jump: recovery.jump.filter(|it| it.at > applied).map(Box::new),
+            jump: recovery.jump.filter(|jump| jump.at > applied).map(Box::new),
             pending: Pending::default(),
             timers,
             committed,

@@ -32,7 +32,9 @@ impl Raft {
 
     /// On a leader: the size of proposals that are not applied yet, in bytes.
     pub fn unapplied_bytes(&self) -> usize {
-        self.role.as_leader().map_or(0, |it| it.unapplied_bytes)
+        self.role
+            .as_leader()
+            .map_or(0, |leader| leader.unapplied_bytes)
     }
 
     /// The limit of [`Self::unapplied_bytes`].

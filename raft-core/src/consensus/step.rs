@@ -181,7 +181,9 @@ impl Raft {
     /// is no such index, and every entry may be purged.
     fn needed_after(&self) -> LogIndex {
         let leader = self.role.as_leader();
-        leader.map_or(LogIndex::new(u64::MAX), |it| it.needed_after(&self.state))
+        leader.map_or(LogIndex::new(u64::MAX), |leader| {
+            leader.needed_after(&self.state)
+        })
     }
 
     fn on_time_passed(&mut self, out: &mut Effects) {

@@ -541,14 +541,14 @@ impl Fields {
                 })
             }
             KIND_RESTORATION => {
-                let part = Restoration::decode(&payload).filter(|it| kind_of(it) == self.kind);
+                let part = Restoration::decode(&payload).filter(|part| kind_of(part) == self.kind);
                 let part = part.ok_or(RecordError::Restoration { id: self.id })?;
                 Ok(Payload::Restoration {
                     part: Arc::new(part),
                     encoded: payload,
                 })
             }
-            kind => match Restoration::decode(&payload).filter(|it| kind_of(it) == kind) {
+            kind => match Restoration::decode(&payload).filter(|part| kind_of(part) == kind) {
                 Some(jump) => Ok(Payload::restoration(&jump)),
                 None => Err(RecordError::Unknown {
                     id: self.id,

@@ -44,7 +44,7 @@ impl Host {
         })
         .await?;
         self.any_node(group)
-            .filter(|it| !it.shared.is_internal)
+            .filter(|node| !node.shared.is_internal)
             .ok_or(GroupError::Unknown(group))
     }
 

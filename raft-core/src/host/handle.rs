@@ -88,7 +88,7 @@ impl Host {
     /// history, and must not serve.
     pub fn node(&self, group: GroupId) -> Option<Node> {
         self.any_node(group)
-            .filter(|it| !self.common.hides(&it.shared))
+            .filter(|node| !self.common.hides(&node.shared))
     }
 
     pub(crate) fn hooks(&self) -> &HookSlot {
@@ -111,7 +111,7 @@ impl Host {
     /// The reason why the host stopped, if it has.
     pub async fn group(&self, group: GroupId) -> Result<Option<GroupSummary>, StopReason> {
         let summary = self.ask(move |groups| groups.summary(group)).await?;
-        Ok(summary.filter(|it| !it.info.is_internal()))
+        Ok(summary.filter(|summary| !summary.info.is_internal()))
     }
 
     /// Lists replicas in the order of their ids, one page at a time. The search yields to other

@@ -212,10 +212,10 @@ impl HostLog {
     fn commit_store(&mut self, bytes: usize, reports: &mut Vec<Report>) -> Result<(), StoreError> {
         if let Some(space) = self
             .reclaiming
-            .filter(|it| self.owes_check && it.is_disk_full)
+            .filter(|space| self.owes_check && space.is_disk_full)
         {
             let replicas = self.replicas.iter_mut().flatten();
-            reports.extend(replicas.filter_map(|it| it.reclaim(space)));
+            reports.extend(replicas.filter_map(|replica| replica.reclaim(space)));
         }
 
         let Some(store) = self.store.as_deref_mut() else {
@@ -318,10 +318,11 @@ impl Attached {
             return None;
         }
 
-        let done: Option<Result<Persisted, _>> = self.writer.as_mut().map(|it| match is_staged {
-            true => it.stage(writes),
-            false => it.perform(writes),
-        });
+        let done: Option<Result<Persisted, _>> =
+            self.writer.as_mut().map(|writer| match is_staged {
+                true => writer.stage(writes),
+                false => writer.perform(writes),
+            });
         if is_staged {
             // An idle replica keeps no buffer.
             self.writes.shrink();

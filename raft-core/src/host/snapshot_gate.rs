@@ -55,7 +55,7 @@ impl SnapshotGate {
     fn gated(&self, sink: Box<dyn SnapshotSink>) -> Box<dyn SnapshotSink> {
         let (gate, sink) = (Arc::clone(&self.0), Arc::new(Mutex::new(Some(sink))));
         let mut sinks = self.0.sinks.lock();
-        sinks.retain(|it| it.strong_count() > 0);
+        sinks.retain(|sink| sink.strong_count() > 0);
         sinks.push(Arc::downgrade(&sink));
         Box::new(GatedSink { gate, sink })
     }
@@ -142,7 +142,8 @@ impl io::Write for GatedSink {
 impl SnapshotSink for GatedSink {
     fn kept(&self) -> ContentDigest {
         let sink = self.sink.lock();
-        sink.as_ref().map_or(ContentDigest::NOTHING, |it| it.kept())
+        sink.as_ref()
+            .map_or(ContentDigest::NOTHING, |sink| sink.kept())
     }
 
     fn skip_held(&mut self) -> io::Result<Option<ContentDigest>> {

@@ -85,7 +85,7 @@ impl StoredGroup {
             Entry::Replica(origin) => Origin::decode(origin),
             Entry::Deleting { .. } | Entry::Deleted(_) => None,
         };
-        let Some(origin) = origin.filter(|it| it.epoch < epoch) else {
+        let Some(origin) = origin.filter(|origin| origin.epoch < epoch) else {
             return Ok(None);
         };
         let origin = Origin { epoch, ..origin }.encode();

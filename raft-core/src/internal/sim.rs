@@ -119,7 +119,7 @@ pub fn read_log(log: &mut dyn LogReader, read: LogRead, through: LogIndex) -> Op
 /// A message between two hosts in words, for a trace.
 pub fn describe_host_message(data: &[u8]) -> String {
     let heartbeat = HostHeartbeat::decode(data);
-    heartbeat.map_or_else(|| format!("{data:02x?}"), |it| format!("{it:?}"))
+    heartbeat.map_or_else(|| format!("{data:02x?}"), |decoded| format!("{decoded:?}"))
 }
 
 /// The time after which a disk counts as stalled with these settings.

@@ -93,7 +93,8 @@ mod tests {
         let mut told = Vec::new();
         keep_running("sweeps", start, |text| told.push(text)).await;
 
-        let expected = [1, 2].map(|it| format!("the task \"sweeps\" has panicked: start {it}"));
+        let expected =
+            [1, 2].map(|round| format!("the task \"sweeps\" has panicked: start {round}"));
         assert_eq!(told, expected);
         assert_eq!(starts, 3);
         assert_eq!(began.elapsed(), 2 * RESTART_AFTER);

@@ -42,7 +42,8 @@ impl Candidates {
         base: ChainLink,
         ends: impl IntoIterator<Item = ChainLink>,
     ) -> Chain {
-        let continues = |it: &ChainLink| it.id.index > base.id.index && it.id.term >= base.id.term;
+        let continues =
+            |link: &ChainLink| link.id.index > base.id.index && link.id.term >= base.id.term;
         let links = self.0.values().flatten().map(Entry::link).chain(ends);
         let last = links.filter(continues).max_by_key(|link| link.id);
         let last = last.unwrap_or(base);
@@ -141,7 +142,12 @@ mod tests {
 
     fn chain(parts: &[&[Entry]], ends: &[ChainLink]) -> Chain {
         let mut candidates = Candidates::default();
-        assert!(parts.concat().into_iter().all(|it| candidates.add(it)));
+        assert!(
+            parts
+                .concat()
+                .into_iter()
+                .all(|entry| candidates.add(entry))
+        );
         candidates.chain(String::new(), ChainLink::ORIGIN, ends.iter().copied())
     }
 

@@ -74,7 +74,7 @@ impl JoinedLog {
         let (directory, own_purged) = (place(&first.directory), first.records.bounds.purged);
         let owned: Vec<PathBuf> = own
             .iter()
-            .map(|it| it.snapshots.directory.clone())
+            .map(|remains| remains.snapshots.directory.clone())
             .collect();
 
         let mut all: Vec<Remains> = own.into_iter().chain(others).collect();
@@ -83,14 +83,17 @@ impl JoinedLog {
             let found = remains.records.identity;
             found.is_none_or(|found| found.epoch == identity.epoch)
         };
-        let sources = all.iter().map(|it| describe(it, is_current(it))).collect();
+        let sources = all
+            .iter()
+            .map(|remains| describe(remains, is_current(remains)))
+            .collect();
         let lost = all.iter().filter(|remains| remains.has_lost_data());
         let lost = lost.filter_map(|remains| Some(remains.records.identity?.node));
         let new_disks = lost.collect();
         all.retain(is_current);
 
         let snapshots = list_snapshots(&all)?;
-        let mut ends: Vec<ChainLink> = snapshots.iter().map(|(it, _)| it.header.last).collect();
+        let mut ends: Vec<ChainLink> = snapshots.iter().map(|(meta, _)| meta.header.last).collect();
         let snapshot = first_usable(snapshots, &owned)?;
         let is_placeholder = snapshot.as_ref().map_or(Ok(false), is_placeholder)?;
         let base = snapshot.as_ref().map(|(meta, _)| meta.header.last);
@@ -338,8 +341,8 @@ fn is_placeholder((meta, from): &(SnapshotMeta, Snapshots)) -> Result<bool, Stor
 
 fn describe(remains: &Remains, is_current: bool) -> String {
     let owner = remains.records.identity;
-    let node = owner.map_or("an unknown node".to_owned(), |it| {
-        format!("node {}", it.node)
+    let node = owner.map_or("an unknown node".to_owned(), |owner| {
+        format!("node {}", owner.node)
     });
     let count = remains.records.entries.len();
     let state = match (is_current, remains.is_corrupt) {

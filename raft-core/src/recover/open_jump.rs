@@ -18,7 +18,7 @@ pub(super) fn last_jump(
     while bounds.range().contains(&at) {
         match reader.read(at..at.next(), SCAN_BYTES)?.pop() {
             Some(entry) if *entry.payload() == Payload::Blank => at = at.previous(),
-            entry => return Ok(entry.filter(|it| it.landing().is_some())),
+            entry => return Ok(entry.filter(|entry| entry.landing().is_some())),
         }
     }
     Ok(None)
@@ -42,7 +42,7 @@ pub(super) fn before_open_jump(
 /// Removes the entries after `last` that [`before_open_jump`] has left out, durably.
 pub(super) fn remove_open_jump(log: &mut dyn LogStore, last: ChainLink) -> Result<(), StoreError> {
     let jump = last_jump(log.bounds()?, log.reader()?.as_mut())?;
-    let Some(jump) = jump.filter(|it| it.follows(last)) else {
+    let Some(jump) = jump.filter(|jump| jump.follows(last)) else {
         return Ok(());
     };
     tracing::warn!(entry = %jump.id(), "the recovery cancels a restore that this node has not applied; restore the backup again");

@@ -201,7 +201,7 @@ impl Remains {
         };
         let was_lost = |lost: &FormerIncarnations| {
             lost.identity
-                .is_none_or(|it| it.incarnation == found.incarnation)
+                .is_none_or(|lost| lost.incarnation == found.incarnation)
                 || lost.earlier.contains(&found.incarnation)
         };
         own.incarnation == found.incarnation || self.lost.as_ref().is_some_and(was_lost)

@@ -115,7 +115,9 @@ impl Strays {
     fn after(&self, link: ChainLink) -> Option<&Stray> {
         let index = link.id.index.next();
         let there = self.0.range((index, 0)..=(index, u32::MAX));
-        let following = there.map(|(_, stray)| stray).filter(|it| it.follows(link));
+        let following = there
+            .map(|(_, stray)| stray)
+            .filter(|stray| stray.follows(link));
         following.max_by_key(|stray| stray.link.id.term)
     }
 }
@@ -195,7 +197,10 @@ mod tests {
 
     fn filled(base: ChainLink, last: &Entry, directories: &[&TempDir]) -> Chain {
         let mut chain = Candidates::default().chain(String::new(), base, [last.link()]);
-        let paths: Vec<_> = directories.iter().map(|it| it.path().to_owned()).collect();
+        let paths: Vec<_> = directories
+            .iter()
+            .map(|directory| directory.path().to_owned())
+            .collect();
         fill_gaps(&mut chain, &paths).unwrap();
         chain
     }

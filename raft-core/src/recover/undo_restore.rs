@@ -26,7 +26,7 @@ pub fn undo_restore(stores: &mut Stores, end: LogIndex) -> Result<u64, RecoverEr
     let purged = bounds.purged.id.index;
     let snapshots = stores.snapshots.list()?;
     let ends = || snapshots.iter().map(|meta| meta.id().index);
-    let has_base = purged == LogIndex::ZERO || ends().any(|it| (purged..end).contains(&it));
+    let has_base = purged == LogIndex::ZERO || ends().any(|last| (purged..end).contains(&last));
     if !has_base || ends().any(|index| index > end) {
         return reject("this member has continued after it, so restore an earlier backup instead");
     }
@@ -50,7 +50,13 @@ pub fn undo_restore(stores: &mut Stores, end: LogIndex) -> Result<u64, RecoverEr
 
     let jump = last_jump(bounds, stores.log.reader()?.as_mut())?;
     let first = match jump {
-        Some(jump) if jump.landing().is_some_and(|it| it.id.index == end) => jump.index(),
+        Some(jump)
+            if jump
+                .landing()
+                .is_some_and(|landing| landing.id.index == end) =>
+        {
+            jump.index()
+        }
         _ if is_in_log => end,
         _ => return Ok(0),
     };
@@ -61,6 +67,8 @@ pub fn undo_restore(stores: &mut Stores, end: LogIndex) -> Result<u64, RecoverEr
 
 fn ends_restore(stores: &Stores, index: LogIndex) -> Result<bool, RecoverError> {
     let entries = stores.log.reader()?.read(index..index.next(), SCAN_BYTES)?;
-    let part = entries.first().and_then(|it| it.payload().as_restoration());
+    let part = entries
+        .first()
+        .and_then(|entry| entry.payload().as_restoration());
     Ok(matches!(part, Some(Restoration::End { .. })))
 }

@@ -96,7 +96,7 @@ impl DirectoryPerGroup {
     pub fn is_in(directory: &Path) -> bool {
         [CATALOG, GROUPS]
             .iter()
-            .all(|it| directory.join(it).is_dir())
+            .all(|folder| directory.join(folder).is_dir())
     }
 
     /// The directory of a group's stores, if `root` has the layout of this store.

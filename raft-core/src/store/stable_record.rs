@@ -168,7 +168,10 @@ mod tests {
     }
 
     fn numbers(numbers: &[u64]) -> Vec<u8> {
-        numbers.iter().flat_map(|it| it.to_le_bytes()).collect()
+        numbers
+            .iter()
+            .flat_map(|number| number.to_le_bytes())
+            .collect()
     }
 
     #[test]

@@ -537,7 +537,11 @@ impl Recipient {
             Admission::All => true,
             Admission::Nothing => false,
             // A snapshot from before the bootstrap has no id.
-            Admission::Only(own) => meta.header.membership.founding().is_none_or(|it| it == own),
+            Admission::Only(own) => meta
+                .header
+                .membership
+                .founding()
+                .is_none_or(|theirs| theirs == own),
         }
     }
 

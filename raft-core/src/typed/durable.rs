@@ -331,7 +331,7 @@ impl<M: DurableStateMachine> Durable<M> {
         let durable = Self {
             machine,
             stored,
-            applied: position.map(|it| it.through),
+            applied: position.map(|position| position.through),
             ownership: (!M::BEGINS_EMPTY).then(|| Arc::new(ownership())),
             stamps: Stamps::Absent,
             checked_batches: position.map_or(CHECKED_BATCHES, |_| 0),
@@ -345,7 +345,10 @@ impl<M: DurableStateMachine> Durable<M> {
     }
 
     fn position(&self, through: LogId) -> Position {
-        let owner = self.ownership.as_ref().and_then(|it| it.current());
+        let owner = self
+            .ownership
+            .as_ref()
+            .and_then(|ownership| ownership.current());
         Position { through, owner }
     }
 
@@ -499,7 +502,10 @@ impl<M: DurableStateMachine> StateMachine for Durable<M> {
     }
 
     fn last_applied(&self) -> Option<LogId> {
-        let is_left_over = self.ownership.as_ref().is_some_and(|it| it.is_left_over());
+        let is_left_over = self
+            .ownership
+            .as_ref()
+            .is_some_and(|ownership| ownership.is_left_over());
         self.applied.filter(|_| !is_left_over)
     }
 }

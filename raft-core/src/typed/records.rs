@@ -100,7 +100,7 @@ impl StoredKeys {
                  delete all others. {REBUILD}"
             )));
         }
-        Ok((Self(keys), position.map(|(it, _)| it), sessions))
+        Ok((Self(keys), position.map(|(position, _)| position), sessions))
     }
 }
 

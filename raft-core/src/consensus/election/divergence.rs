@@ -17,7 +17,7 @@ impl NodeState {
     #[inline]
     pub(crate) fn suspect(&self, node: NodeId) -> Option<Suspect> {
         let mut suspects = self.findings.as_ref()?.suspects.iter();
-        let suspect = suspects.find(|it| it.node == node)?;
+        let suspect = suspects.find(|suspect| suspect.node == node)?;
         self.is_current(suspect).then_some(*suspect)
     }
 
@@ -27,7 +27,8 @@ impl NodeState {
     }
 
     pub(crate) fn has_diverged(&self, node: NodeId) -> bool {
-        self.suspect(node).is_some_and(|it| it.has_diverged)
+        self.suspect(node)
+            .is_some_and(|suspect| suspect.has_diverged)
     }
 
     /// Whether this node must not answer clients from its state.
@@ -117,14 +118,19 @@ impl Raft {
 
     /// Whether this node leads, and sends a snapshot to `node` because the entries for it are purged.
     pub(crate) fn sends_snapshot_to(&self, node: NodeId) -> bool {
-        let progress = self.role.as_leader().and_then(|it| it.peers.get(&node));
-        progress.is_some_and(|it| matches!(it.state, Replication::Snapshot { .. }))
+        let progress = self
+            .role
+            .as_leader()
+            .and_then(|leader| leader.peers.get(&node));
+        progress.is_some_and(|progress| matches!(progress.state, Replication::Snapshot { .. }))
     }
 
     /// The findings of the last verification, as far as they still hold.
     pub(crate) fn findings(&self) -> Option<Findings> {
         let mut findings = self.state.findings.as_deref()?.clone();
-        findings.suspects.retain(|it| self.state.is_current(it));
+        findings
+            .suspects
+            .retain(|suspect| self.state.is_current(suspect));
         Some(findings)
     }
 

@@ -71,8 +71,9 @@ impl Raft {
         }
         // The successor's reply to a heartbeat can overtake its vote request, which waits for its disk.
         let transfer = self.state.transfer.as_ref();
-        let is_successor =
-            transfer.is_some_and(|it| it.to == message.from && it.stage == TransferStage::Ordered);
+        let is_successor = transfer.is_some_and(|transfer| {
+            transfer.to == message.from && transfer.stage == TransferStage::Ordered
+        });
         self.note_leader_lost(match message.body {
             Body::Vote { transfer: true, .. } => LeadershipReason::HandedOver(message.from),
             _ if is_successor => LeadershipReason::HandedOver(message.from),

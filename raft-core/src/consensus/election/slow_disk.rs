@@ -71,7 +71,10 @@ impl Leader {
     pub(crate) fn time_commit(&mut self, state: &NodeState) {
         self.disk_race
             .note_commit(state.now, state.committed, |index| {
-                let holders = self.peers.iter().filter(|(_, it)| it.matched >= index);
+                let holders = self
+                    .peers
+                    .iter()
+                    .filter(|(_, progress)| progress.matched >= index);
                 holders.map(|(peer, _)| *peer).collect()
             });
     }
@@ -103,7 +106,9 @@ impl Leader {
 
     /// The voters that should lead in place of this node. Empty unless its disk is slow.
     fn faster_voters(&self, state: &NodeState) -> impl Iterator<Item = NodeId> {
-        let faster = self.lasting_streak(state).map(|it| it.faster.as_slice());
+        let faster = self
+            .lasting_streak(state)
+            .map(|streak| streak.faster.as_slice());
         faster.unwrap_or_default().iter().copied().filter(|node| {
             let is_busy = state.transfer.is_some() || state.membership().goal().is_some();
             !is_busy && state.membership().is_voter(*node) && self.is_ready(state, *node)
@@ -143,11 +148,12 @@ impl NodeState {
 
     /// The number of handovers in a row that are not forgotten.
     fn slow_handovers(&self) -> u32 {
-        let is_recent = |it: &&SlowHandover| {
-            self.now.since(it.at) < FORGOTTEN_AFTER_STREAKS * self.streak_after(it.count)
+        let is_recent = |handover: &&SlowHandover| {
+            self.now.since(handover.at)
+                < FORGOTTEN_AFTER_STREAKS * self.streak_after(handover.count)
         };
         let recent = self.slow_history.0.as_deref().filter(is_recent);
-        recent.map_or(0, |it| it.count)
+        recent.map_or(0, |handover| handover.count)
     }
 
     /// The time for which the disk must be slow, after this many handovers.
@@ -161,13 +167,13 @@ impl Raft {
     #[inline]
     pub(crate) fn leads_with_slow_disk(&self) -> bool {
         let leader = self.role.as_leader();
-        leader.is_some_and(|it| it.lasting_streak(&self.state).is_some())
+        leader.is_some_and(|leader| leader.lasting_streak(&self.state).is_some())
     }
 
     /// On such a leader: the voters that are faster, and ready to lead.
     pub(crate) fn faster_voters(&self) -> impl Iterator<Item = NodeId> {
         let leader = self.role.as_leader().into_iter();
-        leader.flat_map(|it| it.faster_voters(&self.state))
+        leader.flat_map(|leader| leader.faster_voters(&self.state))
     }
 
     /// The duration of a write, once after each handover for a slow disk.

@@ -164,7 +164,7 @@ impl Raft {
     /// The leader wants to transfer its leadership to this node. So this node asks the voters whether they
     /// would follow it.
     pub(crate) fn on_prepare_to_lead(&mut self, from: NodeId, out: &mut Effects) {
-        let is_draining = (self.state.hosting.as_ref()).is_some_and(|it| it.is_draining);
+        let is_draining = (self.state.hosting.as_ref()).is_some_and(|hosting| hosting.is_draining);
         if self.leader() != Some(from) || !self.state.could_lead() || is_draining {
             return; // The leader gives the transfer up after a while.
         }

@@ -89,7 +89,7 @@ impl Raft {
             let mut members = findings
                 .suspects
                 .iter()
-                .filter_map(|it| self.suspect(it.node));
+                .filter_map(|suspect| self.suspect(suspect.node));
             members.any(|suspect| !suspect.has_diverged)
         })
     }
@@ -133,7 +133,9 @@ impl Raft {
     #[doc(hidden)]
     pub fn catching_up(&self) -> Vec<NodeId> {
         let mut members = Vec::from_iter(self.has_backlog().then_some(self.state.id));
-        self.evidence_of_peers(|peer, it| members.extend(it.has_backlog.then_some(peer)));
+        self.evidence_of_peers(|peer, evidence| {
+            members.extend(evidence.has_backlog.then_some(peer))
+        });
         members
     }
 

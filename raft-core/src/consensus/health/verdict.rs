@@ -198,8 +198,8 @@ pub fn commits<Id: Copy>(
     evidence: impl Fn(Id) -> Evidence,
 ) -> bool {
     // The leader accepts a command if a quorum has room. Then a nearly full disk stores it, too.
-    let has_room = |it: Evidence| it.counts() && !it.disk_is_full;
-    let stores = |it: Evidence| it.counts() && !it.disk_is_stalled && !it.is_behind;
+    let has_room = |voter: Evidence| voter.counts() && !voter.disk_is_full;
+    let stores = |voter: Evidence| voter.counts() && !voter.disk_is_stalled && !voter.is_behind;
     spare_voters(voter_sets.clone(), |id| has_room(evidence(id))).is_some()
         && spare_voters(voter_sets, |id| stores(evidence(id))).is_some()
 }
@@ -207,8 +207,9 @@ pub fn commits<Id: Copy>(
 /// Whether the leader answers clients, or can hand over to one of the `voters` that does.
 pub fn serves(leader: Evidence, mut voters: impl Iterator<Item = Evidence>) -> bool {
     // Such a leader may have no snapshot to send, and a voter whose state has failed a check takes no leadership.
-    let takes_over =
-        |it: Evidence| it.counts() && !it.withholds_state() && !it.is_corrupt && !it.must_catch_up;
+    let takes_over = |voter: Evidence| {
+        voter.counts() && !voter.withholds_state() && !voter.is_corrupt && !voter.must_catch_up
+    };
     !leader.withholds_state() || voters.any(takes_over)
 }
 

@@ -174,8 +174,12 @@ impl Raft {
                     let next = state.now + state.config.heartbeat_interval;
                     state.timers.set(Timer::Heartbeat, next);
                 }
-                let reached = leader.peers.iter().filter(|(it, _)| !state.is_down(**it));
-                unneeded = reached.fold(unneeded, |index, (_, it)| index.min(it.matched));
+                let reached = leader
+                    .peers
+                    .iter()
+                    .filter(|(peer, _)| !state.is_down(**peer));
+                unneeded =
+                    reached.fold(unneeded, |index, (_, progress)| index.min(progress.matched));
             }
             Role::Follower(follower) if follower.is_delegated => state.timers.stop(Timer::Election),
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {}
@@ -338,7 +342,10 @@ impl Raft {
 
     /// On a leader: the size of the entries on their way to `peer`, in bytes.
     pub(crate) fn bytes_in_flight(&self, peer: NodeId) -> usize {
-        let progress = self.role.as_leader().and_then(|it| it.peers.get(&peer));
+        let progress = self
+            .role
+            .as_leader()
+            .and_then(|leader| leader.peers.get(&peer));
         progress.map_or(0, |progress| progress.in_flight().1)
     }
 
@@ -353,7 +360,7 @@ impl Raft {
                 && (has_all || state.log.is_cached(progress.next))
                 && leader.is_some_and(|leader| !leader.is_behind(state, progress))
         };
-        let peers = leader.into_iter().flat_map(|it| it.peers.iter());
+        let peers = leader.into_iter().flat_map(|leader| leader.peers.iter());
         let members = peers.filter(|(_, progress)| progress.removed_at.is_none());
         members
             .filter(move |(peer, progress)| state.is_down(**peer) || !keeps_up(progress))

@@ -56,13 +56,14 @@ impl Leader {
 
     /// Whether `node` is working, but has not yet reported that its state machine has caught up.
     pub(super) fn catches_up(&self, state: &NodeState, node: NodeId) -> bool {
-        self.working(state, node).is_some_and(|it| it.has_backlog)
+        self.working(state, node)
+            .is_some_and(|evidence| evidence.has_backlog)
     }
 
     /// Whether `node` is a peer that does not answer.
     pub(super) fn is_dead(&self, state: &NodeState, node: NodeId) -> bool {
         let progress = self.peers.get(&node);
-        progress.is_some_and(|it| !state.has_heard(it) || state.is_down(node))
+        progress.is_some_and(|progress| !state.has_heard(progress) || state.is_down(node))
     }
 
     /// The facts about the state machine of `node`. `None` if the node is dead, or needs help before it serves again.

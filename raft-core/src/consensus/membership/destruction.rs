@@ -21,7 +21,8 @@ impl Raft {
         let is_sent = self.role.as_leader().is_none_or(|leader| {
             let mut peers = leader.peers.iter();
             state.now.since(leader.change_waits_since) >= state.config.election_timeout
-                || peers.all(|(peer, it)| it.matched >= at.index || state.is_down(*peer))
+                || peers
+                    .all(|(peer, progress)| progress.matched >= at.index || state.is_down(*peer))
         });
         (at.index <= state.committed && is_sent).then_some(at)
     }

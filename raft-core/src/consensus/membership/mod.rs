@@ -67,7 +67,11 @@ impl Leader {
         // A change that removes dead members replaces one that is waiting, perhaps for a slow
         // snapshot, or for those very members. A new learner has an election timeout to answer,
         // even if its link is still down.
-        let is_silent = |node| self.peers.get(&node).is_some_and(|it| !state.has_heard(it));
+        let is_silent = |node| {
+            self.peers
+                .get(&node)
+                .is_some_and(|progress| !state.has_heard(progress))
+        };
         let is_dead_voter = |node| self.is_dead(state, node) && state.membership().is_voter(node);
         let is_repair = change.only_removes(is_silent) || change.removes_any(is_dead_voter);
         let current = match is_repair && !state.membership().is_being_destroyed() {
@@ -175,7 +179,10 @@ impl Leader {
     /// Aborts the change that waits for `node`, which has the data of a different group.
     pub(super) fn abort_join_of(&mut self, state: &mut NodeState, node: NodeId, out: &mut Effects) {
         // Otherwise the message is a late one, from before the node was emptied.
-        let is_unheard = self.peers.get(&node).is_some_and(|it| !it.is_alive);
+        let is_unheard = self
+            .peers
+            .get(&node)
+            .is_some_and(|progress| !progress.is_alive);
         let membership = state.membership();
         let is_awaited = is_unheard && membership.joining().contains(&node);
 
@@ -196,7 +203,10 @@ impl Leader {
                 && recorded != progress.incarnation
                 && recorded != step.incarnation(node)
         };
-        let lost = self.peers.iter().filter(|(node, it)| is_lost(**node, it));
+        let lost = self
+            .peers
+            .iter()
+            .filter(|(node, progress)| is_lost(**node, progress));
 
         let is_running = |voter: NodeId| {
             voter == state.id
@@ -207,7 +217,7 @@ impl Leader {
                         .all(|(_, lost)| lost.was_away_at(progress.round));
                     let counts = progress
                         .incarnation
-                        .is_some_and(|it| step.admits(voter, it));
+                        .is_some_and(|incarnation| step.admits(voter, incarnation));
                     has_answered && is_recent && counts && state.has_heard(progress)
                 })
         };

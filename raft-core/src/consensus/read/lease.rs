@@ -55,7 +55,7 @@ impl Leader {
             return None;
         }
         let answered = self.answered_round(state)?;
-        let (_, sent) = self.sent_rounds.iter().rfind(|it| it.0 <= answered)?;
+        let (_, sent) = self.sent_rounds.iter().rfind(|sent| sent.0 <= answered)?;
         Some(*sent + lease_length(state))
     }
 

@@ -287,7 +287,7 @@ impl NodeState {
         let Freshness::Bounded(lag) = freshness else {
             return Refusal::TimedOut;
         };
-        let behind = self.reads.complete_as_of.map(|it| self.now.since(it));
+        let behind = self.reads.complete_as_of.map(|as_of| self.now.since(as_of));
         Refusal::TooStale { lag, behind }
     }
 

@@ -58,7 +58,8 @@ impl Leader {
         }
         let has_answered = |peer: &NodeId| {
             let progress = self.counted_progress(state, *peer);
-            state.membership().is_voter(*peer) && progress.is_some_and(|it| it.round >= round)
+            state.membership().is_voter(*peer)
+                && progress.is_some_and(|progress| progress.round >= round)
         };
         self.read_quorum.chosen = Some(self.peers.keys().copied().filter(has_answered).collect());
     }

@@ -28,7 +28,10 @@ impl NodeState {
     /// The limit of the commands that are not applied yet: that of the group, or its share of its host's.
     pub(crate) fn unapplied_bytes_max(&self) -> usize {
         let own = self.config.unapplied_bytes_max;
-        let share = self.hosting.as_ref().and_then(|it| it.unapplied_bytes_max);
+        let share = self
+            .hosting
+            .as_ref()
+            .and_then(|hosting| hosting.unapplied_bytes_max);
         share.map_or(own, |share| share.min(own))
     }
 }
@@ -50,7 +53,8 @@ impl Leader {
         let voter = full().find(|node| state.membership().is_voter(*node))?;
         let has_room = |voter| {
             let progress = self.counted_progress(state, voter);
-            let is_running = voter == state.id || progress.is_some_and(|it| state.has_heard(it));
+            let is_running =
+                voter == state.id || progress.is_some_and(|progress| state.has_heard(progress));
             is_running && full().all(|node| node != voter)
         };
         // An abort makes room, because no member takes a snapshot during a restore.

@@ -95,7 +95,7 @@ impl Leader {
     /// now known to have caught up, and was not before.
     pub(crate) fn note_backlog(&mut self, node: NodeId, round: Round, has_backlog: bool) -> bool {
         let progress = self.peers.get_mut(&node);
-        let Some(progress) = progress.filter(|it| round >= it.round) else {
+        let Some(progress) = progress.filter(|progress| round >= progress.round) else {
             return false;
         };
 

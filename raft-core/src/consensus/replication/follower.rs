@@ -220,8 +220,8 @@ impl Follower {
         }
         state.commit_through(through.min(self.verified), out);
 
-        let acknowledged = acknowledged.filter(|it| it.incarnation == state.incarnation);
-        self.acknowledged = acknowledged.map_or(LogIndex::ZERO, |it| it.through);
+        let acknowledged = acknowledged.filter(|acked| acked.incarnation == state.incarnation);
+        self.acknowledged = acknowledged.map_or(LogIndex::ZERO, |acked| acked.through);
         let lost_after = self.note_loss(state, from, commit.id, out);
         let lost_after = lost_after.or(state.disk_is_full.then_some(DISK_IS_FULL));
 

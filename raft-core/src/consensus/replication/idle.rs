@@ -26,10 +26,10 @@ impl Leader {
 
         // A lost disk's vote is revoked only if the other voters have answered a round since
         // (`check_quorum`).
-        let awaits_vote = |(peer, it): (&NodeId, &Progress)| {
+        let awaits_vote = |(peer, progress): (&NodeId, &Progress)| {
             state.membership().is_voter(*peer)
                 && self.counted_progress(state, *peer).is_none()
-                && !self.is_served(state, *peer, it)
+                && !self.is_served(state, *peer, progress)
         };
         let asks_all = self.has_reads(state)
             || self.needs_full_round(state)
@@ -142,7 +142,12 @@ impl Leader {
     /// Whether this leader has nothing to do until its next input.
     pub(crate) fn is_idle(&self, state: &NodeState) -> bool {
         let membership = state.membership();
-        let others = || membership.voters().iter().filter(|it| **it != state.id);
+        let others = || {
+            membership
+                .voters()
+                .iter()
+                .filter(|voter| **voter != state.id)
+        };
         let is_preferred = |voter: &NodeId| {
             membership.priority(*voter) > membership.priority(state.id)
                 && !state.is_down(*voter)

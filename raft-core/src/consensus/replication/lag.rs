@@ -159,12 +159,14 @@ impl NodeState {
     pub(super) fn note_answered(&mut self, forward: ForwardId) {
         let is_awaited = self.forwards.waiting.contains_key(&forward);
         let unanswered = &mut self.forwards.unanswered.0;
-        unanswered.take_if(|it| is_awaited || it.last == forward);
+        unanswered.take_if(|given_up| is_awaited || given_up.last == forward);
     }
 
     fn unanswered(&self) -> Option<UnansweredForwards> {
         let unanswered = self.forwards.unanswered.0.as_deref().copied();
-        unanswered.filter(|it| it.term == self.term() && self.now.since(it.since) < UNANSWERED_MAX)
+        unanswered.filter(|given_up| {
+            given_up.term == self.term() && self.now.since(given_up.since) < UNANSWERED_MAX
+        })
     }
 
     /// The leader has appended forwarded commands.
@@ -199,11 +201,13 @@ impl NodeState {
         let sent = sent.filter(move |sent| sent.term == term);
 
         // One message without an answer is an ordinary loss.
-        let unanswered = self.unanswered().filter(|it| it.first != it.last);
+        let unanswered = self
+            .unanswered()
+            .filter(|given_up| given_up.first != given_up.last);
 
         placed
             .map(|placed| (placed.since, placed.bytes))
-            .chain(unanswered.map(|it| (it.since, 0)))
+            .chain(unanswered.map(|given_up| (given_up.since, 0)))
             .chain(sent.map(|sent| (sent.since, sent.bytes)))
     }
 }
@@ -233,7 +237,7 @@ impl Raft {
             leader.note_loss_at(&self.state, peer, at);
         } else if self.leadership().leader == Some(peer) {
             let unanswered = &mut self.state.forwards.unanswered.0;
-            unanswered.take_if(|it| it.since <= at);
+            unanswered.take_if(|given_up| given_up.since <= at);
         }
     }
 

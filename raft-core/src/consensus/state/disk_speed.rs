@@ -102,7 +102,7 @@ impl DiskRace {
     /// The leader's disk has the log through `index`.
     #[inline]
     pub(crate) fn note_durable(&mut self, now: Timestamp, index: LogIndex) {
-        if let Some(timed) = self.timed.take_if(|it| it.last <= index)
+        if let Some(timed) = self.timed.take_if(|timed| timed.last <= index)
             && (timed.committed.is_some() || self.streak.is_some())
         {
             self.judge(now, timed);
@@ -175,7 +175,7 @@ mod tests {
             race.note_commit(after(*others), index, |_| Vec::new());
             race.note_durable(after(*own), index);
         }
-        race.streak.is_some_and(|it| it.score.is_steady())
+        race.streak.is_some_and(|streak| streak.score.is_steady())
     }
 
     #[test]

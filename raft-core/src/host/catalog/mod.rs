@@ -129,13 +129,13 @@ fn adopt(
 ) -> Result<Record, StoreError> {
     let found = Identity::load(store.open(group)?.stable.as_ref())?;
     let origin = Origin {
-        epoch: found.map(|it| it.epoch).unwrap_or_default(),
+        epoch: found.map(|found| found.epoch).unwrap_or_default(),
         ..Origin::default()
     };
     let origin = origin.encode();
     Ok(Record {
-        cluster: found.map_or(owner.cluster, |it| it.cluster),
-        node: found.map_or(owner.node, |it| it.node),
+        cluster: found.map_or(owner.cluster, |found| found.cluster),
+        node: found.map_or(owner.node, |found| found.node),
         entry: Entry::Replica(origin.map_err(|error| StoreError::misuse(PLACE, &error))?),
     })
 }
@@ -167,7 +167,9 @@ impl Entry {
     /// Whether the entry needs version 2 of the record.
     fn is_extended(&self) -> bool {
         match self {
-            Self::Replica(origin) => Origin::decode(origin).is_some_and(|it| it.is_extended()),
+            Self::Replica(origin) => {
+                Origin::decode(origin).is_some_and(|origin| origin.is_extended())
+            }
             Self::Deleting { tombstone, .. } | Self::Deleted(tombstone) => matches!(
                 tombstone.cause,
                 Cause::DestroyedInLog { .. } | Cause::DestroyedBy { .. }
@@ -281,7 +283,7 @@ mod tests {
             "01020100000000000000000000000000000300000000000000020000000111000000000000000100\
              0000000000000200000095e0ec66",
         ];
-        assert_eq!(stored.each_ref().map(|it| hex(it)), expected);
+        assert_eq!(stored.each_ref().map(|record| hex(record)), expected);
         for (stored, entry) in stored.iter().zip(every_entry()) {
             assert_eq!(Record::decode(GROUP, stored).unwrap().entry, entry);
         }
@@ -316,7 +318,7 @@ mod tests {
              00000000000004000000060000000000000007000000000000000400000000000000050000000000\
              0000f553468f",
         ];
-        assert_eq!(stored.each_ref().map(|it| hex(it)), expected);
+        assert_eq!(stored.each_ref().map(|record| hex(record)), expected);
 
         for (stored, entry) in stored.iter().zip(entries) {
             assert_eq!(Record::decode(GROUP, stored).unwrap().entry, entry);
@@ -378,7 +380,7 @@ mod tests {
                 .catalog()
                 .unwrap()
                 .iter()
-                .all(|(_, it)| !it.is_empty())
+                .all(|(_, record)| !record.is_empty())
         );
     }
 

@@ -77,7 +77,9 @@ impl Origin {
 
     /// Whether `node` is a member.
     pub(in crate::host) fn names(&self, node: NodeId) -> bool {
-        self.membership.as_ref().is_some_and(|it| it.contains(node))
+        self.membership
+            .as_ref()
+            .is_some_and(|membership| membership.contains(node))
     }
 
     pub(in crate::host) fn has_valid_label(&self) -> bool {
@@ -97,7 +99,7 @@ impl Origin {
         let is_initial = membership.is_founding() && membership.founding().is_none();
         // Other voters would reject a second bootstrap.
         let is_allowed =
-            self.may_bootstrap_alone || membership.voters().iter().any(|it| *it != node);
+            self.may_bootstrap_alone || membership.voters().iter().any(|voter| *voter != node);
         (is_first && is_initial && is_allowed).then_some(membership)
     }
 
@@ -120,7 +122,7 @@ impl Origin {
         let membership = self
             .membership
             .as_ref()
-            .filter(|it| it.founding().is_none())?;
+            .filter(|membership| membership.founding().is_none())?;
         let members = membership.members().keys();
         Some(members.map(|id| (*id, membership.is_voter(*id))).collect())
     }

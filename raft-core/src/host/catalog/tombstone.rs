@@ -99,7 +99,8 @@ impl Tombstone {
     /// As [`Self::reaches`], for the replica that has sent `origin`.
     fn reaches_origin(&self, holder: NodeId, origin: &Origin) -> bool {
         let membership = origin.membership.as_ref();
-        !origin.is_revived && membership.is_some_and(|it| self.reaches(holder, origin.since, it))
+        !origin.is_revived
+            && membership.is_some_and(|membership| self.reaches(holder, origin.since, membership))
     }
 
     /// Whether an invitation with this origin may create the replica again, because its sender

@@ -185,7 +185,10 @@ impl<D: Driver> Groups<D> {
         }
         self.set_under_way(hosted, peer, matches!(output, Output::Fetch(_)), true);
         if let Some(delivery) = output.delivery_mut()
-            && let Some(neighbor) = self.neighbors.get(&peer).filter(|it| it.link.is_up())
+            && let Some(neighbor) = self
+                .neighbors
+                .get(&peer)
+                .filter(|neighbor| neighbor.link.is_up())
         {
             delivery.to.clone_from(&neighbor.peer);
         }
@@ -217,9 +220,9 @@ impl<D: Driver> Groups<D> {
     /// A neighbor for which held work may begin, and whether that is a read from the log.
     pub(super) fn next_catch_up(&self) -> Option<(NodeId, bool)> {
         let limits = &self.settings.limits;
-        self.neighbors.iter().find_map(|(peer, it)| {
-            let fetches = !it.fetches.held.is_empty() && it.has_room(true, limits);
-            let sends = !it.snapshots.held.is_empty() && it.has_room(false, limits);
+        self.neighbors.iter().find_map(|(peer, neighbor)| {
+            let fetches = !neighbor.fetches.held.is_empty() && neighbor.has_room(true, limits);
+            let sends = !neighbor.snapshots.held.is_empty() && neighbor.has_room(false, limits);
             (fetches || sends).then_some((*peer, fetches))
         })
     }

@@ -85,7 +85,7 @@ impl CopyIndex {
         let held = self
             .held
             .get_mut(&number)
-            .filter(|it| it.copy.group == group);
+            .filter(|held| held.copy.group == group);
         let held = held.ok_or(GroupError::UnknownCopy { group, number })?;
         if !self.expiries.remove(&(held.expires_at, number)) {
             return Err(copy_failed(

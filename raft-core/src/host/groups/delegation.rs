@@ -219,7 +219,7 @@ impl<D: Driver> Groups<D> {
         if self.link_state(peer) != LinkState::Down
             && hosted
                 .peer_state(peer)
-                .is_some_and(|it| std::mem::take(&mut it.is_new))
+                .is_some_and(|peer_state| std::mem::take(&mut peer_state.is_new))
         {
             self.tell_stated_address(hosted, peer);
         }
@@ -328,7 +328,7 @@ impl<D: Driver> Groups<D> {
 
     fn tell_if_behind(&mut self, key: ReplicaKey) {
         let hosted = self.slots.get(key).and_then(Slot::hosted);
-        if hosted.is_some_and(|it| it.host_change != self.host_change) {
+        if hosted.is_some_and(|hosted| hosted.host_change != self.host_change) {
             self.visit(key, |groups, hosted| {
                 if groups.awaits_followers(hosted) {
                     (groups.pacing.rounds).take(key, &mut hosted.pace.round_permit, groups.now);
@@ -350,7 +350,9 @@ impl<D: Driver> Groups<D> {
         let raft = hosted.replica.raft();
         let is_open = |peer_state: &PeerState| match peer_state.delegation {
             Delegation::None => self.link_state(peer_state.peer) == LinkState::Up,
-            Delegation::Leads(_) => raft.members_behind().any(|it| it == peer_state.peer),
+            Delegation::Leads(_) => raft
+                .members_behind()
+                .any(|member| member == peer_state.peer),
             Delegation::Absent | Delegation::Follows(_) => false,
         };
         raft.leadership().role == RoleName::Leader && hosted.peer_states.iter().any(is_open)

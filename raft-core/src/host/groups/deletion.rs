@@ -202,7 +202,7 @@ fn attributed(replica: &ReplicaFacts, holder: NodeId, tombstone: Tombstone) -> T
         return tombstone;
     }
     let membership = replica.membership.as_deref();
-    let incarnation = membership.and_then(|it| it.incarnation(holder));
+    let incarnation = membership.and_then(|membership| membership.incarnation(holder));
     let cause = Cause::DestroyedBy {
         node: holder,
         incarnation: incarnation.unwrap_or_default(),
@@ -342,7 +342,7 @@ mod tests {
     }
 
     fn disposal(replica: &ReplicaFacts, evidence: Evidence) -> Option<Disposal> {
-        decide(replica, &evidence).map(|it| it.disposal)
+        decide(replica, &evidence).map(|deletion| deletion.disposal)
     }
 
     fn tombstone(holder: u64, founding: Option<FoundingId>, cause: Cause) -> Evidence {

@@ -108,7 +108,9 @@ impl<D: Driver> Groups<D> {
     }
 
     fn is_drained(&self, node: NodeId) -> bool {
-        self.neighbors.get(&node).is_some_and(|it| it.is_draining)
+        self.neighbors
+            .get(&node)
+            .is_some_and(|neighbor| neighbor.is_draining)
     }
 
     /// The voter that should lead in place of this replica, if there is one.

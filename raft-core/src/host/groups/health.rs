@@ -146,7 +146,7 @@ impl<D: Driver> Groups<D> {
 
             let faults = faulty
                 .iter()
-                .filter_map(|(id, it)| Some((*id, it.fault()?)));
+                .filter_map(|(id, evidence)| Some((*id, evidence.fault()?)));
             if !hosted.is_internal {
                 self.verdicts.set_faults(hosted.group, faults.collect());
             }
@@ -165,7 +165,7 @@ impl<D: Driver> Groups<D> {
         let absent = self.verdicts.absent.get(&hosted.group);
         let may_have_replica = |id| {
             let said_in = absent.and_then(|absent| absent.get(&id));
-            let link = self.neighbors.get(&id).map(|it| &it.changed.0);
+            let link = self.neighbors.get(&id).map(|neighbor| &neighbor.changed.0);
             said_in.is_none() || said_in != link
         };
         let may_vote = |id| {
@@ -213,9 +213,9 @@ impl<D: Driver> Groups<D> {
             Some(condition) => peers.insert(peer, condition),
             None => peers.remove(&peer),
         };
-        let disk = |it: HostCondition| [it.disk_is_full, it.disk_is_stalled];
+        let disk = |peer: HostCondition| [peer.disk_is_full, peer.disk_is_stalled];
         if disk(former.unwrap_or_default()) != disk(condition.unwrap_or_default()) {
-            self.verdicts.has_faulty_peer = peers.values().any(|it| disk(*it).contains(&true));
+            self.verdicts.has_faulty_peer = peers.values().any(|peer| disk(*peer).contains(&true));
             self.announce();
         }
     }

@@ -100,12 +100,17 @@ impl<D: Driver> Groups<D> {
     pub(in crate::host) fn survey(&mut self, signal: Arc<Notify>) -> Survey {
         let groups = BTreeSet::new();
         let former = self.changes.replace(Changes { signal, groups });
-        let linked = self.neighbors.values().filter(|it| it.groups > 0);
+        let linked = self
+            .neighbors
+            .values()
+            .filter(|neighbor| neighbor.groups > 0);
         let internal = self.slots.internal();
         Survey {
-            links: linked.map(|it| (it.peer.clone(), it.state())).collect(),
+            links: linked
+                .map(|neighbor| (neighbor.peer.clone(), neighbor.state()))
+                .collect(),
             internal: internal.filter_map(|slot| self.view(slot)).collect(),
-            changed: former.map(|it| it.groups).unwrap_or_default(),
+            changed: former.map(|changes| changes.groups).unwrap_or_default(),
         }
     }
 
@@ -152,7 +157,11 @@ impl<D: Driver> Groups<D> {
         if let Some(slot) = self.slots.key_of(group).and_then(|key| self.slots.get(key)) {
             return self.view(slot).map_or(Holding::Nothing, Holding::Replica);
         }
-        match self.tombstones.get(&group).filter(|it| it.is_destruction()) {
+        match self
+            .tombstones
+            .get(&group)
+            .filter(|tombstone| tombstone.is_destruction())
+        {
             None => Holding::Nothing,
             Some(tombstone) => Holding::Destroyed {
                 bootstrap: tombstone.founding,
@@ -194,7 +203,7 @@ impl<D: Driver> Groups<D> {
             membership: facts.membership,
             membership_at: facts.membership_at,
             is_committed: raft
-                .is_some_and(|it| facts.membership_at.index <= it.term_and_commit().1),
+                .is_some_and(|raft| facts.membership_at.index <= raft.term_and_commit().1),
             bootstrap: facts.founding,
             epoch: facts.epoch,
             is_revived: facts.is_revived,
@@ -211,7 +220,10 @@ impl<D: Driver> Groups<D> {
     /// The addresses are tried in turn while the link with their host is down.
     pub(in crate::host) fn suggest_addresses(&mut self, peers: &[Peer]) {
         let form = self.settings.address_form;
-        for peer in peers.iter().filter(|it| form.check(&it.address).is_ok()) {
+        for peer in peers
+            .iter()
+            .filter(|peer| form.check(&peer.address).is_ok())
+        {
             if let Some(neighbor) = self.neighbors.get_mut(&peer.id) {
                 self.has_new_addresses |= neighbor.learn_address(&peer.address);
             }

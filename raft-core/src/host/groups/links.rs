@@ -63,7 +63,7 @@ impl<D: Driver> Groups<D> {
     /// trigger again.
     pub(super) fn has_room_for_notices(&self, peer: NodeId) -> bool {
         let neighbor = self.neighbors.get(&peer);
-        neighbor.is_some_and(|it| it.link.backlog() < self.settings.notices_max)
+        neighbor.is_some_and(|neighbor| neighbor.link.backlog() < self.settings.notices_max)
     }
 
     /// Tells a different host something about a group, if the link is up. If the link is down, both begin again when it is up.
@@ -85,7 +85,7 @@ impl<D: Driver> Groups<D> {
         self.counters.messages_sent += 1;
         let (to, epoch) = (message.to, hosted.epoch);
         let envelope = Envelope::Message { epoch, message };
-        match neighbor.map(|it| &it.peer) {
+        match neighbor.map(|neighbor| &neighbor.peer) {
             Some(peer) if state == Some(LinkState::Up) => self.driver.send(peer, envelope),
             linked => hosted.replica.with_peer(to, |own| {
                 let peer = linked.filter(|_| own.address.is_empty()).unwrap_or(own);
@@ -219,7 +219,7 @@ impl<D: Driver> Groups<D> {
             return;
         }
 
-        for peer in hosted.peer_states.iter().map(|it| it.peer) {
+        for peer in hosted.peer_states.iter().map(|peer_state| peer_state.peer) {
             let Some(neighbor) = self.neighbors.get(&peer) else {
                 continue;
             };
@@ -330,8 +330,9 @@ impl<D: Driver> Groups<D> {
         if is_due {
             self.adapt_to_load();
             let count = self.neighbors.len();
-            (self.neighbors)
-                .retain(|_, it| it.is_needed() || (it.needs_link && it.link.has_heard()));
+            (self.neighbors).retain(|_, neighbor| {
+                neighbor.is_needed() || (neighbor.needs_link && neighbor.link.has_heard())
+            });
             (self.verdicts.peers).retain(|peer, _| self.neighbors.contains_key(peer));
             self.has_new_addresses |= self.neighbors.len() != count;
             self.next_heartbeat = now + self.heartbeat_pause();
@@ -349,7 +350,10 @@ impl<D: Driver> Groups<D> {
     }
 
     pub(super) fn links_deadline(&self) -> Option<Timestamp> {
-        let expiries = self.neighbors.values().filter_map(|it| it.link.deadline());
+        let expiries = self
+            .neighbors
+            .values()
+            .filter_map(|neighbor| neighbor.link.deadline());
         let has_links = self.opening == 0 && !self.neighbors.is_empty();
         has_links.then(|| expiries.fold(self.next_heartbeat, Timestamp::min))
     }
@@ -357,8 +361,11 @@ impl<D: Driver> Groups<D> {
     /// Sends the heartbeats that are due, and those with new notices or acknowledgements.
     pub(super) fn send_heartbeats(&mut self) {
         if std::mem::take(&mut self.has_new_addresses) {
-            let peers = self.neighbors.values().map(|it| it.peer.clone());
-            let peers: Vec<Peer> = peers.filter(|it| !it.address.is_empty()).collect();
+            let peers = self
+                .neighbors
+                .values()
+                .map(|neighbor| neighbor.peer.clone());
+            let peers: Vec<Peer> = peers.filter(|peer| !peer.address.is_empty()).collect();
             self.driver.set_peers(&peers);
         }
 

@@ -115,7 +115,9 @@ impl Neighbor {
             address.clone_into(&mut self.peer.address);
             return true;
         }
-        if self.peer.address != address && !self.spare_addresses.iter().any(|it| it == address) {
+        if self.peer.address != address
+            && !self.spare_addresses.iter().any(|spare| spare == address)
+        {
             self.spare_addresses.truncate(SPARE_ADDRESSES_MAX - 1);
             self.spare_addresses.push_front(address.to_owned());
         }
@@ -127,7 +129,7 @@ impl Neighbor {
         let is_new = self.peer.address != address;
         if is_new {
             let former = std::mem::replace(&mut self.peer.address, address.to_owned());
-            self.spare_addresses.retain(|it| it != address);
+            self.spare_addresses.retain(|spare| spare != address);
             if !former.is_empty() {
                 self.learn_address(&former);
             }

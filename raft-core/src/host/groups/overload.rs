@@ -45,7 +45,7 @@ impl<D: Driver> Groups<D> {
     /// With each regular heartbeat: adapts the number of elections and catch-ups that may be under way.
     pub(super) fn adapt_to_load(&mut self) {
         let timeout = self.settings.config.election_timeout;
-        let is_delayed = |it: &Neighbor| !allowance(it, timeout).is_zero();
+        let is_delayed = |neighbor: &Neighbor| !allowance(neighbor, timeout).is_zero();
         let was_overloaded = self.is_overloaded;
         self.is_overloaded = self.neighbors.values().any(is_delayed);
         if self.is_overloaded && !was_overloaded && !self.pacing.rounds.is_throttled() {
@@ -71,10 +71,10 @@ impl<D: Driver> Groups<D> {
         let peers = hosted
             .peer_states
             .iter()
-            .filter_map(|it| self.neighbors.get(&it.peer));
+            .filter_map(|peer_state| self.neighbors.get(&peer_state.peer));
         // A lone node campaigns unless it gets the usual heartbeats.
-        let has_lone_peer = peers.clone().any(|it| it.state() == LinkState::Lone);
-        let longest = peers.map(|it| allowance(it, timeout)).max();
+        let has_lone_peer = peers.clone().any(|peer| peer.state() == LinkState::Lone);
+        let longest = peers.map(|peer| allowance(peer, timeout)).max();
         let allowance = longest.filter(|_| !has_lone_peer).unwrap_or_default();
         hosted.pace.has_allowance = !allowance.is_zero();
         hosted.replica.raft_mut().allow_for_overload(allowance);

@@ -163,7 +163,7 @@ impl<D: Driver> Groups<D> {
                 hosted
                     .peer_states
                     .iter()
-                    .any(|it| self.link_state(it.peer) == LinkState::Up)
+                    .any(|peer_state| self.link_state(peer_state.peer) == LinkState::Up)
             };
             (hosted.replica.raft().reaches_quorum() || reaches_any()).then_some(Queue::Retries)
         }

@@ -53,7 +53,10 @@ impl<D: Driver> Groups<D> {
             cached_bytes: self.sums.cached.bytes,
             unapplied_bytes: self.sums.unapplied.bytes,
             campaigns: self.pacing.campaigns.len(),
-            campaigns_waiting: waiting.iter().map(|it| self.pacing.waiting(*it)).sum(),
+            campaigns_waiting: waiting
+                .iter()
+                .map(|queue| self.pacing.waiting(*queue))
+                .sum(),
             peer_connections: None,
             counters: self.counters,
             latencies: self.latencies.lock().clone(),
@@ -142,8 +145,11 @@ impl<D: Driver> Groups<D> {
     }
 
     pub(super) fn summary_deadline(&self) -> Option<Timestamp> {
-        let changes = |it: &HostCounters| {
-            it.leader_changes + it.groups_created + it.groups_deleted + it.groups_declined
+        let changes = |counters: &HostCounters| {
+            counters.leader_changes
+                + counters.groups_created
+                + counters.groups_deleted
+                + counters.groups_declined
         };
         let (former, at) = &self.logged;
         (changes(former) != changes(&self.counters)).then(|| *at + SUMMARY_PAUSE)
@@ -152,15 +158,16 @@ impl<D: Driver> Groups<D> {
 
 fn meets<W>(slot: &Slot<W>, query: &GroupQuery) -> bool {
     let hosted = slot.hosted();
-    let has_member =
-        |node| hosted.is_some_and(|it| it.replica.raft().membership_in_force().1.contains(node));
-    let has_leader = |node| hosted.is_some_and(|it| it.counted.leader == Some(node));
-    let has_finding = |finding| hosted.is_some_and(|it| it.counted.judged.has(finding));
+    let has_member = |node| {
+        hosted.is_some_and(|hosted| hosted.replica.raft().membership_in_force().1.contains(node))
+    };
+    let has_leader = |node| hosted.is_some_and(|hosted| hosted.counted.leader == Some(node));
+    let has_finding = |finding| hosted.is_some_and(|hosted| hosted.counted.judged.has(finding));
     !slot.info.is_internal()
         && query.state.is_none_or(|state| state == slot.state)
         && (query.label.as_deref()).is_none_or(|text| slot.info.label.contains(text))
-        && (!query.is_behind || hosted.is_some_and(|it| it.counted.is_behind))
-        && (!query.is_recovered || hosted.is_some_and(|it| it.epoch.get() > 0))
+        && (!query.is_behind || hosted.is_some_and(|hosted| hosted.counted.is_behind))
+        && (!query.is_recovered || hosted.is_some_and(|hosted| hosted.epoch.get() > 0))
         && query.finding.is_none_or(has_finding)
         && query.member.is_none_or(has_member)
         && query.leader.is_none_or(has_leader)

@@ -13,7 +13,7 @@ impl<D: Driver> Groups<D> {
     /// Before a leader's regular heartbeats: passes those that would only carry the commit index to
     /// the links.
     pub(super) fn relay_commit(&mut self, hosted: &mut Hosted<D::Workers>) {
-        for peer in hosted.peer_states.iter().map(|it| it.peer) {
+        for peer in hosted.peer_states.iter().map(|peer_state| peer_state.peer) {
             let Some(neighbor) = self.neighbors.get_mut(&peer) else {
                 continue;
             };

@@ -429,15 +429,20 @@ impl<W> Hosted<W> {
 
     /// A member whose replica belongs to a different group with the same id.
     pub(super) fn namesake(&self) -> Option<NodeId> {
-        let is_member = |peer| self.peer_states.iter().any(|it| it.peer == peer);
+        let is_member = |peer| {
+            self.peer_states
+                .iter()
+                .any(|peer_state| peer_state.peer == peer)
+        };
         // Two followers exchange no messages, so one would never learn that the other was replaced.
         let is_in_contact = |peer| {
             let now = self.replica.raft().leadership();
             now.role == RoleName::Leader || now.leader.is_none_or(|it| it == peer)
         };
-        let differs =
-            |it: &&Meeting| it.outcome.differs() && is_member(it.peer) && is_in_contact(it.peer);
-        self.meetings.iter().find(differs).map(|it| it.peer)
+        let differs = |check: &&Meeting| {
+            check.outcome.differs() && is_member(check.peer) && is_in_contact(check.peer)
+        };
+        self.meetings.iter().find(differs).map(|check| check.peer)
     }
 
     pub(super) fn peer_state(&mut self, peer: NodeId) -> Option<&mut PeerState> {

@@ -65,7 +65,9 @@ impl<D: Driver> Groups<D> {
     /// A lone node keeps no sums.
     fn entry_bytes(&self) -> u64 {
         let lone = self.lone.and_then(|key| self.slots.get(key)?.hosted());
-        lone.map_or(self.sums.log_bytes, |it| it.replica.raft().log_bytes())
+        lone.map_or(self.sums.log_bytes, |hosted| {
+            hosted.replica.raft().log_bytes()
+        })
     }
 
     fn lacks_space(&self) -> bool {

@@ -56,7 +56,10 @@ impl Judged {
     }
 
     fn findings(self) -> impl Iterator<Item = Finding> {
-        Finding::ALL.iter().copied().filter(move |it| self.has(*it))
+        Finding::ALL
+            .iter()
+            .copied()
+            .filter(move |finding| self.has(*finding))
     }
 }
 
@@ -126,14 +129,14 @@ impl Verdicts {
             *findings.entry(Finding::CatchingUp).or_default() += unknown;
         }
         let expected = self.peers.iter();
-        let expected = expected.map(|(peer, it)| (*peer, it.shared_groups as usize));
+        let expected = expected.map(|(peer, condition)| (*peer, condition.shared_groups as usize));
         HealthSums {
             findings,
             not_serving: running.saturating_sub(self.serving),
             tolerance: self.tolerances.keys().next().copied().map(u64::from),
             faults: self.fault_sums.clone(),
             expected: expected.collect(),
-            peers_are_electing: self.peers.values().any(|it| it.is_electing),
+            peers_are_electing: self.peers.values().any(|peer| peer.is_electing),
             ..HealthSums::default()
         }
     }

@@ -48,7 +48,10 @@ impl DelayMeter {
         self.heard = heartbeat.time.map(|time| (time, now));
         if let Some(echo) = heartbeat.echo {
             self.last = millis(now.since(Timestamp::ZERO)).saturating_sub(echo);
-            self.shortest = Some(self.shortest.map_or(self.last, |it| it.min(self.last)));
+            self.shortest = Some(
+                self.shortest
+                    .map_or(self.last, |shortest| shortest.min(self.last)),
+            );
             self.unanswered_since = None;
         } else if heartbeat.time.is_some() {
             // The first round trip is still under way. A link that has just come up has the most traffic.

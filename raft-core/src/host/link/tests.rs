@@ -192,7 +192,7 @@ impl Pair {
         let notices = DELAY_MAX + TIMEOUT + 1;
         for (boot, allowance) in [(Some(link.boot), 0), (link.generation.peer_boot, notices)] {
             let stream = self.streams.get(&(boot.unwrap(), generation));
-            let due = stream.and_then(|it| it.deadlines.get(it.arrived));
+            let due = stream.and_then(|stream| stream.deadlines.get(stream.arrived));
             let is_in_time = due.is_none_or(|due| self.now <= due + allowance);
             assert!(is_in_time, "seed {seed}: a notice is overdue");
         }
@@ -204,7 +204,7 @@ impl Pair {
     }
 
     fn arrived(&self) -> usize {
-        self.streams.values().map(|it| it.arrived).sum()
+        self.streams.values().map(|stream| stream.arrived).sum()
     }
 }
 
@@ -237,11 +237,14 @@ fn notices_arrive_once_and_in_order_or_both_ends_leave_their_generation_in_time(
         pair.run(4 * TIMEOUT);
         assert_eq!(pair.generations(), generations, "seed {seed}");
         assert!(pair.arrived() >= before + 2, "seed {seed}");
-        assert!(pair.links.iter().all(|it| it.backlog() == 0), "seed {seed}");
+        assert!(
+            pair.links.iter().all(|link| link.backlog() == 0),
+            "seed {seed}"
+        );
 
         arrived += pair.arrived();
         lost += (pair.streams.values())
-            .filter(|it| it.arrived < it.deadlines.len())
+            .filter(|stream| stream.arrived < stream.deadlines.len())
             .count();
     }
 
@@ -288,7 +291,8 @@ fn heartbeats_are_bounded_by_the_window_and_by_their_size() {
         let notice = Notice::Create(vec![0; size].into());
         link.notify(Timestamp::ZERO, GroupId::new(1), notice);
     }
-    let sent = std::iter::from_fn(|| link.next_heartbeat()).map(|it| (it.first, it.notices.len()));
+    let sent = std::iter::from_fn(|| link.next_heartbeat())
+        .map(|heartbeat| (heartbeat.first, heartbeat.notices.len()));
     assert_eq!(sent.collect::<Vec<_>>(), [(0, 2), (2, 1), (3, 1)]);
 }
 

@@ -32,7 +32,7 @@ impl Share {
     /// The bytes of entries that a commit at `now` takes of each of `count` groups, of which `first` is one.
     pub(super) fn next(&mut self, now: Timestamp, first: ReplicaKey, count: usize) -> usize {
         let former = self.last_writer.replace(first);
-        if count > 1 || former.is_some_and(|it| it != first) {
+        if count > 1 || former.is_some_and(|former| former != first) {
             self.shared_until = now + ALONE_AFTER;
         }
         if now >= self.shared_until {

@@ -118,13 +118,17 @@ impl ReplicaCopy {
             Ok(found) => format!("it is a copy of group {}", found.group),
             Err(error) => without_advice(&error),
         };
-        let modified = directory.metadata().and_then(|it| it.modified()).ok();
+        let modified = directory
+            .metadata()
+            .and_then(|metadata| metadata.modified())
+            .ok();
         Self {
             group: name.group,
             number: name.number,
             label: String::new(),
             cause: String::new(),
-            made_at: modified.and_then(|it| Some(it.duration_since(UNIX_EPOCH).ok()?.as_secs())),
+            made_at: modified
+                .and_then(|time| Some(time.duration_since(UNIX_EPOCH).ok()?.as_secs())),
             last: LogId::ORIGIN,
             bytes,
             expires_in: None,
@@ -142,7 +146,7 @@ impl StoredCopies {
     ) -> Result<Self, StoreError> {
         let paths = directory
             .as_ref()
-            .map_or(Ok(Vec::new()), |it| paths_in(&it.join(FOLDER)))?;
+            .map_or(Ok(Vec::new()), |root| paths_in(&root.join(FOLDER)))?;
         let storage = Storage::new(directory);
 
         let mut copies = Vec::new();
@@ -186,7 +190,8 @@ fn name_of(path: &Path) -> Option<(Name, Phase)> {
 }
 
 fn paths_in(directory: &Path) -> Result<Vec<PathBuf>, StoreError> {
-    let listed = fs::read_dir(directory).and_then(|items| items.map(|it| Ok(it?.path())).collect());
+    let listed =
+        fs::read_dir(directory).and_then(|items| items.map(|item| Ok(item?.path())).collect());
     match listed {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         listed => listed.map_err(failed(directory, "list")),
@@ -197,7 +202,7 @@ fn paths_in(directory: &Path) -> Result<Vec<PathBuf>, StoreError> {
 fn size_of(path: &Path) -> Result<u64, StoreError> {
     let found = path.metadata().map_err(failed(path, "measure"))?;
     match found.is_dir() {
-        true => paths_in(path)?.iter().map(|it| size_of(it)).sum(),
+        true => paths_in(path)?.iter().map(|child| size_of(child)).sum(),
         false => Ok(found.len()),
     }
 }

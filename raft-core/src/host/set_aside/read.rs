@@ -87,7 +87,11 @@ pub(super) fn verify_state(source: &Source, contents: &Contents) -> Result<(), S
 
 impl LogReader for CopiedLog {
     fn read(&mut self, range: Range<LogIndex>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
-        let mut cursor = match self.cursor.take().filter(|it| it.next <= range.start) {
+        let mut cursor = match self
+            .cursor
+            .take()
+            .filter(|cursor| cursor.next <= range.start)
+        {
             Some(cursor) => cursor,
             None => LogCursor {
                 place: self.source.place(LOG),
@@ -181,7 +185,7 @@ impl SnapshotStore for CopiedSnapshot {
     }
 
     fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
-        let meta = self.meta.clone().filter(|it| it.id() == last);
+        let meta = self.meta.clone().filter(|meta| meta.id() == last);
         let meta = meta.ok_or_else(|| self.misuse(&format!("there is no snapshot {last}")))?;
         let digest = ContentDigest {
             size: meta.size,

@@ -82,7 +82,9 @@ impl<'a> Saver<'a> {
         let former = self
             .contents
             .unless_corrupt(FormerIncarnations::load(stores.stable.as_ref()))?;
-        self.is_rebuilding = former.flatten().is_some_and(|it| it.is_rebuilding());
+        self.is_rebuilding = former
+            .flatten()
+            .is_some_and(|former| former.is_rebuilding());
 
         let bounds = self
             .contents
@@ -93,7 +95,7 @@ impl<'a> Saver<'a> {
             .contents
             .snapshot
             .as_ref()
-            .map_or(bounds.purged, |it| it.header.last);
+            .map_or(bounds.purged, |meta| meta.header.last);
         self.contents.purged = base;
         self.contents.intact = base;
         self.contents.last = base;
@@ -166,7 +168,7 @@ impl<'a> Saver<'a> {
         if let Some(applied) = self
             .machine()?
             .last_applied()
-            .filter(|it| it.index > covered)
+            .filter(|applied| applied.index > covered)
         {
             self.contents.state = Some((applied, self.write_state(STATE)?));
             let loss = format!(
@@ -184,7 +186,7 @@ impl<'a> Saver<'a> {
         for meta in list
             .iter()
             .flatten()
-            .filter(|it| it.id().index >= bounds.purged.id.index)
+            .filter(|meta| meta.id().index >= bounds.purged.id.index)
         {
             match self.copy_snapshot(stores, meta) {
                 Ok(whole) => {
@@ -260,12 +262,12 @@ impl<'a> Saver<'a> {
         let machine = self.machine()?;
         let applied = machine
             .last_applied()
-            .filter(|it| it.index <= end)
+            .filter(|applied| applied.index <= end)
             .ok_or_else(mismatch)?;
 
         let mut position = Position::after(&placeholder.header);
         let mut gathering = Gathering {
-            open: spooled.map(|it| it.restore),
+            open: spooled.map(|spooled| spooled.restore),
         };
         let since = placeholder.id().index.next()..applied.index.next();
         for_each_entry(stores.log.reader()?.as_mut(), since, |entry| {
@@ -277,7 +279,7 @@ impl<'a> Saver<'a> {
 
         let header = position
             .header()
-            .filter(|it| it.last.id == applied)
+            .filter(|header| header.last.id == applied)
             .ok_or_else(mismatch)?;
         if gathering.is_open() {
             let detail = "it has stopped within a restore, where it cannot take a snapshot";

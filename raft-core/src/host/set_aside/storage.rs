@@ -176,7 +176,7 @@ impl Storage {
         }
         // An earlier attempt may have failed between the two steps.
         to.parent()
-            .filter(|it| it.exists())
+            .filter(|parent| parent.exists())
             .map_or(Ok(()), sync_directory)
     }
 

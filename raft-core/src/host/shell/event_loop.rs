@@ -137,7 +137,7 @@ impl EventLoop {
             // The other vector is empty, and has room already.
             std::mem::swap(&mut shell.done, &mut self.sources.batch.reports);
             self.set_time(self.groups.driver.clock.now_in_turn());
-            (self.sources.batch.reports.drain(..)).for_each(|it| self.groups.report(it));
+            (self.sources.batch.reports.drain(..)).for_each(|report| self.groups.report(report));
         }
     }
 

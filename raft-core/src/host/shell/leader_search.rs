@@ -112,7 +112,11 @@ impl LeaderSearch {
 
     /// Every node rejects a read of term zero, and its answer shows whether it has data of a group.
     fn ask_members(&self, identity: Identity) {
-        for member in self.members.iter().filter(|it| it.id != identity.node) {
+        for member in self
+            .members
+            .iter()
+            .filter(|member| member.id != identity.node)
+        {
             let question = Message {
                 group: identity.group,
                 from: identity.node,

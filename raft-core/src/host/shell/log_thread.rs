@@ -98,7 +98,8 @@ fn run(
     reports: &Reports,
 ) {
     // If the event loop has ended, the queue ends as well.
-    let report = |done: &mut Vec<Report>| done.drain(..).for_each(|it| drop(reports.send(it)));
+    let report =
+        |done: &mut Vec<Report>| done.drain(..).for_each(|report| drop(reports.send(report)));
     let (mut done, mut next) = (Vec::new(), queue.blocking_recv());
 
     while let Some(jobs) = next {

@@ -109,7 +109,7 @@ impl Shell {
         let changes = check_change(&shared.config(), &config, self.transport.as_ref())?;
         if let Some(change) = changes
             .iter()
-            .find(|it| !is_lone && OF_THE_HOST.contains(&it.name))
+            .find(|change| !is_lone && OF_THE_HOST.contains(&change.name))
         {
             let name = change.name;
             let text = format!(

@@ -103,16 +103,18 @@ impl<Call> Sources<Call> {
     /// Returns whether any source was ready.
     fn take(&mut self) -> bool {
         let (flags, inbox, batch) = (&self.flags, &mut self.inbox, &mut self.batch);
-        let control = (flags.control)
-            .poll(|it| (inbox.control).poll_recv_many(it, &mut batch.control, MESSAGES_A_TURN));
-        let reports = (flags.reports)
-            .poll(|it| (self.reports).poll_recv_many(it, &mut batch.reports, REPORTS_A_TURN));
+        let control = (flags.control).poll(|context| {
+            (inbox.control).poll_recv_many(context, &mut batch.control, MESSAGES_A_TURN)
+        });
+        let reports = (flags.reports).poll(|context| {
+            (self.reports).poll_recv_many(context, &mut batch.reports, REPORTS_A_TURN)
+        });
         let bulk = (flags.bulk)
-            .poll(|it| (inbox.bulk).poll_recv_many(it, &mut batch.bulk, MESSAGES_A_TURN));
+            .poll(|context| (inbox.bulk).poll_recv_many(context, &mut batch.bulk, MESSAGES_A_TURN));
 
-        let requests = flags.requests.poll(|it| match batch.deserted {
+        let requests = flags.requests.poll(|context| match batch.deserted {
             true => Poll::Pending,
-            false => (self.requests).poll_recv_many(it, &mut batch.requests, REQUESTS_A_TURN),
+            false => (self.requests).poll_recv_many(context, &mut batch.requests, REQUESTS_A_TURN),
         });
         batch.deserted |= requests == Some(0);
 
@@ -120,13 +122,16 @@ impl<Call> Sources<Call> {
             .gathered
             .poll(|context| self.gathered.poll_due(context));
 
-        let calls = flags.calls.poll(|it| match &mut self.calls {
-            Some(calls) => calls.poll_recv_many(it, &mut batch.calls, MESSAGES_A_TURN),
+        let calls = flags.calls.poll(|context| match &mut self.calls {
+            Some(calls) => calls.poll_recv_many(context, &mut batch.calls, MESSAGES_A_TURN),
             None => Poll::Pending,
         });
         self.calls.take_if(|_| calls == Some(0));
 
-        let has_fired = flags.timer.poll(|it| self.timer.poll(it)).is_some();
+        let has_fired = flags
+            .timer
+            .poll(|context| self.timer.poll(context))
+            .is_some();
         has_fired
             || gathered.is_some()
             || control

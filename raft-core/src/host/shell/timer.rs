@@ -172,7 +172,7 @@ mod tests {
                 timer.arm(&clock, clock.now(), Some(clock.now() + 2 * PATIENCE));
                 let due = clock.now() + Duration::from_micros(micros);
                 timer.arm(&clock, clock.now(), Some(due));
-                timeout(PATIENCE, poll_fn(|it| timer.poll(it)))
+                timeout(PATIENCE, poll_fn(|context| timer.poll(context)))
                     .await
                     .unwrap();
                 assert!(clock.now() >= due);
@@ -205,7 +205,7 @@ mod tests {
                 Timestamp::ZERO,
                 Some(Timestamp::from_millis(1)),
             );
-            poll_fn(|it| timer.poll(it)).await;
+            poll_fn(|context| timer.poll(context)).await;
             assert!(timer.system.is_some());
         });
     }

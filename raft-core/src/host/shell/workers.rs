@@ -354,11 +354,14 @@ impl Driver for Shell {
             let shared = self.common.replicas().remove(group);
             shared
                 .into_iter()
-                .for_each(|it| announce_end(it, reason.clone()));
+                .for_each(|shared| announce_end(shared, reason.clone()));
         }
         let handle = |group| self.common.replicas().get(&group).cloned();
         self.callers.hear(&event, handle);
-        if event.group().is_none_or(|it| !self.internal.contains(&it)) {
+        if event
+            .group()
+            .is_none_or(|group| !self.internal.contains(&group))
+        {
             self.common.signals.publish(event);
         }
     }
@@ -406,7 +409,8 @@ impl Shell {
     ) {
         let mut reply = Some(reply);
         self.conditions.push(Box::new(move |groups| {
-            if let Some((value, reply)) = condition(groups).and_then(|it| Some((it, reply.take()?)))
+            if let Some((value, reply)) =
+                condition(groups).and_then(|value| Some((value, reply.take()?)))
             {
                 // Fails if the caller has gone.
                 let _ = reply.send(value);
@@ -462,7 +466,7 @@ impl Shell {
 
         let done = workers
             .applier
-            .in_place(|it| it.perform(workers.jobs.drain(..count)))?;
+            .in_place(|applier| applier.perform(workers.jobs.drain(..count)))?;
         if workers.jobs.is_empty() {
             let buffer = std::mem::take(&mut workers.jobs);
             if self.spare_jobs.len() < SPARE_BUFFERS_MAX {

@@ -197,7 +197,8 @@ fn files(data: &Path) -> impl Iterator<Item = (PathBuf, u64)> {
 
 /// The files that do not hold their space. A copy of a directory has them without it.
 fn missing(data: &Path) -> Vec<(PathBuf, u64)> {
-    let holds = |path: &Path, bytes| fs::metadata(path).is_ok_and(|it| file_bytes(&it) >= bytes);
+    let holds =
+        |path: &Path, bytes| fs::metadata(path).is_ok_and(|file| file_bytes(&file) >= bytes);
     let missing = files(data).filter(|(path, bytes)| !holds(path, *bytes));
     missing.collect()
 }

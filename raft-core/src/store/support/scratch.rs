@@ -30,7 +30,7 @@ pub fn scratch_parent() -> PathBuf {
 }
 
 fn uses_memory(tmpdir: Option<OsString>, free_bytes: Option<u64>) -> bool {
-    tmpdir.is_none_or(|it| it.is_empty()) && free_bytes >= Some(MEMORY_FREE_BYTES_MIN)
+    tmpdir.is_none_or(|path| path.is_empty()) && free_bytes >= Some(MEMORY_FREE_BYTES_MIN)
 }
 
 #[cfg(test)]

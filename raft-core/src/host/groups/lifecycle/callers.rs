@@ -62,7 +62,7 @@ impl<H> HostCallers<H> {
         now: Timestamp,
     ) {
         // A replica that hangs would otherwise collect the callers that have given up.
-        self.answer(group, |it| it.reply.is_closed().then_some(Ok(None)));
+        self.answer(group, |caller| caller.reply.is_closed().then_some(Ok(None)));
         let deadline = match awaited {
             Awaited::Created(within) | Awaited::Led(within) => now + within,
             Awaited::Started | Awaited::Deleted => now + self.call_timeout,
@@ -79,33 +79,33 @@ impl<H> HostCallers<H> {
     pub fn hear(&mut self, event: &HostEvent, handle: impl Fn(GroupId) -> Option<H>) {
         match *event {
             HostEvent::Created(group) => {
-                self.answer(group, |it| {
-                    matches!(it.awaited, Awaited::Created(_)).then_some(Ok(None))
+                self.answer(group, |caller| {
+                    matches!(caller.awaited, Awaited::Created(_)).then_some(Ok(None))
                 });
             }
             HostEvent::Started(group) => {
-                self.answer(group, |it| {
-                    (it.awaited == Awaited::Started).then(|| Ok(handle(group)))
+                self.answer(group, |caller| {
+                    (caller.awaited == Awaited::Started).then(|| Ok(handle(group)))
                 });
             }
-            HostEvent::Deleted(group) => self.answer(group, |it| match it.awaited {
+            HostEvent::Deleted(group) => self.answer(group, |caller| match caller.awaited {
                 Awaited::Deleted => Some(Ok(None)),
                 // The replica may have given way to that of a different creation.
                 Awaited::Led(_) => None,
                 Awaited::Created(_) | Awaited::Started => Some(Err(GroupError::Deleted(group))),
             }),
             // A replica that did not start can still be deleted.
-            HostEvent::Failed { group, ref error } => self.answer(group, |it| {
+            HostEvent::Failed { group, ref error } => self.answer(group, |caller| {
                 let goes_on = matches!(
-                    (it.awaited, error),
+                    (caller.awaited, error),
                     (Awaited::Deleted, GroupError::NotStarted { .. })
                         | (Awaited::Led(_), GroupError::Exists(_))
                 );
                 (!goes_on).then(|| Err(error.clone()))
             }),
             HostEvent::LeadershipChanged { group, leadership } if leadership.leader.is_some() => {
-                self.answer(group, |it| {
-                    matches!(it.awaited, Awaited::Led(_)).then_some(Ok(None))
+                self.answer(group, |caller| {
+                    matches!(caller.awaited, Awaited::Led(_)).then_some(Ok(None))
                 });
             }
             HostEvent::LeadershipChanged { .. }
@@ -125,12 +125,12 @@ impl<H> HostCallers<H> {
     /// Answers the callers whose deadline has passed.
     pub fn expire(&mut self, now: Timestamp) {
         while let Some(&(at, group)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
-            self.answer(group, |it| {
-                let error = match it.awaited {
+            self.answer(group, |caller| {
+                let error = match caller.awaited {
                     Awaited::Created(_) | Awaited::Led(_) => GroupError::NoLeader(group),
                     Awaited::Started | Awaited::Deleted => GroupError::TimedOut(group),
                 };
-                (it.deadline == at).then_some(Err(error))
+                (caller.deadline == at).then_some(Err(error))
             });
         }
     }
@@ -146,7 +146,8 @@ impl<H> HostCallers<H> {
         }
         // Callers may share a deadline.
         let left = self.waiting.get(&group).into_iter().flatten();
-        self.deadlines.extend(left.map(|it| (it.deadline, group)));
+        self.deadlines
+            .extend(left.map(|caller| (caller.deadline, group)));
     }
 }
 

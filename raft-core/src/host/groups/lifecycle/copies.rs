@@ -125,8 +125,8 @@ impl<D: Driver> Groups<D> {
     }
 
     fn runs_empty(&self, key: ReplicaKey) -> bool {
-        let slot = self.slots.get(key).filter(|it| it.tombstone.is_none());
-        let hosted = slot.and_then(|it| it.hosted());
+        let slot = self.slots.get(key).filter(|slot| slot.tombstone.is_none());
+        let hosted = slot.and_then(|slot| slot.hosted());
         hosted.is_some_and(Hosted::has_no_data)
     }
 
@@ -136,14 +136,16 @@ impl<D: Driver> Groups<D> {
         key: ReplicaKey,
         stores: Result<Stores, StoreError>,
     ) {
-        let Some(group) = self.slots.get(key).map(|it| it.info.id) else {
+        let Some(group) = self.slots.get(key).map(|slot| slot.info.id) else {
             return;
         };
         if !self.copies.erasure(group).is_irreversible {
             return self.save(key, stores);
         }
         let returning = self.copies.returns.get(&group);
-        if let Some(held) = returning.and_then(|it| self.copies.held.get(&it.name.number)) {
+        if let Some(held) =
+            returning.and_then(|returning| self.copies.held.get(&returning.name.number))
+        {
             let fill = Fill {
                 stores,
                 owner: self.settings.identity,
@@ -322,7 +324,7 @@ impl<D: Driver> Groups<D> {
             .copies
             .held
             .get(&number)
-            .is_some_and(|it| self.may_be_needed(&it.copy));
+            .is_some_and(|held| self.may_be_needed(&held.copy));
         let Some(held) = self.copies.held.get_mut(&number) else {
             return;
         };

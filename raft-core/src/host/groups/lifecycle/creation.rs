@@ -47,7 +47,9 @@ impl<D: Driver> Groups<D> {
         }
 
         // A creation that has failed may be repeated.
-        let blocks = |it: &Tombstone| it.cause != Cause::Discarded || it.founding.is_some();
+        let blocks = |tombstone: &Tombstone| {
+            tombstone.cause != Cause::Discarded || tombstone.founding.is_some()
+        };
         if self.slots.key_of(group).is_some() {
             return Err(GroupError::Exists(group));
         } else if self.tombstones.get(&group).is_some_and(blocks) {
@@ -81,7 +83,7 @@ impl<D: Driver> Groups<D> {
             .slots
             .key_of(info.id)
             .and_then(|key| self.slots.get(key));
-        if let Some(slot) = slot.filter(|it| it.has_lost_record())
+        if let Some(slot) = slot.filter(|slot| slot.has_lost_record())
             && is_alone
             && is_valid_label(&info.label)
         {
@@ -102,7 +104,7 @@ impl<D: Driver> Groups<D> {
         }
         let slot = self.slots.key_of(group).and_then(|key| self.slots.get(key));
         // A replica that has given way to a different creation comes back.
-        let Some(slot) = slot.filter(|it| it.tombstone.is_none()) else {
+        let Some(slot) = slot.filter(|slot| slot.tombstone.is_none()) else {
             return Ok(false);
         };
         if slot.has_lost_record() {
@@ -114,7 +116,7 @@ impl<D: Driver> Groups<D> {
         }
         Ok(slot
             .hosted()
-            .is_some_and(|it| it.replica.raft().leadership().leader.is_some()))
+            .is_some_and(|hosted| hosted.replica.raft().leadership().leader.is_some()))
     }
 
     fn check_room_for(&mut self, label: &str) -> Result<(), GroupError> {
@@ -138,14 +140,14 @@ impl<D: Driver> Groups<D> {
         let slot = self.slots.key_of(group).and_then(|key| self.slots.get(key));
         let destruction = self.destruction_notice(group);
         // An invitation would be dropped now, and repeated only much later. The next message asks again.
-        let is_changing = slot.is_some_and(|it| match it.stage {
+        let is_changing = slot.is_some_and(|slot| match slot.stage {
             Stage::Queued | Stage::Starting(_) => true,
             Stage::Running(_) | Stage::Stopped(_) => false,
             Stage::Closing(..)
             | Stage::Copying
             | Stage::Erasing
             | Stage::DeletingMachine
-            | Stage::Completing(_) => it.tombstone.is_some() && destruction.is_none(),
+            | Stage::Completing(_) => slot.tombstone.is_some() && destruction.is_none(),
         });
         if is_changing || !self.has_room_for_notices(peer) {
             return;
@@ -211,8 +213,9 @@ impl<D: Driver> Groups<D> {
         encoded: Bytes,
     ) {
         let id = self.id();
-        let is_valid =
-            |it: &Origin| it.names(id) && it.has_valid_label() && !it.may_bootstrap_alone;
+        let is_valid = |origin: &Origin| {
+            origin.names(id) && origin.has_valid_label() && !origin.may_bootstrap_alone
+        };
         let Some(origin) = Origin::decode(&encoded).filter(is_valid) else {
             return tracing::warn!(peer = %from, %group, "dropped an invalid notice from a host");
         };
@@ -230,7 +233,7 @@ impl<D: Driver> Groups<D> {
         if self
             .tombstones
             .get(&group)
-            .is_some_and(|it| !it.admits(id, &origin))
+            .is_some_and(|tombstone| !tombstone.admits(id, &origin))
         {
             return destruction.map_or((), |notice| self.notify(from, group, notice));
         }
@@ -257,7 +260,7 @@ impl<D: Driver> Groups<D> {
             hosted
                 .peer_states
                 .iter()
-                .any(|it| it.delegation == Delegation::Absent)
+                .any(|peer_state| peer_state.delegation == Delegation::Absent)
         };
         let Some(key) = hosted.filter(is_awaited).map(|hosted| hosted.key) else {
             return;

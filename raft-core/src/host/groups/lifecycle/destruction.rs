@@ -32,18 +32,18 @@ impl<D: Driver> Groups<D> {
     /// If the host has no replica of it, was removed from it, or cannot know its bootstrap ID.
     pub fn destroy(&mut self, group: GroupId) -> Result<(), GroupError> {
         let key = self.slots.key_of(group).ok_or(GroupError::Unknown(group))?;
-        let slot = self.slots.get(key).filter(|it| !it.info.is_internal());
+        let slot = self.slots.get(key).filter(|slot| !slot.info.is_internal());
         let slot = slot.ok_or(GroupError::Unknown(group))?;
         if slot
             .tombstone
             .as_ref()
-            .is_some_and(|it| matches!(it.cause, Cause::Removed(_)))
+            .is_some_and(|tombstone| matches!(tombstone.cause, Cause::Removed(_)))
         {
             return Err(GroupError::NotAMember(group));
         }
         let decision = self
             .facts_of(key)
-            .and_then(|it| decide(&it, &Evidence::DestroyRequest));
+            .and_then(|facts| decide(&facts, &Evidence::DestroyRequest));
         if decision.is_none() && slot.tombstone.is_none() && matches!(slot.stage, Stage::Stopped(_))
         {
             return Err(GroupError::NotDestroyed(group));
@@ -57,8 +57,11 @@ impl<D: Driver> Groups<D> {
 
     /// Asks the leader once to append the destruction. Does nothing unless the replica runs.
     pub(in crate::host) fn propose_destruction(&mut self, group: GroupId) {
-        let hosted = self.slots.running(group).filter(|it| !it.is_internal);
-        if let Some(key) = hosted.map(|it| it.key) {
+        let hosted = self
+            .slots
+            .running(group)
+            .filter(|hosted| !hosted.is_internal);
+        if let Some(key) = hosted.map(|hosted| hosted.key) {
             self.visit(key, |groups, hosted| groups.ask_leader(hosted, 0));
         }
     }
@@ -73,7 +76,10 @@ impl<D: Driver> Groups<D> {
             return self.fail_destruction(group, GroupError::Unknown(group));
         };
         let key = slot.key;
-        let condemned = slot.tombstone.as_deref().map(|it| (*it, slot.disposal));
+        let condemned = slot
+            .tombstone
+            .as_deref()
+            .map(|tombstone| (*tombstone, slot.disposal));
 
         let may_use_log = match slot.stage {
             _ if attempt >= ATTEMPTS_MAX || condemned.is_some() => false,
@@ -91,7 +97,8 @@ impl<D: Driver> Groups<D> {
                 attempt: attempt + 1,
             };
             self.agenda.tasks.insert((self.now + pause, task));
-        } else if let Some((tombstone, disposal)) = condemned.filter(|(it, _)| it.is_destruction())
+        } else if let Some((tombstone, disposal)) =
+            condemned.filter(|(tombstone, _)| tombstone.is_destruction())
         {
             // The caller repeats a deletion that has failed.
             self.agenda.destroying.remove(&group);
@@ -215,7 +222,7 @@ impl<D: Driver> Groups<D> {
         let is_known = slot
             .tombstone
             .as_ref()
-            .is_some_and(|it| !tombstone.supersedes(it));
+            .is_some_and(|known| !tombstone.supersedes(known));
 
         if !is_starting
             && !is_known

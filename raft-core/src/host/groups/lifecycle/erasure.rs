@@ -36,7 +36,7 @@ impl<D: Driver> Groups<D> {
     /// Deletes a replica as soon as its stage allows it.
     pub(super) fn delete(&mut self, key: ReplicaKey, tombstone: Tombstone, disposal: Disposal) {
         let group = self.slots.get(key).map(|slot| slot.info.id);
-        if let Some(returning) = group.and_then(|it| self.copies.returns.get_mut(&it)) {
+        if let Some(returning) = group.and_then(|group| self.copies.returns.get_mut(&group)) {
             returning.deletion = Some(tombstone);
             return;
         }
@@ -70,7 +70,7 @@ impl<D: Driver> Groups<D> {
             && slot
                 .tombstone
                 .as_ref()
-                .is_none_or(|it| tombstone.supersedes(it))
+                .is_none_or(|earlier| tombstone.supersedes(earlier))
         {
             slot.tombstone = Some(Box::new(tombstone));
             slot.disposal = disposal;
@@ -93,7 +93,7 @@ impl<D: Driver> Groups<D> {
 
     /// Begins to remove the data of a condemned replica that has no open parts.
     pub(super) fn begin_erasure(&mut self, key: ReplicaKey) {
-        let slot = self.slots.get(key).filter(|it| it.tombstone.is_some());
+        let slot = self.slots.get(key).filter(|slot| slot.tombstone.is_some());
         let Some(slot) = slot.filter(|_| self.stop.is_none()) else {
             return;
         };
@@ -124,7 +124,7 @@ impl<D: Driver> Groups<D> {
             stores,
             info: (!slot.origin.is_empty()).then(|| slot.info.clone()),
             record: Entry::Replica(slot.origin.clone()).encode(group, self.settings.identity),
-            cause: match slot.tombstone.as_ref().map(|it| it.cause) {
+            cause: match slot.tombstone.as_ref().map(|tombstone| tombstone.cause) {
                 Some(Cause::Discarded) | None => "discarded",
                 Some(Cause::Removed(_)) => "removed",
                 Some(
@@ -169,7 +169,7 @@ impl<D: Driver> Groups<D> {
         // A discard that has failed must not take effect later, when the group may need the replica.
         if slot
             .tombstone
-            .take_if(|it| it.cause == Cause::Discarded)
+            .take_if(|tombstone| tombstone.cause == Cause::Discarded)
             .is_some()
         {
             slot.restarts = false;
@@ -238,7 +238,7 @@ impl<D: Driver> Groups<D> {
                 self.tombstones.insert(group, tombstone);
                 self.note_change(Some(group));
                 let erasure = self.copies.erasures.remove(&group);
-                if let Some(error) = erasure.and_then(|it| it.failed_return) {
+                if let Some(error) = erasure.and_then(|erasure| erasure.failed_return) {
                     tracing::error!(%error, "failed to bring back a replica");
                     self.driver.publish(HostEvent::Failed { group, error });
                 }
@@ -285,7 +285,7 @@ impl<D: Driver> Groups<D> {
     ) {
         let slot = self.slots.get(key);
         let Some((group, tombstone)) =
-            slot.and_then(|it| Some((it.info.id, it.tombstone.clone()?)))
+            slot.and_then(|slot| Some((slot.info.id, slot.tombstone.clone()?)))
         else {
             return;
         };

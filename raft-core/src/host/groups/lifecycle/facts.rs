@@ -26,7 +26,7 @@ impl<D: Driver> Groups<D> {
     pub(super) fn delete_on(&mut self, key: ReplicaKey, evidence: &Evidence) -> bool {
         let deletion = self
             .facts_of(key)
-            .and_then(|it| self.conclude(key, &it, evidence));
+            .and_then(|facts| self.conclude(key, &facts, evidence));
         if let Some(deletion) = deletion {
             self.delete(key, deletion.tombstone, deletion.disposal);
         }
@@ -81,8 +81,8 @@ impl<D: Driver> Groups<D> {
         let tombstone = slot.tombstone.as_deref();
         Some(ReplicaFacts {
             node: self.id(),
-            founding: tombstone.map_or(origin.founding(), |it| it.founding),
-            epoch: tombstone.map_or(origin.epoch, |it| it.epoch),
+            founding: tombstone.map_or(origin.founding(), |tombstone| tombstone.founding),
+            epoch: tombstone.map_or(origin.epoch, |tombstone| tombstone.epoch),
             is_revived: origin.is_revived,
             membership_at: origin.since,
             membership: origin.membership,

@@ -64,8 +64,8 @@ impl<D: Driver> Groups<D> {
 
         forget_foreign(hosted, from);
         let raft = hosted.replica.raft();
-        let known = hosted.meetings.iter().find(|it| it.peer == from);
-        let outcome = known.map_or(Match::Unknown, |it| it.outcome);
+        let known = hosted.meetings.iter().find(|check| check.peer == from);
+        let outcome = known.map_or(Match::Unknown, |check| check.outcome);
         let is_identified = raft.founding().is_some()
             || (hosted.founding.is_some() && hosted.founding == message.founding);
         // An invitation with the bootstrap entry itself may be from a bootstrap that has failed.
@@ -104,7 +104,9 @@ impl<D: Driver> Groups<D> {
         let facts = self.facts(hosted);
         let slot = self.slots.get(hosted.key);
         Origin {
-            label: slot.map(|it| it.info.label.to_string()).unwrap_or_default(),
+            label: slot
+                .map(|slot| slot.info.label.to_string())
+                .unwrap_or_default(),
             epoch: facts.epoch,
             since: facts.membership_at,
             membership: facts.membership,
@@ -123,7 +125,7 @@ impl<D: Driver> Groups<D> {
     /// The checksum of the label of this host's replica.
     pub(in crate::host::groups) fn label_checksum(&self, key: ReplicaKey) -> u32 {
         let slot = self.slots.get(key);
-        slot.map_or(0, |it| crc32c::crc32c(it.info.label.as_bytes()))
+        slot.map_or(0, |slot| crc32c::crc32c(slot.info.label.as_bytes()))
     }
 
     pub(in crate::host::groups) fn on_follows_as(
@@ -134,8 +136,8 @@ impl<D: Driver> Groups<D> {
         label: u32,
     ) {
         let hosted = self.slots.running(group);
-        let differing = hosted.filter(|it| self.label_checksum(it.key) != label);
-        match differing.map(|it| self.introduction(it)) {
+        let differing = hosted.filter(|hosted| self.label_checksum(hosted.key) != label);
+        match differing.map(|hosted| self.introduction(hosted)) {
             None => self.on_follows(from, group, term),
             Some(own) => {
                 self.notify(from, group, Notice::Identify(own));
@@ -153,7 +155,7 @@ impl<D: Driver> Groups<D> {
         if let Some(own) = self
             .slots
             .running(group)
-            .and_then(|it| self.introduction(it))
+            .and_then(|hosted| self.introduction(hosted))
         {
             self.notify(from, group, Notice::Identity(own));
         }
@@ -250,7 +252,7 @@ impl<D: Driver> Groups<D> {
         if !hosted.meetings.is_empty() {
             hosted
                 .meetings
-                .retain(|it| it.outcome.differs() || !it.held.is_empty());
+                .retain(|check| check.outcome.differs() || !check.held.is_empty());
             hosted.meetings.shrink_to_fit();
         }
         if hosted.founding == Some(founding) {
@@ -308,7 +310,8 @@ impl<D: Driver> Groups<D> {
             return false;
         };
         let own = self.origin_of(key);
-        let is_same_group = |it: &Hosted<_>| it.founding() == theirs.founding() || it.has_no_data();
+        let is_same_group =
+            |hosted: &Hosted<_>| hosted.founding() == theirs.founding() || hosted.has_no_data();
         let origin = if slot.has_lost_record() && theirs.names(self.id()) {
             theirs.clone()
         } else if !own.knows_label()
@@ -335,7 +338,11 @@ impl<D: Driver> Groups<D> {
     }
 
     fn store_origin(&mut self, key: ReplicaKey, origin: &Origin) {
-        let Some(slot) = self.slots.get_mut(key).filter(|it| it.tombstone.is_none()) else {
+        let Some(slot) = self
+            .slots
+            .get_mut(key)
+            .filter(|slot| slot.tombstone.is_none())
+        else {
             return;
         };
         let group = slot.info.id;
@@ -361,18 +368,18 @@ pub(super) fn is_foreign<W>(hosted: &Hosted<W>, theirs: Option<FoundingId>) -> b
 pub(super) fn forget_foreign<W>(hosted: &mut Hosted<W>, peer: NodeId) {
     hosted
         .meetings
-        .retain(|it| it.peer != peer || it.outcome != Match::Foreign);
+        .retain(|check| check.peer != peer || check.outcome != Match::Foreign);
 }
 
 /// The identity check with `peer`, which begins if there is none. `None` if there are too many.
 fn meeting<W>(hosted: &mut Hosted<W>, peer: NodeId) -> Option<&mut Meeting> {
     let meetings = &mut hosted.meetings;
-    if meetings.len() < MEMBERS_MAX && meetings.iter().all(|it| it.peer != peer) {
+    if meetings.len() < MEMBERS_MAX && meetings.iter().all(|check| check.peer != peer) {
         meetings.push(Meeting {
             peer,
             outcome: Match::Unknown,
             held: Vec::new(),
         });
     }
-    meetings.iter_mut().find(|it| it.peer == peer)
+    meetings.iter_mut().find(|check| check.peer == peer)
 }

@@ -82,10 +82,12 @@ impl<D: Driver> Groups<D> {
     fn referral(&self, asker: NodeId, group: GroupId) -> Option<Notice> {
         self.tombstones
             .get(&group)
-            .filter(|it| !it.is_destruction())?;
+            .filter(|tombstone| !tombstone.is_destruction())?;
         let (_, last) = self.agenda.left.iter().rfind(|(id, _)| *id == group)?;
         let voters = last.voters().iter().filter_map(|id| last.peer(*id));
-        let voters = voters.take(STRANGERS_MAX).map(|it| (it.id, it.address));
+        let voters = voters
+            .take(STRANGERS_MAX)
+            .map(|voter| (voter.id, voter.address));
         (!last.contains(asker)).then(|| Notice::AskThese(voters.collect()))
     }
 
@@ -97,7 +99,7 @@ impl<D: Driver> Groups<D> {
         members: Vec<(NodeId, String)>,
     ) {
         let hosted = self.slots.running(group);
-        if !hosted.is_some_and(|it| it.peer_states.iter().any(|state| state.peer == from)) {
+        if !hosted.is_some_and(|hosted| hosted.peer_states.iter().any(|state| state.peer == from)) {
             return;
         }
         let peers = members
@@ -110,8 +112,8 @@ impl<D: Driver> Groups<D> {
     pub(in crate::host) fn ask_strangers(&mut self, group: GroupId, peers: &[Peer]) {
         let hosted = self.slots.running(group);
         let Some(key) = hosted
-            .filter(|it| it.counted.leader.is_none())
-            .map(|it| it.key)
+            .filter(|hosted| hosted.counted.leader.is_none())
+            .map(|hosted| hosted.key)
         else {
             return;
         };
@@ -144,7 +146,7 @@ impl<D: Driver> Groups<D> {
         membership: LogIndex,
         holds: Option<ChainLink>,
     ) {
-        if let Some(key) = self.slots.running(group).map(|it| it.key) {
+        if let Some(key) = self.slots.running(group).map(|hosted| hosted.key) {
             let source = RemovalSource::Member { membership, holds };
             self.delete_on(key, &Evidence::Removal(removal, source));
         }

@@ -30,7 +30,7 @@ impl<D: Driver> Groups<D> {
         let slot = self
             .slots
             .get_mut(key)
-            .filter(|it| self.agenda.may_repair && it.tombstone.is_none());
+            .filter(|slot| self.agenda.may_repair && slot.tombstone.is_none());
         let Some((slot, repair)) = slot.zip(repair) else {
             return;
         };
@@ -48,7 +48,7 @@ impl<D: Driver> Groups<D> {
     /// The first step of a replica's start.
     pub(super) fn opening_step(&mut self, info: GroupInfo) -> LifecycleStep {
         let corrupt = self.agenda.corrupt.get_mut(&info.id);
-        match corrupt.and_then(|it| it.state_repair.take()) {
+        match corrupt.and_then(|corrupt| corrupt.state_repair.take()) {
             Some(repair) => LifecycleStep::RepairMachine {
                 info,
                 repair: Box::new(repair),

@@ -43,8 +43,8 @@ impl<D: Driver> Groups<D> {
         let info = GroupInfo::new(recovered.identity.group, "");
         let key = *self.lone.insert(self.slots.insert(info, Bytes::new()).key);
         self.run(key, recovered, None);
-        let members = self.enter(key, |_, it| {
-            peers_of(it.replica.raft().membership_in_force().1)
+        let members = self.enter(key, |_, hosted| {
+            peers_of(hosted.replica.raft().membership_in_force().1)
         });
         members.unwrap_or_default()
     }
@@ -55,7 +55,10 @@ impl<D: Driver> Groups<D> {
     /// If the host has no such replica, or deletes it.
     pub fn restart(&mut self, group: GroupId) -> Result<(), GroupError> {
         let key = self.slots.key_of(group).ok_or(GroupError::Unknown(group))?;
-        let slot = self.slots.get_mut(key).filter(|it| it.tombstone.is_none());
+        let slot = self
+            .slots
+            .get_mut(key)
+            .filter(|slot| slot.tombstone.is_none());
         let slot = slot.ok_or(GroupError::Deleted(group))?;
         if slot.has_lost_record() {
             return Err(GroupError::LabelLost(group));
@@ -75,7 +78,7 @@ impl<D: Driver> Groups<D> {
 
     pub(in crate::host::groups) fn start(&mut self, key: ReplicaKey) {
         self.slots.set_stage(key, Stage::Starting(None));
-        let Some(slot) = self.slots.get(key).filter(|it| !it.is_stored) else {
+        let Some(slot) = self.slots.get(key).filter(|slot| !slot.is_stored) else {
             return self.open_machine(key);
         };
 
@@ -220,11 +223,14 @@ impl<D: Driver> Groups<D> {
         if self.lone.is_none() {
             replica.join_host(&self.settings.config, self.latencies.clone());
         }
-        let capabilities = recovered.restore_check.as_ref().map(|it| &it.capabilities);
-        if capabilities.is_some_and(|it| it.replay.is_some()) {
+        let capabilities = recovered
+            .restore_check
+            .as_ref()
+            .map(|check| &check.capabilities);
+        if capabilities.is_some_and(|machine| machine.replay.is_some()) {
             replica.raft_mut().note_sessions();
         }
-        if capabilities.is_some_and(|it| it.is_on_disk) {
+        if capabilities.is_some_and(|machine| machine.is_on_disk) {
             replica.raft_mut().snapshot_cost().room.is_on_disk = true;
             recovered.snapshots.note_state_on_disk();
         }
