@@ -56,16 +56,16 @@ const FILES: &str = "files";
 /// It also returns a clone from
 /// [`StateMachine::state_directory`](crate::state_machine::StateMachine::state_directory). Every method blocks.
 #[derive(Clone, Debug)]
-pub struct StateDirectory(Arc<Inner>);
+pub struct StateDirectory(Arc<OpenDirectory>);
 
 #[derive(Debug)]
-struct Inner {
+struct OpenDirectory {
     path: PathBuf,
     is_immutable: fn(&str) -> bool,
     current: Mutex<PathBuf>,
     holds: Mutex<Vec<Weak<u64>>>,
     /// The immutable files of the latest checkpoint, so that the next one reads only new files.
-    known: Mutex<BTreeMap<Stamp, FileDigest>>,
+    known: Mutex<BTreeMap<FileStamp, FileDigest>>,
     /// Set if a reader has found a corrupt file. The cached digests in `known` are then discarded.
     doubt: Arc<AtomicBool>,
     /// The number of the latest receiver. Only that one may use `incoming`.
@@ -74,7 +74,7 @@ struct Inner {
 }
 
 /// Tells an immutable file from other files without reading it: time of its last change, name, size and inode.
-type Stamp = (SystemTime, String, u64, u64);
+type FileStamp = (SystemTime, String, u64, u64);
 
 /// A point-in-time state that consists of files. Return it from `snapshot` as a
 /// [`SnapshotView`](crate::state_machine::SnapshotView), which implements `From<Checkpoint>`. If it
@@ -115,7 +115,7 @@ impl StateDirectory {
         for name in states.iter().filter(|name| **name != active) {
             remove_needless(&path.join(name));
         }
-        Ok(Self(Arc::new(Inner {
+        Ok(Self(Arc::new(OpenDirectory {
             current: Mutex::new(path.join(active)),
             path,
             is_immutable,
@@ -281,7 +281,7 @@ impl StateDirectory {
     }
 
     /// Reads a file for its digest, unless that is known.
-    fn digest(&self, path: &Path, stamp: &Stamp) -> io::Result<FileDigest> {
+    fn digest(&self, path: &Path, stamp: &FileStamp) -> io::Result<FileDigest> {
         if self.0.doubt.swap(false, Ordering::Relaxed) {
             self.0.known.lock().clear();
         }
@@ -291,7 +291,7 @@ impl StateDirectory {
 
     /// The digests that the stored checkpoints have for their immutable files. Unlike the known ones, they survive a
     /// restart.
-    fn recorded_digests(&self) -> io::Result<BTreeMap<Stamp, FileDigest>> {
+    fn recorded_digests(&self) -> io::Result<BTreeMap<FileStamp, FileDigest>> {
         let mut recorded = BTreeMap::new();
         // An unfinished or unreadable checkpoint proves nothing about the database.
         let stored = self.checkpoints()?.into_iter();
@@ -484,7 +484,7 @@ fn write_active(directory: &Path, name: &str) -> io::Result<()> {
     publish(&aside, &directory.join(ACTIVE)).map_err(io::Error::other)
 }
 
-fn stamp(directory: &Path, name: &str) -> io::Result<Stamp> {
+fn stamp(directory: &Path, name: &str) -> io::Result<FileStamp> {
     let path = directory.join(name);
     let found = fs::symlink_metadata(&path).map_err(at(&path))?;
     if !found.is_file() {

@@ -71,8 +71,8 @@ impl NodeState {
     /// entries (`lag`).
     fn is_able_to_lead(&self) -> bool {
         !self.must_abstain()
-            && !self.waits_to_found_alone()
-            && self.founded_group().is_none()
+            && !self.waits_to_bootstrap_alone()
+            && self.existing_group_member().is_none()
             && !self.apply.is_restoring()
             && !self.has_stalled_disk()
             && !self.is_replacing_snapshot()

@@ -146,7 +146,7 @@ impl Raft {
             has_listened: false,
             greeting: ReadId(first_request.wrapping_sub(1)),
             greeted_by: Vec::new(),
-            may_found_alone: false,
+            may_bootstrap_alone: false,
             first_state: recovery.first_state,
             obstacle: None,
             apply: ApplyQueue::new(applied, recovery.integrity),

@@ -27,7 +27,7 @@ impl Raft {
 
     /// Whether this node is the only initial member, and was not told to bootstrap the group.
     pub(crate) fn waits_to_be_founded(&self) -> bool {
-        self.state.waits_to_found_alone()
+        self.state.waits_to_bootstrap_alone()
     }
 
     /// On a leader: the size of proposals that are not applied yet, in bytes.

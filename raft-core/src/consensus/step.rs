@@ -238,8 +238,8 @@ impl Raft {
         if message.to != state.id || is_foreign || from == state.id {
             return state.drop_invalid(InvalidMessage::WrongAddressee { from }, out);
         }
-        if state.drop_other_founding(from, message.founding, out) {
-            return self.on_other_founding(&message, out);
+        if state.drop_other_bootstrap(from, message.founding, out) {
+            return self.on_other_bootstrap(&message, out);
         }
         if matches!(message.body, Body::Heartbeat { commit, .. } if commit.id.term > message.term) {
             let claim = "to have committed an entry of a later term than its own";
@@ -249,7 +249,7 @@ impl Raft {
             return;
         }
 
-        self.state.note_founding(from, message.founding);
+        self.state.note_existing_group(from, message.founding);
         match message.body {
             // A pre-vote only asks about a term, so this node's term stays.
             Body::PreVote { last, transfer } => {
@@ -452,7 +452,7 @@ impl Raft {
     fn on_proposed(&mut self, conditions: Conditions, batch: Vec<Proposal>, out: &mut Effects) {
         let leader = self.leader();
         let current = self.state.term();
-        let refuse = |reason, out: &mut Effects| {
+        let reject = |reason, out: &mut Effects| {
             let count = batch.len();
             out.push(Effect::Refused { count, reason });
         };
@@ -460,7 +460,7 @@ impl Raft {
         let may_be_here = matches!(self.role, Role::Leader(_)) || conditions.forward;
         match conditions.expected_term.filter(other_term) {
             Some(expected) if may_be_here => {
-                refuse(Refusal::TermChanged { expected, current }, out);
+                reject(Refusal::TermChanged { expected, current }, out);
             }
             Some(_) | None => match (&mut self.role, leader) {
                 (Role::Leader(role), _) => {
@@ -469,7 +469,7 @@ impl Raft {
                 (_, Some(leader)) if conditions.forward => {
                     self.state.forward(leader, batch, conditions.in_order, out);
                 }
-                (_, leader) => refuse(Refusal::NotLeader(leader), out),
+                (_, leader) => reject(Refusal::NotLeader(leader), out),
             },
         }
     }

@@ -12,7 +12,7 @@ use super::limits::HostLimits;
 use super::machines::{AllMachines, StateMachines};
 use super::set_aside::listing::StoredCopies;
 use super::shell::executor::Executor;
-use super::shell::start::{Contents, Launch, start, start_in_place};
+use super::shell::start::{Launch, LoadedStores, start, start_in_place};
 use crate::config::Config;
 use crate::id::{ClusterId, NodeId};
 use crate::node::StartError;
@@ -146,7 +146,7 @@ impl HostBuilder {
         } = self;
         Box::new(move || {
             let catalog = Catalog::load(store.as_mut(), identity)?;
-            let contents = Contents::Host {
+            let contents = LoadedStores::Host {
                 copies: Box::new(StoredCopies::load(store.directory(), &catalog)?),
                 catalog,
                 store,

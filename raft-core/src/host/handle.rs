@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use super::error::{DestroyedGroup, GroupError};
 use super::groups::{Awaited, Groups};
 use super::limits::HostLimits;
-use super::shell::common::Common;
+use super::shell::common::HandleState;
 use super::shell::event_loop::Calls;
 use super::shell::start::Started;
 use super::shell::workers::{Answer, Shell};
@@ -37,7 +37,7 @@ use crate::transport::HostIdentity;
 #[derive(Clone)]
 #[doc(alias("NodeHost", "MultiRaft", "multi-raft"))]
 pub struct Host {
-    pub(super) common: Arc<Common>,
+    pub(super) common: Arc<HandleState>,
     requests: Requests,
     calls: Calls,
 }

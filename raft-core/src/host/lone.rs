@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 
 use super::shell::executor::Executor;
 use super::shell::leader_search::LeaderSearch;
-use super::shell::start::{Contents, Launch, start};
+use super::shell::start::{Launch, LoadedStores, start};
 use crate::config::Config;
 use crate::id::{ClusterId, GroupId, NodeId, RecoveryEpoch};
 use crate::membership::Membership;
@@ -265,7 +265,7 @@ impl NodeParts {
             executor.complete(async move { transport.stop() })?;
         }
 
-        let contents = Contents::Lone {
+        let contents = LoadedStores::Lone {
             recovered: Box::new(recovered?),
             configured,
             session_meter: self.session_meter,

@@ -57,14 +57,14 @@ pub struct NetworkCounts {
 
 #[derive(Default)]
 struct Switch {
-    state: RwLock<State>,
+    state: RwLock<Topology>,
     last_port: AtomicU64,
     delivered: AtomicU64,
     dropped: AtomicU64,
 }
 
 #[derive(Default)]
-struct State {
+struct Topology {
     attached: BTreeMap<NodeId, Attached>,
     /// The nodes that have ever been attached.
     seen: BTreeSet<NodeId>,
@@ -342,12 +342,12 @@ impl Attached {
 }
 
 impl Switch {
-    fn read(&self) -> RwLockReadGuard<'_, State> {
+    fn read(&self) -> RwLockReadGuard<'_, Topology> {
         // No code panics while it holds the lock and has changed half of the state.
         self.state.read()
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, State> {
+    fn write(&self) -> RwLockWriteGuard<'_, Topology> {
         self.state.write()
     }
 
@@ -403,7 +403,7 @@ impl Switch {
     }
 }
 
-impl State {
+impl Topology {
     fn attached_at(&self, node: NodeId, port: u64) -> Option<&Attached> {
         let attached = self.attached.get(&node)?;
         (attached.port == port).then_some(attached)

@@ -1,7 +1,7 @@
 //! Verifies a migration before it takes effect: reads both stores back, and compares them.
 
 use super::batches::{BATCH_BYTES, for_each_batch};
-use super::contents::{Contents, records};
+use super::contents::{SourceContents, records};
 use super::copy::read_through;
 use super::error::MigrateError;
 use super::progress::{Progress, ProgressFn, Stage};
@@ -14,7 +14,7 @@ use crate::store::{LogReader, StoreError, Stores};
 pub(super) fn compare(
     from: &Stores,
     to: &Stores,
-    found: &Contents,
+    found: &SourceContents,
     watch: ProgressFn<'_>,
 ) -> Result<(), MigrateError> {
     compare_snapshots(to, found, watch)?;
@@ -29,7 +29,7 @@ pub(super) fn compare(
 /// The source's bytes were verified against the same checksums when they were copied.
 fn compare_snapshots(
     to: &Stores,
-    found: &Contents,
+    found: &SourceContents,
     watch: ProgressFn<'_>,
 ) -> Result<(), MigrateError> {
     if to.snapshots.list()? != found.snapshots || !to.snapshots.damaged()?.is_empty() {
@@ -58,7 +58,7 @@ fn compare_snapshots(
 fn compare_log(
     from: &Stores,
     to: &Stores,
-    found: &Contents,
+    found: &SourceContents,
     watch: ProgressFn<'_>,
 ) -> Result<(), MigrateError> {
     if to.log.bounds()? != found.bounds {

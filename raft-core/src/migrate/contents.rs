@@ -8,7 +8,7 @@ use crate::store::{LogBounds, StableKey, StableRecord, StoreError, Stores};
 use super::error::MigrateError;
 
 /// The contents of the source.
-pub(super) struct Contents {
+pub(super) struct SourceContents {
     pub(super) identity: Identity,
     pub(super) bounds: LogBounds,
     /// The snapshots, the newest first.
@@ -17,14 +17,14 @@ pub(super) struct Contents {
     pub(super) records: Vec<(StableKey, Vec<u8>)>,
 }
 
-impl Contents {
+impl SourceContents {
     /// Reads everything except entries and the bytes of snapshots.
     pub(super) fn of(stores: &Stores) -> Result<Self, MigrateError> {
         let Some(identity) = Identity::load(stores.stable.as_ref())? else {
             return Err(MigrateError::NoNode);
         };
-        if let Some(damage) = stores.snapshots.damaged()?.into_iter().next() {
-            return Err(damage.into());
+        if let Some(corruption) = stores.snapshots.damaged()?.into_iter().next() {
+            return Err(corruption.into());
         }
         Ok(Self {
             identity,
@@ -70,8 +70,8 @@ pub(super) fn occupied_by(stores: &Stores) -> Result<Option<String>, StoreError>
     if let Some(snapshot) = stores.snapshots.list()?.first() {
         return Ok(Some(snapshot.to_string()));
     }
-    if let Some(damage) = stores.snapshots.damaged()?.first() {
-        return Ok(Some(damage.to_string()));
+    if let Some(corruption) = stores.snapshots.damaged()?.first() {
+        return Ok(Some(corruption.to_string()));
     }
     let record = records(stores)?.into_iter().next();
     Ok(record.map(|(key, _)| format!("the record {}", key.name())))

@@ -4,7 +4,7 @@
 use std::io::{self, Read, Write};
 
 use super::batches::for_each_batch;
-use super::contents::Contents;
+use super::contents::SourceContents;
 use super::error::MigrateError;
 use super::progress::{Progress, ProgressFn, Stage};
 use crate::entry::{Entries, Entry};
@@ -25,7 +25,7 @@ pub(super) fn sync_each(log: &mut dyn LogStore, _bytes: usize) -> Result<(), Sto
 pub(super) fn copy(
     from: &Stores,
     to: &mut Stores,
-    found: &Contents,
+    found: &SourceContents,
     save: SaveFn<'_>,
     watch: ProgressFn<'_>,
 ) -> Result<(), MigrateError> {
@@ -40,7 +40,7 @@ pub(super) fn copy(
 fn copy_snapshots(
     from: &Stores,
     to: &Stores,
-    found: &Contents,
+    found: &SourceContents,
     watch: ProgressFn<'_>,
 ) -> Result<(), MigrateError> {
     let there = to.snapshots.list()?;
@@ -89,13 +89,13 @@ fn copy_snapshot(
 }
 
 /// Gets a piece of a snapshot, and the number of bytes through the end of that piece.
-pub(super) type Show<'a> = &'a mut dyn FnMut(&[u8], u64) -> Result<(), StoreError>;
+pub(super) type PieceFn<'a> = &'a mut dyn FnMut(&[u8], u64) -> Result<(), StoreError>;
 
 /// Reads a snapshot to its end, which verifies it, and passes each piece to `show`.
 pub(super) fn read_through(
     data: &mut dyn Read,
     meta: &SnapshotMeta,
-    show: Show<'_>,
+    show: PieceFn<'_>,
 ) -> Result<(), StoreError> {
     let mut buffer = vec![0; PIECE_BYTES];
     let mut through = 0;
@@ -124,12 +124,12 @@ fn unreadable(error: io::Error, meta: &SnapshotMeta) -> StoreError {
 fn copy_log(
     from: &Stores,
     to: &mut Stores,
-    found: &Contents,
+    found: &SourceContents,
     save: SaveFn<'_>,
     watch: ProgressFn<'_>,
 ) -> Result<(), MigrateError> {
     let mut reader = from.log.reader()?;
-    let last = go_on(reader.as_mut(), to, found, save)?;
+    let last = resume_log(reader.as_mut(), to, found, save)?;
     let done = last.distance_from(found.bounds.purged.id.index);
     let mut progress = Progress::begin(Stage::CopyLog, done, found.entries(), watch);
 
@@ -150,10 +150,10 @@ fn copy_log(
 }
 
 /// Makes the target's log a prefix of the source's log, and returns its last entry.
-fn go_on(
+fn resume_log(
     reader: &mut dyn LogReader,
     to: &mut Stores,
-    found: &Contents,
+    found: &SourceContents,
     save: SaveFn<'_>,
 ) -> Result<LogIndex, MigrateError> {
     let (wanted, held) = (found.bounds, to.log.bounds()?);

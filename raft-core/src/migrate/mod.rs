@@ -46,7 +46,7 @@ pub use error::MigrateError;
 pub use progress::{Progress, ProgressFn, Stage};
 
 use self::compare::compare;
-use self::contents::Contents;
+use self::contents::SourceContents;
 use self::copy::{copy, sync_each};
 use crate::hard_state::Identity;
 use crate::store::rng::entropy;
@@ -88,7 +88,7 @@ pub fn migrate(
     places: MigrationPaths<'_>,
     watch: ProgressFn<'_>,
 ) -> Result<MigrationReport, MigrateError> {
-    let found = Contents::of(from)?;
+    let found = SourceContents::of(from)?;
     let moved = |was_complete| MigrationReport {
         identity: found.identity,
         bounds: found.bounds,
@@ -99,9 +99,9 @@ pub fn migrate(
     let departed = MigrationMarker::load(from.stable.as_ref())?;
     let arriving = MigrationMarker::load(to.stable.as_ref())?;
     let ticket = match stage(&found.identity, departed, arriving)? {
-        At::Complete => return Ok(moved(true)),
-        At::Begun(ticket) => ticket,
-        At::Nothing => begin(to, &found.identity, places)?,
+        Attempt::Complete => return Ok(moved(true)),
+        Attempt::Begun(ticket) => ticket,
+        Attempt::Nothing => begin(to, &found.identity, places)?,
     };
 
     // A retired source is copied again too, in case the copy was corrupted or lost.
@@ -122,7 +122,7 @@ pub fn migrate(
 }
 
 /// The step that earlier attempts have reached.
-enum At {
+enum Attempt {
     /// No attempt was made.
     Nothing,
     /// The copy with this ticket was begun, and does not count yet.
@@ -135,26 +135,26 @@ fn stage(
     whose: &Identity,
     source: Option<MigrationMarker>,
     target: Option<MigrationMarker>,
-) -> Result<At, MigrateError> {
+) -> Result<Attempt, MigrateError> {
     use MigrationMarker::{Arrived, Arriving, Departed};
     let occupied = |what: String| Err(MigrateError::Occupied { what });
 
     match (source, target) {
         (Some(Arriving { from, .. }), _) => Err(MigrateError::Unfinished { from }),
         (Some(Departed { ticket, .. }), Some(Arrived { ticket: copy, .. })) if ticket == copy => {
-            Ok(At::Complete)
+            Ok(Attempt::Complete)
         }
         (Some(Departed { ticket, .. }), Some(Arriving { ticket: copy, .. })) if ticket == copy => {
-            Ok(At::Begun(ticket))
+            Ok(Attempt::Begun(ticket))
         }
         (Some(Departed { to, .. }), _) => Err(MigrateError::Departed { to }),
-        (Some(Arrived { .. }) | None, None) => Ok(At::Nothing),
+        (Some(Arrived { .. }) | None, None) => Ok(Attempt::Nothing),
         (Some(Arrived { .. }) | None, Some(target)) => match target {
             // If the original is retired, this unfinished copy may hold the node's only data.
             Arriving { identity, from, .. } if identity != *whose => {
                 occupied(format!("an unfinished copy of {from}"))
             }
-            Arriving { ticket, .. } => Ok(At::Begun(ticket)),
+            Arriving { ticket, .. } => Ok(Attempt::Begun(ticket)),
             Arrived { .. } | Departed { .. } => occupied("a node that was moved".into()),
         },
     }

@@ -2,7 +2,7 @@
 //! marks the whole data directories.
 
 use super::compare::compare;
-use super::contents::Contents;
+use super::contents::SourceContents;
 pub use super::copy::SaveFn;
 use super::copy::{copy, sync_each};
 use super::error::MigrateError;
@@ -28,7 +28,7 @@ pub fn copy_replica_with_progress(
     watch: ProgressFn<'_>,
 ) -> Result<(), MigrateError> {
     MigrationMarker::check(from.stable.as_ref())?;
-    let found = Contents::of(from)?;
+    let found = SourceContents::of(from)?;
     copy(from, to, &found, &mut sync_each, watch)?;
     compare(from, to, &found, watch)?;
     found.identity.save(to.stable.as_mut())?;
@@ -41,7 +41,7 @@ pub fn copy_replica_with_progress(
 /// As [`copy_replica`], and those of `save`.
 pub fn stage_replica(from: &Stores, to: &mut Stores, save: SaveFn<'_>) -> Result<(), MigrateError> {
     MigrationMarker::check(from.stable.as_ref())?;
-    copy(from, to, &Contents::of(from)?, save, &mut |_| {})
+    copy(from, to, &SourceContents::of(from)?, save, &mut |_| {})
 }
 
 /// The second half, after the host's commit: reads the copy back, compares it, and gives it the identity.
@@ -49,7 +49,7 @@ pub fn stage_replica(from: &Stores, to: &mut Stores, save: SaveFn<'_>) -> Result
 /// # Errors
 /// As [`copy_replica`].
 pub fn verify_replica(from: &Stores, to: &mut Stores) -> Result<(), MigrateError> {
-    let found = Contents::of(from)?;
+    let found = SourceContents::of(from)?;
     compare(from, to, &found, &mut |_| {})?;
     found.identity.save(to.stable.as_mut())?;
     Ok(())

@@ -149,16 +149,16 @@ fn base(
     list: Vec<SnapshotMeta>,
     purged: LogId,
 ) -> Result<Option<SnapshotMeta>, RecoverError> {
-    let mut damage = None;
+    let mut corruption = None;
     let reaches = |meta: &SnapshotMeta| meta.id().index >= purged.index;
     for meta in list.into_iter().filter(reaches) {
         match verify(snapshots, &meta) {
             Ok(()) => return Ok(Some(meta)),
-            Err(error) if error.is_damage() => drop(damage.get_or_insert(error)),
+            Err(error) if error.is_damage() => drop(corruption.get_or_insert(error)),
             Err(error) => return Err(error.into()),
         }
     }
-    match damage {
+    match corruption {
         Some(error) if purged != LogId::ORIGIN => Err(error.into()),
         _ => Ok(None),
     }

@@ -41,8 +41,12 @@ impl Answers {
         }
     }
 
-    pub(super) fn forget_below(&mut self, floor: Sequence) {
-        while self.0.front().is_some_and(|(first, _)| *first < floor) {
+    pub(super) fn forget_below(&mut self, acknowledged_below: Sequence) {
+        while self
+            .0
+            .front()
+            .is_some_and(|(first, _)| *first < acknowledged_below)
+        {
             self.0.pop_front();
         }
         if self.0.capacity() > CAPACITY_KEPT.max(8 * self.len()) {

@@ -24,24 +24,24 @@ pub(super) struct Batch {
     pub(super) commands: Vec<Committed>,
     /// The session commands that are being applied, with their positions in `commands`.
     pending: BTreeMap<(SessionId, Sequence), usize>,
-    replies: Vec<Pending>,
+    replies: Vec<PendingReply>,
     /// The responses to the named requests since the last usage query in this batch, with their
     /// deadlines.
-    uncounted: Vec<(ClusterTime, Kept)>,
+    uncounted: Vec<(ClusterTime, KeptResponse)>,
     /// The responses to earlier named requests in this batch that had not expired at that query.
-    counted: BTreeSet<(ClusterTime, Kept)>,
+    counted: BTreeSet<(ClusterTime, KeptResponse)>,
 }
 
 /// The reply to a command, as far as it is known before the machine has applied the batch.
 #[derive(Debug)]
-enum Pending {
+enum PendingReply {
     Ready(Reply),
     /// The response at this position, to a command of a session.
     Response(usize),
     /// The response at this position, to a plain command.
     Plain(usize),
     /// The command is already in this batch. Its reply must not depend on where batches end.
-    Repeated(Kept),
+    Repeated(KeptResponse),
     /// The reply to a usage query: the size of the tables, and the responses of this batch that it
     /// does not count yet.
     Usage(SessionUsage, Unsettled),
@@ -50,7 +50,7 @@ enum Pending {
 /// Refers to a response of this batch by its position, with the limit up to which the table keeps
 /// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Kept {
+struct KeptResponse {
     of: usize,
     response_bytes_max: u32,
 }
@@ -58,8 +58,8 @@ struct Kept {
 /// The responses of this batch that have entered and left the table since the last usage query.
 #[derive(Debug, Default)]
 struct Unsettled {
-    added: Vec<Kept>,
-    expired: Vec<Kept>,
+    added: Vec<KeptResponse>,
+    expired: Vec<KeptResponse>,
 }
 
 impl Batch {
@@ -82,11 +82,12 @@ impl Batch {
         let now = committed.time;
         table.expire(now);
 
-        let done = |is_done| Pending::Ready(if is_done { Reply::Done } else { Reply::Expired });
+        let done =
+            |is_done| PendingReply::Ready(if is_done { Reply::Done } else { Reply::Expired });
         let reply = match Request::decode(&committed.command) {
             Ok(Request::Open(limits)) => {
                 let opened = table.open(SessionId::new(committed.id.index), limits, now);
-                Pending::Ready(if opened {
+                PendingReply::Ready(if opened {
                     Reply::Done
                 } else {
                     Reply::TooManySessions
@@ -99,16 +100,16 @@ impl Batch {
                     let bytes_max = limits.map_or(0, |limits| limits.response_bytes_max);
                     self.apply_once(key, bytes_max, committed, command)
                 }
-                Verdict::Repeated(answer) => Pending::Ready(answer.into()),
-                Verdict::Settled => Pending::Ready(Reply::Settled),
-                Verdict::WindowFull => Pending::Ready(Reply::WindowFull),
-                Verdict::Expired => Pending::Ready(Reply::Expired),
+                Verdict::Repeated(answer) => PendingReply::Ready(answer.into()),
+                Verdict::Settled => PendingReply::Ready(Reply::Settled),
+                Verdict::WindowFull => PendingReply::Ready(Reply::WindowFull),
+                Verdict::Expired => PendingReply::Ready(Reply::Expired),
             },
             Ok(Request::Once { once, command }) => self.once(table, committed, &once, command),
             Ok(Request::KeepAlive(USAGE)) => self.usage(table, now),
             Ok(Request::KeepAlive(session)) => done(table.renew(session, now)),
             Ok(Request::Close(session)) => done(table.close(session)),
-            Ok(Request::Plain(command)) => Pending::Plain(self.push(committed, command)),
+            Ok(Request::Plain(command)) => PendingReply::Plain(self.push(committed, command)),
             Err(unknown) => {
                 return Err(not_understood(format!(
                     "entry {}: {unknown}; upgrade before you start it on this data",
@@ -145,8 +146,8 @@ impl Batch {
     /// The replies, one for each command that was taken.
     pub(super) fn replies(self, responses: &[Bytes]) -> Vec<Bytes> {
         let response = |at: usize| responses.get(at).cloned().unwrap_or_default();
-        let answer = |kept: Kept| Answer::of(&response(kept.of), kept.response_bytes_max);
-        let bytes = |kept: Vec<Kept>| {
+        let answer = |kept: KeptResponse| Answer::of(&response(kept.of), kept.response_bytes_max);
+        let bytes = |kept: Vec<KeptResponse>| {
             kept.into_iter()
                 .map(|kept| answer(kept).bytes())
                 .sum::<u64>()
@@ -155,11 +156,11 @@ impl Batch {
         let mut unsettled_bytes = 0;
         let reply = |pending| {
             let reply = match pending {
-                Pending::Plain(at) => return response(at),
-                Pending::Ready(reply) => reply,
-                Pending::Response(at) => Reply::Applied(response(at)),
-                Pending::Repeated(kept) => answer(kept).into(),
-                Pending::Usage(mut usage, Unsettled { added, expired }) => {
+                PendingReply::Plain(at) => return response(at),
+                PendingReply::Ready(reply) => reply,
+                PendingReply::Response(at) => Reply::Applied(response(at)),
+                PendingReply::Repeated(kept) => answer(kept).into(),
+                PendingReply::Usage(mut usage, Unsettled { added, expired }) => {
                     unsettled_bytes = unsettled_bytes + bytes(added) - bytes(expired);
                     usage.named_bytes += unsettled_bytes;
                     Reply::Usage(usage)
@@ -178,21 +179,21 @@ impl Batch {
         committed: &Committed,
         once: &Once,
         command: Bytes,
-    ) -> Pending {
+    ) -> PendingReply {
         let id = SessionId::new(committed.id.index);
         let named = table.open_once(id, once, &command, committed.time);
         let named = match named.and_then(|id| table.named(id).ok_or(Reply::Expired)) {
             Ok(named) => named,
-            Err(reply) => return Pending::Ready(reply),
+            Err(reply) => return PendingReply::Ready(reply),
         };
         if let Some(answer) = &named.answer {
-            return Pending::Ready(answer.clone().into());
+            return PendingReply::Ready(answer.clone().into());
         }
 
         let (key, response_bytes_max) = ((named.id, Sequence(1)), named.response_bytes_max);
         let pending = self.apply_once(key, response_bytes_max, committed, command);
-        if let Pending::Response(of) = pending {
-            let kept = Kept {
+        if let PendingReply::Response(of) = pending {
+            let kept = KeptResponse {
                 of,
                 response_bytes_max,
             };
@@ -202,7 +203,7 @@ impl Batch {
     }
 
     /// The size of the tables. The responses of this batch are not in them yet, and are added later.
-    fn usage(&mut self, table: &Table, now: ClusterTime) -> Pending {
+    fn usage(&mut self, table: &Table, now: ClusterTime) -> PendingReply {
         let mut unsettled = Unsettled::default();
         for (deadline, kept) in self.uncounted.drain(..) {
             unsettled.added.push(kept);
@@ -214,7 +215,7 @@ impl Batch {
             self.counted.pop_first();
             unsettled.expired.push(kept);
         }
-        Pending::Usage(table.usage(), unsettled)
+        PendingReply::Usage(table.usage(), unsettled)
     }
 
     fn apply_once(
@@ -223,16 +224,16 @@ impl Batch {
         response_bytes_max: u32,
         committed: &Committed,
         command: Bytes,
-    ) -> Pending {
+    ) -> PendingReply {
         let next = self.commands.len();
         let of = *self.pending.entry(key).or_insert(next);
         if of < next {
-            return Pending::Repeated(Kept {
+            return PendingReply::Repeated(KeptResponse {
                 of,
                 response_bytes_max,
             });
         }
-        Pending::Response(self.push(committed, command))
+        PendingReply::Response(self.push(committed, command))
     }
 
     fn push(&mut self, committed: &Committed, command: Bytes) -> usize {

@@ -12,7 +12,7 @@ use super::limits::{InvalidLimits, NamedLimits, SessionLimits};
 use super::origin::Origin;
 use super::reply::Reply;
 use super::request::{Once, Request, USAGE, plain};
-use super::room::Room;
+use super::room::TableLimit;
 use super::window::Ticket;
 use crate::node::{Applied, Outcome};
 use crate::time::ClusterTime;
@@ -119,7 +119,7 @@ impl Exchange {
 
     fn of(goal: Goal) -> Self {
         Self {
-            limit: goal.room().map_or(0, Room::first_limit),
+            limit: goal.room().map_or(0, TableLimit::first_limit),
             goal,
             step: Step::Request,
             outcome: Outcome::NeverApplied,
@@ -271,10 +271,10 @@ impl Exchange {
 }
 
 impl Goal {
-    fn room(&self) -> Option<Room> {
+    fn room(&self) -> Option<TableLimit> {
         match self {
-            Self::Open(limits) => Some(Room::Session(limits.sessions_max)),
-            Self::Named(named) => Some(Room::Named(named.limits)),
+            Self::Open(limits) => Some(TableLimit::Session(limits.sessions_max)),
+            Self::Named(named) => Some(TableLimit::Named(named.limits)),
             Self::Plain | Self::Upkeep(_) | Self::Execute(_) => None,
         }
     }

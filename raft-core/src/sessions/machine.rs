@@ -40,7 +40,7 @@ pub struct Sessions<M> {
     machine: M,
     table: Table,
     meter: SessionMeter,
-    keeping: Keeping<M>,
+    storage: TableStorage<M>,
     /// The last entry that this replica has applied. A database that is further ahead has a second
     /// writer.
     left_at: Option<LogId>,
@@ -49,7 +49,7 @@ pub struct Sessions<M> {
 /// Where the session table is stored: only in snapshots, or also in the machine's database. The
 /// constructor picks the functions, because only it knows whether `M` implements
 /// [`DurableSessions`].
-struct Keeping<M> {
+struct TableStorage<M> {
     is_on_disk: bool,
     ownership: Option<Arc<Ownership>>,
     stores_first_state: bool,
@@ -71,7 +71,7 @@ impl<M: StateMachine> Sessions<M> {
             table: Table::default(),
             meter: SessionMeter::default(),
             left_at: None,
-            keeping: Keeping {
+            storage: TableStorage {
                 is_on_disk: false,
                 ownership: None,
                 stores_first_state: false,
@@ -86,7 +86,7 @@ impl<M: StateMachine> Sessions<M> {
     /// Makes the group replicate the initial state of its first leader, for a machine in memory
     /// whose members might each compute a different one.
     pub(crate) fn storing_first_state(mut self) -> Self {
-        self.keeping.stores_first_state = true;
+        self.storage.stores_first_state = true;
         self
     }
 
@@ -116,7 +116,7 @@ impl<M: StateMachine> Sessions<M> {
         for committed in batch {
             taken.take(&mut self.table, committed)?;
         }
-        let apply = self.keeping.apply;
+        let apply = self.storage.apply;
         let responses = apply(&mut self.machine, &taken, through, &mut self.table)?;
         self.left_at = Some(through);
         self.meter.set(self.table.reading());
@@ -126,7 +126,7 @@ impl<M: StateMachine> Sessions<M> {
     /// Fails if the database has advanced without this replica. If the database's records name no
     /// owner, that is the only sign of a second replica that writes to it.
     fn check_sole_writer(&self) -> Result<(), StateMachineError> {
-        if self.keeping.ownership.is_none() {
+        if self.storage.ownership.is_none() {
             return Ok(());
         }
 
@@ -177,7 +177,7 @@ impl<M: DurableSessions> Sessions<M> {
             meter,
             left_at: machine.last_applied(),
             machine,
-            keeping: Keeping {
+            storage: TableStorage {
                 is_on_disk: true,
                 ownership,
                 stores_first_state: false,
@@ -192,7 +192,7 @@ impl<M: DurableSessions> Sessions<M> {
 
 impl<M: StateMachine> StateMachine for Sessions<M> {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        let Some(set_stamps) = self.keeping.set_stamps else {
+        let Some(set_stamps) = self.storage.set_stamps else {
             return self.apply_together(batch);
         };
 
@@ -235,12 +235,12 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
         let (mut table, own) = saved::read_snapshot(from)?;
         table.end_after(meta.id().index);
         self.check_sole_writer()?;
-        if let Some(ownership) = &self.keeping.ownership {
+        if let Some(ownership) = &self.storage.ownership {
             ownership.keep_copy(&mut self.machine, meta.id().index)?;
         }
 
         let mut from = own.bytes(from);
-        (self.keeping.restore)(&mut self.machine, &own.meta(meta), &mut from, &table)?;
+        (self.storage.restore)(&mut self.machine, &own.meta(meta), &mut from, &table)?;
         self.left_at = self.machine.last_applied();
         self.meter.set(table.reading());
         self.table = table;
@@ -267,9 +267,9 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
             }
         });
         check.capabilities = Capabilities {
-            is_on_disk: self.keeping.is_on_disk,
-            ownership: self.keeping.ownership.clone(),
-            stores_first_state: self.keeping.stores_first_state,
+            is_on_disk: self.storage.is_on_disk,
+            ownership: self.storage.ownership.clone(),
+            stores_first_state: self.storage.stores_first_state,
             replay: Some(super::replay::begin),
             session_meter: Some(self.meter()),
             rewrite_head: saved::without_client_sessions,
@@ -316,7 +316,7 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
 
     fn advance_to(&mut self, through: LogId) -> Result<(), StateMachineError> {
         self.check_sole_writer()?;
-        (self.keeping.advance_to)(&mut self.machine, through)?;
+        (self.storage.advance_to)(&mut self.machine, through)?;
         self.left_at = Some(through);
         Ok(())
     }

@@ -108,7 +108,7 @@ pub use request::plain;
 pub(crate) use request::{Sequence, is_of_a_session};
 #[doc(hidden)]
 pub use request::{UnknownRequest, machine_command};
-pub(crate) use saved::{refuse_sessions, skip_sessions};
+pub(crate) use saved::{reject_sessions, skip_sessions};
 
 use std::fmt;
 

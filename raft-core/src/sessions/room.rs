@@ -14,7 +14,7 @@ use crate::node::SessionUsage;
 
 /// The table in which a request needs room, with its limit.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Room {
+pub(super) enum TableLimit {
     /// The table of sessions, with the largest number of sessions.
     Session(u32),
     Named(NamedLimits),
@@ -23,7 +23,7 @@ pub(super) enum Room {
 /// The number of named requests that may arrive between the two steps without taking a session's place.
 const HEADROOM: u64 = 4_096;
 
-impl Room {
+impl TableLimit {
     /// The number for the first attempt.
     pub(super) fn first_limit(self) -> u32 {
         self.limit(SessionUsage::default()).unwrap_or(1)

@@ -57,7 +57,7 @@ pub(super) fn with_table(table: FrozenTable, machine: SnapshotView) -> SnapshotV
         let held_back = Some(Vec::new());
         let mut out = WithoutTable { out, held_back };
         machine.write(&mut out)?;
-        Ok(out.let_go()?)
+        Ok(out.release()?)
     })
 }
 
@@ -109,7 +109,7 @@ pub(crate) fn skip_sessions(from: &mut dyn Read) -> Result<impl Read, StateMachi
 
 /// For a machine without [`super::Sessions`]: returns its snapshot, or an error if the snapshot contains
 /// sessions.
-pub(crate) fn refuse_sessions(from: &mut dyn Read) -> Result<impl Read, StateMachineError> {
+pub(crate) fn reject_sessions(from: &mut dyn Read) -> Result<impl Read, StateMachineError> {
     match begins_with_table(from)? {
         (false, first) => Ok(Read::chain(io::Cursor::new(first), from)),
         (true, _) => Err(StateMachineError::new(
@@ -138,7 +138,7 @@ struct WithoutTable<'a> {
 }
 
 impl WithoutTable<'_> {
-    fn let_go(&mut self) -> io::Result<()> {
+    fn release(&mut self) -> io::Result<()> {
         let Some(first) = self.held_back.take() else {
             return Ok(());
         };
@@ -158,7 +158,7 @@ impl Write for WithoutTable<'_> {
         let taken = bytes.get(..missing).unwrap_or(bytes);
         first.extend_from_slice(taken);
         if is_table_head(first) || !(MAGIC.starts_with(first) || FIRST_HEAD.starts_with(first)) {
-            self.let_go()?;
+            self.release()?;
         }
         Ok(taken.len())
     }
@@ -221,14 +221,14 @@ fn read_table(from: &mut dyn Read) -> Result<(Table, u64), StateMachineError> {
             .take(u64::from(length))
             .read_to_end(&mut record)?;
         if read as u64 != u64::from(length) {
-            return Err(damaged("the session table is truncated"));
+            return Err(corrupt("the session table is truncated"));
         }
 
         let decoded = decode(&record.into());
-        let (id, session) = decoded.ok_or_else(|| damaged("the session table is corrupt"))?;
+        let (id, session) = decoded.ok_or_else(|| corrupt("the session table is corrupt"))?;
         if !table.insert_saved(id, session) {
             let text = format!("the session table has session {id}, or its token, twice");
-            return Err(damaged(&text));
+            return Err(corrupt(&text));
         }
     }
 
@@ -236,7 +236,7 @@ fn read_table(from: &mut dyn Read) -> Result<(Table, u64), StateMachineError> {
     let mut expected = [0; 4];
     from.inner.read_exact(&mut expected)?;
     if sum != u32::from_le_bytes(expected) {
-        return Err(damaged("the session table does not match its checksum"));
+        return Err(corrupt("the session table does not match its checksum"));
     }
     Ok((table, bytes + 4))
 }
@@ -268,7 +268,7 @@ pub(super) fn from_records(records: Vec<SessionRecord>) -> Result<Table, StateMa
     let mut table = Table::default();
     for SessionRecord { session, state } in records {
         let Some(state) = state else { continue };
-        let bad = || damaged(&format!("the record of session {session} is corrupt"));
+        let bad = || corrupt(&format!("the record of session {session} is corrupt"));
         let (bytes, sum) = state.split_last_chunk::<4>().ok_or_else(bad)?;
         if crc32c::crc32c(bytes) != u32::from_le_bytes(*sum) {
             return Err(bad());
@@ -285,7 +285,7 @@ fn encode(id: SessionId, session: &Session) -> io::Result<Vec<u8>> {
     let mut out = id.index().get().to_le_bytes().to_vec();
     session.limits.encode_into(&mut out);
     out.extend_from_slice(&session.deadline.as_micros().to_le_bytes());
-    out.extend_from_slice(&session.floor.0.to_le_bytes());
+    out.extend_from_slice(&session.acknowledged_below.0.to_le_bytes());
     out.extend_from_slice(&length(session.answers.len())?.to_le_bytes());
     for (sequence, answer) in session.answers.iter() {
         out.extend_from_slice(&sequence.0.to_le_bytes());
@@ -310,7 +310,7 @@ fn encode_named(named: &Named) -> io::Result<Vec<u8>> {
             response_bytes_max: named.response_bytes_max,
         },
         deadline: named.deadline,
-        floor: Sequence(1),
+        acknowledged_below: Sequence(1),
         answers: answers.into_iter().collect(),
     };
     let mut out = encode(named.id, &session)?;
@@ -323,7 +323,7 @@ fn decode(record: &Bytes) -> Option<(SessionId, Saved)> {
     let id = SessionId::new(LogIndex::new(fields.try_get_u64_le().ok()?));
     let limits = SessionLimits::take(&mut fields)?;
     let deadline = ClusterTime::from_micros(fields.try_get_u64_le().ok()?);
-    let floor = Sequence(fields.try_get_u64_le().ok()?);
+    let acknowledged_below = Sequence(fields.try_get_u64_le().ok()?);
 
     let mut answers = BTreeMap::new();
     for _ in 0..fields.try_get_u32_le().ok()? {
@@ -343,7 +343,7 @@ fn decode(record: &Bytes) -> Option<(SessionId, Saved)> {
         let session = Session {
             limits,
             deadline,
-            floor,
+            acknowledged_below,
             answers: answers.into_iter().collect(),
         };
         return Some((id, Saved::Session(session)));
@@ -359,7 +359,7 @@ fn decode(record: &Bytes) -> Option<(SessionId, Saved)> {
         answer: answers.remove(&Sequence(1)),
     };
     // A named request has one command, and no client that could acknowledge it.
-    (floor == Sequence(1) && fields.is_empty()).then_some((id, Saved::Named(named)))
+    (acknowledged_below == Sequence(1) && fields.is_empty()).then_some((id, Saved::Named(named)))
 }
 
 fn array<const N: usize>(from: &mut dyn Read) -> io::Result<[u8; N]> {
@@ -372,7 +372,7 @@ fn length(length: usize) -> io::Result<u32> {
     u32::try_from(length).map_err(io::Error::other)
 }
 
-fn damaged(text: &str) -> StateMachineError {
+fn corrupt(text: &str) -> StateMachineError {
     io::Error::new(io::ErrorKind::InvalidData, text).into()
 }
 

@@ -22,7 +22,7 @@ use super::request::{Call, Once};
 use super::{Sequence, SessionId};
 use crate::id::LogIndex;
 use crate::node::SessionUsage;
-use crate::state_machine::meter::Reading;
+use crate::state_machine::meter::MeterReading;
 use crate::state_machine::{StateHasher, StateMachineError};
 use crate::time::ClusterTime;
 
@@ -57,7 +57,7 @@ pub(super) struct Session {
     /// The time at which the session ends.
     pub(super) deadline: ClusterTime,
     /// The client knows the outcome of every command below this number.
-    pub(super) floor: Sequence,
+    pub(super) acknowledged_below: Sequence,
     pub(super) answers: Answers,
 }
 
@@ -81,7 +81,7 @@ impl Session {
         Self {
             limits,
             deadline: now.plus(limits.lifetime),
-            floor: Sequence(1),
+            acknowledged_below: Sequence(1),
             answers: Answers::default(),
         }
     }
@@ -94,7 +94,12 @@ impl FrozenTable {
         for (id, session) in &self.sessions {
             let id = id.index().get().to_le_bytes();
             let deadline = session.deadline.as_micros().to_le_bytes();
-            hasher.add(&[b"session", &id, &deadline, &session.floor.0.to_le_bytes()])?;
+            hasher.add(&[
+                b"session",
+                &id,
+                &deadline,
+                &session.acknowledged_below.0.to_le_bytes(),
+            ])?;
             for sequence in session.answers.sequences() {
                 hasher.add(&[b"answer", &id, &sequence.0.to_le_bytes()])?;
             }
@@ -249,15 +254,17 @@ impl Table {
         let Some(session) = self.sessions.get_mut(&call.session) else {
             return Verdict::Expired;
         };
-        if call.acknowledged_below > session.floor {
-            session.floor = call.acknowledged_below;
-            session.answers.forget_below(session.floor);
+        if call.acknowledged_below > session.acknowledged_below {
+            session.acknowledged_below = call.acknowledged_below;
+            session.answers.forget_below(session.acknowledged_below);
         }
-        if call.sequence < session.floor {
+        if call.sequence < session.acknowledged_below {
             Verdict::Settled
         } else if let Some(answer) = session.answers.get(call.sequence) {
             Verdict::Repeated(answer.clone())
-        } else if call.sequence.0 - session.floor.0 >= u64::from(session.limits.window_max) {
+        } else if call.sequence.0 - session.acknowledged_below.0
+            >= u64::from(session.limits.window_max)
+        {
             Verdict::WindowFull
         } else {
             Verdict::New
@@ -272,7 +279,7 @@ impl Table {
             }
             return;
         };
-        if sequence >= session.floor {
+        if sequence >= session.acknowledged_below {
             let answer = Answer::of(response, session.limits.response_bytes_max);
             session.answers.insert(sequence, answer);
             self.changed.insert(id);
@@ -300,8 +307,8 @@ impl Table {
         }
     }
 
-    pub(super) fn reading(&self) -> Reading {
-        Reading {
+    pub(super) fn reading(&self) -> MeterReading {
+        MeterReading {
             usage: self.usage(),
             has_uncompared_names: self.named.has_uncompared(),
         }
@@ -398,7 +405,7 @@ mod tests {
             table.judge(call(1, 5, 2), at(0)),
             Verdict::Repeated(_)
         ));
-        assert_eq!(table.get(id(1)).unwrap().floor, Sequence(5));
+        assert_eq!(table.get(id(1)).unwrap().acknowledged_below, Sequence(5));
     }
 
     #[test]

@@ -20,18 +20,18 @@ use crate::time::Timestamp;
 #[derive(Debug)]
 pub struct Window {
     session: SessionId,
-    taken: Mutex<Taken>,
+    slots: Mutex<Slots>,
     /// The zero point of the queue's timestamps.
     start: Instant,
 }
 
 /// The slots in use: from the oldest unsettled command to the newest command.
 #[derive(Debug)]
-struct Taken {
+struct Slots {
     /// The sequence number of the first slot.
-    floor: u64,
+    first_sequence: u64,
     is_settled: VecDeque<bool>,
-    places_max: usize,
+    slots_max: usize,
     /// The callers that wait for a slot. Each is sent its sequence number when it gets one.
     waiting: WaitingLine<oneshot::Sender<u64>>,
 }
@@ -60,10 +60,10 @@ impl Window {
     pub fn new(session: SessionId, places: u32) -> Arc<Self> {
         Arc::new(Self {
             session,
-            taken: Mutex::new(Taken {
-                floor: 1,
+            slots: Mutex::new(Slots {
+                first_sequence: 1,
                 is_settled: VecDeque::new(),
-                places_max: places as usize,
+                slots_max: places as usize,
                 waiting: WaitingLine::default(),
             }),
             start: Instant::now(),
@@ -77,7 +77,7 @@ impl Window {
 
     /// Takes a slot. `None` if the caller would have to wait.
     pub fn try_enter(self: &Arc<Self>) -> Option<Ticket> {
-        let sequence = self.taken.lock().take()?;
+        let sequence = self.slots.lock().take()?;
         Some(self.ticket(sequence))
     }
 
@@ -85,13 +85,13 @@ impl Window {
     pub async fn enter(self: &Arc<Self>) -> Ticket {
         let origin = Origin::current();
         let mut waiter = {
-            let mut taken = self.taken.lock();
-            if let Some(sequence) = taken.take() {
+            let mut slots = self.slots.lock();
+            if let Some(sequence) = slots.take() {
                 return self.ticket(sequence);
             }
 
             let (tell, turn) = oneshot::channel();
-            let place = taken.waiting.join(origin, tell, self.now());
+            let place = slots.waiting.join(origin, tell, self.now());
             Waiter {
                 window: self,
                 place,
@@ -108,16 +108,16 @@ impl Window {
 
     /// Settles a command, and gives the slots that become free to waiting callers.
     fn settle(&self, sequence: u64) {
-        let mut taken = self.taken.lock();
-        taken.settle(sequence);
-        if taken.waiting.is_empty() {
+        let mut slots = self.slots.lock();
+        slots.settle(sequence);
+        if slots.waiting.is_empty() {
             return;
         }
 
         let now = self.now();
-        while let Some((place, _)) = taken.waiting.next(now)
-            && let Some(sequence) = taken.take()
-            && let Some(tell) = taken.waiting.serve(place)
+        while let Some((place, _)) = slots.waiting.next(now)
+            && let Some(sequence) = slots.take()
+            && let Some(tell) = slots.waiting.serve(place)
         {
             // It cannot fail, because a waiter leaves the line before it drops its receiver.
             let _ = tell.send(sequence);
@@ -138,27 +138,27 @@ impl Window {
     }
 }
 
-impl Taken {
+impl Slots {
     /// Takes a slot, and returns its sequence number. `None` if the window is full.
     fn take(&mut self) -> Option<u64> {
-        if self.is_settled.len() >= self.places_max {
+        if self.is_settled.len() >= self.slots_max {
             return None;
         }
 
-        let sequence = self.floor + self.is_settled.len() as u64;
+        let sequence = self.first_sequence + self.is_settled.len() as u64;
         self.is_settled.push_back(false);
         Some(sequence)
     }
 
     /// The slot is free again only when all earlier commands are settled too.
     fn settle(&mut self, sequence: u64) {
-        let position = usize::try_from(sequence - self.floor).ok();
+        let position = usize::try_from(sequence - self.first_sequence).ok();
         let place = position.and_then(|position| self.is_settled.get_mut(position));
         *place.expect("a ticket keeps its place") = true;
 
         while self.is_settled.front() == Some(&true) {
             self.is_settled.pop_front();
-            self.floor += 1;
+            self.first_sequence += 1;
         }
     }
 }
@@ -171,11 +171,11 @@ impl Ticket {
 
     /// The header for the next attempt of the command.
     pub(super) fn call(&self) -> Call {
-        let floor = self.window.taken.lock().floor;
+        let first_sequence = self.window.slots.lock().first_sequence;
         Call {
             session: self.window.session,
             sequence: Sequence(self.sequence),
-            acknowledged_below: Sequence(floor.min(self.sequence)),
+            acknowledged_below: Sequence(first_sequence.min(self.sequence)),
         }
     }
 
@@ -189,8 +189,8 @@ impl Ticket {
     pub fn settle(&mut self) {
         if let Some(place) = self.waited.take() {
             let now = self.window.now();
-            let mut taken = self.window.taken.lock();
-            taken.waiting.note_late_turn(place, now);
+            let mut slots = self.window.slots.lock();
+            slots.waiting.note_late_turn(place, now);
         }
         if !std::mem::replace(&mut self.is_settled, true) {
             self.window.settle(self.sequence);
@@ -211,7 +211,7 @@ impl Drop for Waiter<'_> {
         }
 
         let now = self.window.now();
-        self.window.taken.lock().waiting.give_up(self.place, now);
+        self.window.slots.lock().waiting.give_up(self.place, now);
         if let Ok(sequence) = self.turn.try_recv() {
             self.window.settle(sequence);
         }

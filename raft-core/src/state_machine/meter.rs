@@ -22,11 +22,11 @@ pub struct SessionUsage {
 /// [`Sessions::meter`](crate::sessions::Sessions::meter), and pass it to
 /// [`NodeBuilder::session_meter`](crate::node::NodeBuilder::session_meter). Clones read the same machine.
 #[derive(Clone, Debug, Default)]
-pub struct SessionMeter(Arc<Mutex<Reading>>);
+pub struct SessionMeter(Arc<Mutex<MeterReading>>);
 
 /// The facts about the tables after the last applied command.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Reading {
+pub(crate) struct MeterReading {
     pub(crate) usage: SessionUsage,
     /// Whether a named request lacks the fingerprint of its command, as those of the first format do.
     pub(crate) has_uncompared_names: bool,
@@ -38,11 +38,11 @@ impl SessionMeter {
         self.reading().usage
     }
 
-    pub(crate) fn reading(&self) -> Reading {
+    pub(crate) fn reading(&self) -> MeterReading {
         *self.0.lock()
     }
 
-    pub(crate) fn set(&self, reading: Reading) {
+    pub(crate) fn set(&self, reading: MeterReading) {
         *self.0.lock() = reading;
     }
 }

@@ -22,7 +22,7 @@ use crate::machine_error::StateMachineError;
 /// What is known about the owner of a machine's database. The default describes a machine that
 /// stores no owner.
 #[derive(Debug, Default)]
-pub struct Ownership(Mutex<Facts>);
+pub struct Ownership(Mutex<OwnershipFacts>);
 
 /// The replica that has written to a database. `typed/records.rs` has the stored format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +64,7 @@ pub(crate) struct Binding {
 }
 
 #[derive(Debug, Default)]
-struct Facts {
+struct OwnershipFacts {
     /// Whether the records name their owner. Records that were created in format 1 do not.
     is_stored: bool,
     /// The owner that the records named when they were read.
@@ -91,12 +91,12 @@ const NEW_DATABASE: &str = "Nothing in it has changed. Give this replica an empt
 impl Ownership {
     /// For a database whose records name this owner and position, or for one without records.
     pub(crate) fn stored(found: Option<Owner>, found_at: LogId) -> Self {
-        Self(Mutex::new(Facts {
+        Self(Mutex::new(OwnershipFacts {
             is_stored: true,
             found,
             found_at,
             current: found,
-            ..Facts::default()
+            ..OwnershipFacts::default()
         }))
     }
 

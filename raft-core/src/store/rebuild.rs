@@ -208,14 +208,14 @@ impl<'a> Rebuild<'a> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             read => read.map_err(StoreError::reading(&place))?,
         };
-        let damaged =
+        let corrupt =
             |detail: &dyn ToString| StoreError::damaged(&place, "the marker", &detail.to_string());
         let Some((checked, expected)) = bytes.split_last_chunk() else {
-            return Err(damaged(&"it is truncated"));
+            return Err(corrupt(&"it is truncated"));
         };
         let (found, expected) = (crc32c::crc32c(checked), u32::from_le_bytes(*expected));
         let Some(encoded) = checked.strip_prefix(MAGIC).filter(|_| found == expected) else {
-            return Err(damaged(&format!(
+            return Err(corrupt(&format!(
                 "checksum {found:08x}, expected {expected:08x}"
             )));
         };
@@ -226,7 +226,7 @@ impl<'a> Rebuild<'a> {
                 is_moved,
             })
         });
-        Ok(Some(marker.map_err(|error| damaged(&error))?))
+        Ok(Some(marker.map_err(|error| corrupt(&error))?))
     }
 
     fn publish_marker(&self, marker: &Marker) -> Result<(), StoreError> {
@@ -326,7 +326,7 @@ impl FileSnapshotStore {
     /// The snapshots that the new stores must not contain: corrupt ones, those from before the
     /// group recorded any incarnation, and all of them if the owner is unknown.
     fn unsound(&self, is_known: bool) -> Result<Vec<PathBuf>, StoreError> {
-        let mut unsound = self.damaged_files()?;
+        let mut unsound = self.corrupt_files()?;
         for meta in self.list()? {
             let is_founding = meta.header.membership.is_founding();
             if !is_known || is_founding || !self.is_intact(&meta)? {
@@ -379,7 +379,7 @@ mod tests {
 
     /// A corrupt directory, with a sound snapshot at 10, a corrupt one at 20, and one of the
     /// bootstrap.
-    fn damaged() -> TempDir {
+    fn corrupt() -> TempDir {
         let directory = TempDir::new().unwrap();
         for name in ["db", "floor"] {
             fs::write(directory.path().join(name), "old").unwrap();
@@ -428,7 +428,7 @@ mod tests {
     fn a_crash_after_any_step_is_gone_on_from() {
         let mut steps = 0;
         loop {
-            let directory = damaged();
+            let directory = corrupt();
             let path = directory.path();
             let left_something = begin(path, steps);
             if !left_something {
@@ -452,7 +452,7 @@ mod tests {
 
     #[test]
     fn snapshots_of_nobody_knows_whom_are_set_aside() {
-        let directory = damaged();
+        let directory = corrupt();
         let path = directory.path();
         let lock = DirectoryLock::acquire(path).unwrap();
         let beginning = Rebuild::new(path, &lock, "db", &["floor"]);
@@ -464,7 +464,7 @@ mod tests {
 
     #[test]
     fn a_disk_that_fails_a_fourth_time_is_given_up() {
-        let directory = damaged();
+        let directory = corrupt();
         let path = directory.path();
         for number in 1..=TIMES_MAX {
             begin(path, 0);
@@ -480,7 +480,7 @@ mod tests {
 
     #[test]
     fn the_directory_of_a_different_store_is_not_rebuilt() {
-        let directory = damaged();
+        let directory = corrupt();
         let path = directory.path();
         fs::rename(path.join("db"), path.join("raft.redb")).unwrap();
         let lock = DirectoryLock::acquire(path).unwrap();
@@ -494,7 +494,7 @@ mod tests {
 
     #[test]
     fn a_marker_that_rots_is_damage_and_no_absence() {
-        let directory = damaged();
+        let directory = corrupt();
         let path = directory.path();
         begin(path, 0);
         let marker = path.join(MARKER);

@@ -69,23 +69,23 @@ pub trait StableRecord: Serialize + DeserializeOwned {
     /// As [`StableRecord::load`].
     fn from_record(record: &[u8]) -> Result<Self, StoreError> {
         let name = Self::KEY.name();
-        let damaged = |detail: &dyn ToString| StoreError::damaged(PLACE, name, &detail.to_string());
+        let corrupt = |detail: &dyn ToString| StoreError::damaged(PLACE, name, &detail.to_string());
 
         let Some((checked, expected)) = record.split_last_chunk() else {
-            return Err(damaged(&"the record is truncated"));
+            return Err(corrupt(&"the record is truncated"));
         };
         let (found, expected) = (crc32c::crc32c(checked), u32::from_le_bytes(*expected));
         if found != expected {
             let detail = format!("checksum {found:08x}, expected {expected:08x}");
-            return Err(damaged(&detail));
+            return Err(corrupt(&detail));
         }
 
         let Some(([version, kind, zero @ ..], value)) = checked.split_first_chunk::<PREFIX_BYTES>()
         else {
-            return Err(damaged(&"the record is truncated"));
+            return Err(corrupt(&"the record is truncated"));
         };
         if *kind != tag(Self::KEY) {
-            return Err(damaged(&format!(
+            return Err(corrupt(&format!(
                 "a different record, {kind}, is stored here"
             )));
         }
@@ -93,7 +93,7 @@ pub trait StableRecord: Serialize + DeserializeOwned {
         if (Self::KEY, *version, *zero) == (StableKey::FormerIncarnations, 1, [0; 2]) {
             let stores_were_empty = &[0];
             let grown = [value, stores_were_empty].concat();
-            return codec::decode(name, &grown).map_err(|error| damaged(&error));
+            return codec::decode(name, &grown).map_err(|error| corrupt(&error));
         }
         if *version != Self::VERSION || *zero != [0; 2] {
             return Err(StoreError::Format {
@@ -102,7 +102,7 @@ pub trait StableRecord: Serialize + DeserializeOwned {
                 known: Self::VERSION.to_string(),
             });
         }
-        codec::decode(name, value).map_err(|error| damaged(&error))
+        codec::decode(name, value).map_err(|error| corrupt(&error))
     }
 }
 

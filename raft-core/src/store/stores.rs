@@ -42,9 +42,9 @@ impl Stores {
         let former = FormerIncarnations::load(self.stable.as_ref())?;
         let was_rebuilt = former.is_some_and(|former| !former.stores_were_empty);
         let hard_state = HardState::load(self.stable.as_ref())?;
-        let (snapshots, damaged) = (self.snapshots.list()?, self.snapshots.damaged()?);
+        let (snapshots, corrupt) = (self.snapshots.list()?, self.snapshots.damaged()?);
         let last = self.log.bounds()?.last;
-        let contents = contents(last, hard_state, &snapshots, damaged.first());
+        let contents = contents(last, hard_state, &snapshots, corrupt.first());
         Ok(was_rebuilt || contents.is_some())
     }
 }
@@ -54,7 +54,7 @@ pub(crate) fn contents(
     last: ChainLink,
     hard_state: Option<HardState>,
     snapshots: &[SnapshotMeta],
-    damaged: Option<&StoreError>,
+    corrupt: Option<&StoreError>,
 ) -> Option<String> {
     if let Some(newest) = snapshots.first() {
         Some(newest.to_string())
@@ -64,6 +64,6 @@ pub(crate) fn contents(
         Some(hard_state.to_string())
     } else {
         // Corrupt snapshots must never be taken for empty stores.
-        damaged.map(ToString::to_string)
+        corrupt.map(ToString::to_string)
     }
 }

@@ -47,7 +47,7 @@ type Recipients = BTreeMap<GroupId, Arc<Recipient>>;
 /// The replica that an inbox belongs to.
 pub(super) struct Recipient {
     pub(super) snapshots: Arc<dyn SnapshotStore>,
-    pub(super) term_and_commit: Horizon,
+    pub(super) term_and_commit: TermAndCommit,
     /// In a host: the replica, and the serial number of its start.
     hosted: Option<(Identity, u32)>,
     admission: Mutex<Admission>,
@@ -525,7 +525,7 @@ impl Recipient {
     fn new(snapshots: Arc<dyn SnapshotStore>, hosted: Option<(Identity, u32)>) -> Arc<Self> {
         Arc::new(Self {
             snapshots,
-            term_and_commit: Horizon::default(),
+            term_and_commit: TermAndCommit::default(),
             hosted,
             admission: Mutex::new(Admission::All),
             lineage: Mutex::default(),
@@ -553,12 +553,12 @@ impl Recipient {
 /// The node's term and commit index, for rejecting a stale or needless snapshot early. They may lag
 /// a little behind the event loop.
 #[derive(Debug, Default)]
-pub(super) struct Horizon {
+pub(super) struct TermAndCommit {
     term: AtomicU64,
     committed: AtomicU64,
 }
 
-impl Horizon {
+impl TermAndCommit {
     fn set(&self, term: Term, committed: LogIndex) {
         self.term.store(term.get(), Ordering::Relaxed);
         self.committed.store(committed.get(), Ordering::Relaxed);

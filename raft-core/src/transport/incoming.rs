@@ -51,20 +51,20 @@ impl Inbox {
         term: Term,
         meta: SnapshotMeta,
     ) -> Result<SnapshotReceiver, StoreError> {
-        let refuse = |detail: String| Err(StoreError::misuse(format!("node {from}"), &detail));
+        let reject = |detail: String| Err(StoreError::misuse(format!("node {from}"), &detail));
         let Some(replica) = &self.replica else {
-            return refuse("its snapshot was offered to a host: use Inbox::of_group".into());
+            return reject("its snapshot was offered to a host: use Inbox::of_group".into());
         };
         let now = replica.term_and_commit.term();
         if term < now {
-            return refuse(format!("its term {term} is over, this is term {now}"));
+            return reject(format!("its term {term} is over, this is term {now}"));
         }
         // Checked before the snapshot is in the store, because the next start would trust it.
         if !meta.is_possible_in(term) {
-            return refuse(format!("{meta} cannot exist in term {term}"));
+            return reject(format!("{meta} cannot exist in term {term}"));
         }
         if !replica.admits(&meta) {
-            return refuse(format!(
+            return reject(format!(
                 "the bootstrap id of {meta} is not known to be that of this replica"
             ));
         }
@@ -75,7 +75,7 @@ impl Inbox {
             let detail = format!("{meta} is not known to continue the history of the receiver");
             // If the lane is full, this is lost. The sender offers the snapshot again.
             self.hint(Inbound::SnapshotRejected { term, meta });
-            return refuse(detail);
+            return reject(detail);
         }
 
         let sink = replica.snapshots.receive(&meta)?;

@@ -50,8 +50,8 @@ impl OutboundSnapshot {
     /// I/O errors.
     pub fn parts(self, kept: ContentDigest, bytes_max: u32) -> io::Result<SnapshotParts> {
         let mut data = self.data;
-        let goes_on = kept.size > 0 && data.start_after(kept)?;
-        let offset = if goes_on { kept.size } else { 0 };
+        let resumes = kept.size > 0 && data.start_after(kept)?;
+        let offset = if resumes { kept.size } else { 0 };
         Ok(SnapshotParts {
             data,
             bytes_max: bytes_max.max(1),

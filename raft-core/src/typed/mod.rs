@@ -111,7 +111,7 @@ use crate::codec;
 use crate::id::LogId;
 use crate::machine_error::not_understood;
 use crate::membership::Membership;
-use crate::sessions::{is_of_a_session, refuse_sessions};
+use crate::sessions::{is_of_a_session, reject_sessions};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{
     CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
@@ -239,7 +239,7 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
     }
 
     fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {
-        self.0.restore(&mut refuse_sessions(from)?)
+        self.0.restore(&mut reject_sessions(from)?)
     }
 
     fn backup_kind(&self) -> String {
@@ -255,7 +255,7 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
             .and_then(|check| check.capabilities.convert_backup.clone());
 
         let mut check = RestoreCheck::new(move |meta, from| {
-            let mut from = refuse_sessions(from)?;
+            let mut from = reject_sessions(from)?;
             match &machine {
                 Some(check) => check.check(meta, &mut from),
                 None => Ok(()),

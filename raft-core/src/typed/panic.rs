@@ -54,32 +54,32 @@ struct VariantFinder;
 /// Ends the serialization, with a name such as `Command::Split` if the value is an enum.
 #[derive(Debug, thiserror::Error)]
 #[error("the search for the variant has ended")]
-struct Found(Option<String>);
+struct VariantName(Option<String>);
 
-impl ser::Error for Found {
+impl ser::Error for VariantName {
     fn custom<T>(_: T) -> Self {
         Self(None)
     }
 }
 
-type NoParts = Impossible<(), Found>;
+type NoParts = Impossible<(), VariantName>;
 
-fn found<T>(name: &str, variant: &str) -> Result<T, Found> {
-    Err(Found(Some(format!("{name}::{variant}"))))
+fn found<T>(name: &str, variant: &str) -> Result<T, VariantName> {
+    Err(VariantName(Some(format!("{name}::{variant}"))))
 }
 
 /// Implements the methods for values that are not enums.
 macro_rules! without_variant {
     ($output:ty: $($method:ident($($argument:ty),*)),+) => {
-        $(fn $method(self, $(_: $argument),*) -> Result<$output, Found> {
-            Err(Found(None))
+        $(fn $method(self, $(_: $argument),*) -> Result<$output, VariantName> {
+            Err(VariantName(None))
         })+
     };
 }
 
 impl Serializer for VariantFinder {
     type Ok = ();
-    type Error = Found;
+    type Error = VariantName;
     type SerializeSeq = NoParts;
     type SerializeTuple = NoParts;
     type SerializeTupleStruct = NoParts;
@@ -96,7 +96,7 @@ impl Serializer for VariantFinder {
     without_variant!(NoParts: serialize_seq(Option<usize>), serialize_map(Option<usize>), serialize_tuple(usize));
     without_variant!(NoParts: serialize_struct(&str, usize), serialize_tuple_struct(&str, usize));
 
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Found> {
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), VariantName> {
         value.serialize(self)
     }
 
@@ -104,11 +104,11 @@ impl Serializer for VariantFinder {
         self,
         _: &str,
         value: &T,
-    ) -> Result<(), Found> {
+    ) -> Result<(), VariantName> {
         value.serialize(self)
     }
 
-    fn serialize_unit_variant(self, name: &str, _: u32, variant: &str) -> Result<(), Found> {
+    fn serialize_unit_variant(self, name: &str, _: u32, variant: &str) -> Result<(), VariantName> {
         found(name, variant)
     }
 
@@ -118,7 +118,7 @@ impl Serializer for VariantFinder {
         _: u32,
         variant: &str,
         _: &T,
-    ) -> Result<(), Found> {
+    ) -> Result<(), VariantName> {
         found(name, variant)
     }
 
@@ -128,7 +128,7 @@ impl Serializer for VariantFinder {
         _: u32,
         variant: &str,
         _: usize,
-    ) -> Result<NoParts, Found> {
+    ) -> Result<NoParts, VariantName> {
         found(name, variant)
     }
 
@@ -138,7 +138,7 @@ impl Serializer for VariantFinder {
         _: u32,
         variant: &str,
         _: usize,
-    ) -> Result<NoParts, Found> {
+    ) -> Result<NoParts, VariantName> {
         found(name, variant)
     }
 }

@@ -348,20 +348,20 @@ fn every_truncation_and_every_flipped_byte_is_an_error() {
         bytes_of(|out| out.put_snapshot_chunk(group, chunk).unwrap()),
     ];
 
-    let is_refused = |bytes: &[u8]| match Frame::decode(bytes, LIMITS) {
+    let is_rejected = |bytes: &[u8]| match Frame::decode(bytes, LIMITS) {
         Err(_) => true,
         // The parts outside the header have their own checksums.
         Ok(frame) => frame.message().is_err() && frame.snapshot_chunk().is_err(),
     };
     for frame in frames {
         for length in 0..frame.len() {
-            assert!(is_refused(&frame[..length]), "cut at {length}");
+            assert!(is_rejected(&frame[..length]), "cut at {length}");
         }
         for at in 0..frame.len() {
             for flip in 1..=255 {
-                let mut damaged = frame.clone();
-                damaged[at] ^= flip;
-                assert!(is_refused(&damaged), "byte {at} ^ {flip:02x}");
+                let mut corrupt = frame.clone();
+                corrupt[at] ^= flip;
+                assert!(is_rejected(&corrupt), "byte {at} ^ {flip:02x}");
             }
         }
     }

@@ -36,12 +36,12 @@ impl NodeState {
     /// Whether this node is the only initial member, and no operator has told it to bootstrap the
     /// group. It does not do so by itself, because a restart after the loss of its disk would then
     /// create a second group.
-    pub(crate) fn waits_to_found_alone(&self) -> bool {
+    pub(crate) fn waits_to_bootstrap_alone(&self) -> bool {
         let membership = self.membership();
         // The membership of a recovery is later in the log, and was requested explicitly.
         let is_initial = self.memberships.current_at().term == INITIAL_TERM;
         let is_alone = membership.voters().len() == 1 && membership.voters().contains(&self.id);
-        is_alone && is_initial && self.is_founding() && !self.may_found_alone
+        is_alone && is_initial && self.is_founding() && !self.may_bootstrap_alone
     }
 
     /// Whether the next election bootstraps or recovers the group: the log ends with a membership
@@ -73,7 +73,7 @@ impl NodeState {
     }
 
     /// Records that `from` has data of a bootstrapped group, if this node has none.
-    pub(crate) fn note_founding(&mut self, from: NodeId, theirs: Option<FoundingId>) {
+    pub(crate) fn note_existing_group(&mut self, from: NodeId, theirs: Option<FoundingId>) {
         if theirs.is_some() && self.founding().is_none() {
             self.group_heard = Some((from, self.now));
         }
@@ -86,7 +86,7 @@ impl NodeState {
     /// Such a member sends a message at least once in two election timeouts. If no more come, the
     /// message may have been left over from a bootstrap that failed. So it is forgotten after
     /// [`GROUP_HEARD_FOR`].
-    pub(crate) fn founded_group(&self) -> Option<NodeId> {
+    pub(crate) fn existing_group_member(&self) -> Option<NodeId> {
         let (member, at) = self.group_heard?;
         let is_recent = self.now.since(at) < GROUP_HEARD_FOR * self.config.election_timeout;
         let is_new = self.founding().is_none() && self.is_founding();
@@ -108,8 +108,8 @@ impl NodeState {
 
     /// Whether this node denies its vote to a candidate whose log ends with `last`, because the
     /// candidate would bootstrap a group that this node knows to exist.
-    pub(crate) fn refuses_founder(&self, last: LogId) -> bool {
-        last.term <= INITIAL_TERM && self.founded_group().is_some()
+    pub(crate) fn rejects_bootstrap_by(&self, last: LogId) -> bool {
+        last.term <= INITIAL_TERM && self.existing_group_member().is_some()
     }
 
     /// Whether this node has only an initial state, and the leader's entry `theirs` is a different one.
@@ -121,7 +121,7 @@ impl NodeState {
 
     /// Reports a message as invalid if its sender's group was bootstrapped separately. Returns whether it must be
     /// dropped: such groups ignore each other, although their members have the same ids.
-    pub(crate) fn drop_other_founding(
+    pub(crate) fn drop_other_bootstrap(
         &mut self,
         from: NodeId,
         theirs: Option<FoundingId>,
@@ -186,13 +186,13 @@ impl NodeState {
 impl Raft {
     /// Whether this node has only its initial membership, and has recently heard a member that has data.
     pub(crate) fn has_heard_group(&self) -> bool {
-        self.state.founded_group().is_some()
+        self.state.existing_group_member().is_some()
     }
 
     /// A message of a separately bootstrapped group was dropped. A heartbeat still gets a reply, which its sender drops too. So a
     /// leader learns why a new member never catches up (rule 381).
     #[cold]
-    pub(crate) fn on_other_founding(&mut self, message: &Message, out: &mut Effects) {
+    pub(crate) fn on_other_bootstrap(&mut self, message: &Message, out: &mut Effects) {
         let state = &mut self.state;
         if let Body::Heartbeat { .. } = message.body {
             state.send(message.from, state.empty_reply(), out);

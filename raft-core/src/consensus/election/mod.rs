@@ -219,7 +219,7 @@ impl Raft {
     pub(super) fn on_campaign_requested(&mut self, out: &mut Effects) {
         // The only initial member of a new group needs this request to bootstrap the group
         // (`bootstrap`).
-        self.state.may_found_alone = true;
+        self.state.may_bootstrap_alone = true;
         if !matches!(self.role, Role::Leader(_)) && self.state.may_campaign() {
             self.doubt_leader();
             self.state.timers.stop(Timer::Election);
@@ -238,11 +238,11 @@ impl Raft {
     /// when an election timeout has passed without a leader, or a pre-vote was lost.
     pub(super) fn look_for_obstacle(&mut self, out: &mut Effects) {
         let state = &self.state;
-        let group = state.founded_group();
+        let group = state.existing_group_member();
         let group = group.map(|member| Obstacle::GroupExists { member });
         let found = match &self.role {
-            _ if state.waits_to_found_alone() && group.is_none() => Some(Obstacle::FoundsAlone),
-            _ if state.refuses_foundings() => Some(Obstacle::DamagedFounder),
+            _ if state.waits_to_bootstrap_alone() && group.is_none() => Some(Obstacle::FoundsAlone),
+            _ if state.must_not_bootstrap() => Some(Obstacle::DamagedFounder),
             _ if group.is_some() => group,
             Role::PreCandidate(tally) | Role::Candidate(tally) => tally.obstacle(state),
             // A follower has not campaigned, so it has no answers.

@@ -29,11 +29,11 @@ const DIVERGED_TURNS: u32 = 10;
 /// The number of election timeouts for which a voter of higher priority must have been ready before the
 /// leadership is transferred to it. This is also the shortest time between two attempts, so that the
 /// leadership does not change back and forth.
-const PATIENCE: u32 = 10;
+const READY_TIMEOUTS: u32 = 10;
 /// A leader transfers its leadership when its state machine has lacked an entry for this many election
 /// timeouts. Slow commands and the restore of a backup should not change the leader, so it is long.
 const STALL_TIMEOUTS: u32 = 30;
-/// The pause after a failure of a node doubles at most this often. It begins with twice [`PATIENCE`].
+/// The pause after a failure of a node doubles at most this often. It begins with twice [`READY_TIMEOUTS`].
 const DOUBLINGS_MAX: u32 = 6;
 
 impl NodeState {
@@ -70,7 +70,7 @@ impl NodeState {
     /// `node` did not take over in time, or fell silent as the leader. For a while it does not count as ready
     /// to lead, each time for twice as long. The count begins again if the last failure was long ago.
     pub(crate) fn note_failure(&mut self, node: NodeId) {
-        let unit = PATIENCE * self.config.election_timeout;
+        let unit = READY_TIMEOUTS * self.config.election_timeout;
         let failures = self.failures.entry(node).or_default();
         let pause = |count: u32| (1 << count.min(DOUBLINGS_MAX)) * unit;
         if self.now.since(failures.until) > 2 * pause(failures.count) {
@@ -147,7 +147,7 @@ impl Leader {
             Some(_) | None => state.now,
         };
         self.preferred.successor = successor.map(|successor| (successor, since));
-        let is_early = state.now.since(since) < PATIENCE * state.config.election_timeout;
+        let is_early = state.now.since(since) < READY_TIMEOUTS * state.config.election_timeout;
         let is_busy = state.transfer.is_some() || state.membership().goal().is_some();
         if let Some(successor) = successor
             && !is_early
@@ -169,8 +169,8 @@ impl Leader {
         } else {
             STALL_TIMEOUTS
         };
-        let patience = timeouts * state.config.election_timeout;
-        let serves = state.apply.lag(state.now) < patience && !state.is_unfit_to_lead();
+        let lag_max = timeouts * state.config.election_timeout;
+        let serves = state.apply.lag(state.now) < lag_max && !state.is_unfit_to_lead();
         if serves || state.transfer.is_some() {
             return;
         }

@@ -100,9 +100,9 @@ impl Leader {
         self.note_slow_handover(state);
         let stage = TransferStage::CatchingUp(state.log.last().id.index);
         state.transfer = Some(Transfer { to, stage });
-        let patience = ASKING_TIMEOUTS * state.config.election_timeout;
-        state.timers.set(Timer::Transfer, state.now + patience);
-        Self::end_rest(state);
+        let timeout = ASKING_TIMEOUTS * state.config.election_timeout;
+        state.timers.set(Timer::Transfer, state.now + timeout);
+        Self::end_idle_pause(state);
         self.replicate_to(to, state, out);
         self.continue_transfer(state, out);
     }
@@ -154,8 +154,8 @@ impl Leader {
             return; // The message is repeated, or its transfer was given up.
         };
         transfer.stage = TransferStage::HandingOver;
-        let patience = state.config.election_timeout;
-        state.timers.set(Timer::Transfer, state.now + patience);
+        let timeout = state.config.election_timeout;
+        state.timers.set(Timer::Transfer, state.now + timeout);
         self.continue_transfer(state, out);
     }
 }
@@ -173,13 +173,13 @@ impl Raft {
             return;
         }
         let now = self.state.now;
-        let patience = ASKING_TIMEOUTS * self.state.config.election_timeout;
+        let timeout = ASKING_TIMEOUTS * self.state.config.election_timeout;
         let Role::Follower(follower) = &mut self.role else {
             return;
         };
         // The leader repeats its request with every heartbeat, and the count of the answers continues. After
         // a while it begins again, because old answers may no longer be valid.
-        let is_recent = |(since, _): &(Timestamp, Box<VoteTally>)| now.since(*since) < patience;
+        let is_recent = |(since, _): &(Timestamp, Box<VoteTally>)| now.since(*since) < timeout;
         let known = follower.readiness.take().filter(is_recent);
         follower.readiness = Some(known.unwrap_or_else(|| (now, Box::default())));
         self.solicit_pre_votes(true, out);

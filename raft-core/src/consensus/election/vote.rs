@@ -16,7 +16,7 @@ impl Raft {
             Some(candidate) => candidate == from,
             None => self.leader().is_none_or(|leader| leader == from),
         };
-        let refuses = self.state.must_abstain() || self.state.refuses_founder(last);
+        let refuses = self.state.must_abstain() || self.state.rejects_bootstrap_by(last);
         if !is_free || refuses || !self.state.is_up_to_date(last) {
             let reply = Body::VoteReply { granted: false };
             return self.state.send(from, reply, out);
@@ -53,7 +53,7 @@ impl Raft {
         };
         let granted = is_new
             && !self.state.must_abstain()
-            && !self.state.refuses_founder(last)
+            && !self.state.rejects_bootstrap_by(last)
             && would_follow;
         if is_new && !granted && !transfer && !hears_leader {
             self.campaign_instead();

@@ -39,7 +39,7 @@ impl Raft {
 
     /// Whether the stores were rebuilt and have no membership yet. The state machine may still have its state.
     pub(crate) fn has_lost_its_log(&self) -> bool {
-        self.state.refuses_foundings()
+        self.state.must_not_bootstrap()
     }
 
     /// Whether this node is a voter, and its next election is the first one after a bootstrap or a recovery.

@@ -261,7 +261,7 @@ impl Leader {
         let payload = payload.map_err(|error| ChangeRefusal::TooLarge(error.to_string()))?;
         self.append_own(state, payload, out);
         let at = state.log.last().id;
-        Self::end_rest(state);
+        Self::end_idle_pause(state);
         self.track_members(state, &before);
         self.replicate_to_all(state, out);
         // The new membership may need fewer acknowledgements, so more may be committed already.
@@ -296,11 +296,11 @@ impl Leader {
 
     /// Forgets members that were removed long enough ago.
     pub(super) fn forget_removed_peers(&mut self, state: &NodeState) {
-        let patience = REMOVED_PEER_GRACE * state.config.election_timeout;
+        let grace = REMOVED_PEER_GRACE * state.config.election_timeout;
         let stays = |progress: &Progress| {
             progress
                 .removed_at
-                .is_none_or(|removed_at| state.now.since(removed_at) < patience)
+                .is_none_or(|removed_at| state.now.since(removed_at) < grace)
         };
         self.peers.retain(|_, progress| stays(progress));
     }

@@ -48,13 +48,13 @@ impl NodeState {
     /// Otherwise it votes when it is asked, even if its log does not give it a vote. A later membership,
     /// which the candidate has, may do so (rule 17).
     pub(crate) fn must_abstain(&self) -> bool {
-        self.refuses_foundings() || self.other_incarnation_with_vote().is_some()
+        self.must_not_bootstrap() || self.other_incarnation_with_vote().is_some()
     }
 
     /// Whether this node has lost data, and its log has no membership with recorded incarnations.
     /// Then its vote could count in the bootstrap of a group, or in the first election after a
     /// recovery, in place of the lost data (`bootstrap`).
-    pub(crate) fn refuses_foundings(&self) -> bool {
+    pub(crate) fn must_not_bootstrap(&self) -> bool {
         let is_repairing = self
             .repair
             .as_deref()

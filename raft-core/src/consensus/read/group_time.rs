@@ -42,7 +42,7 @@ impl Leader {
         }
         if self.cluster_time(state) > state.log.last_time().plus(within) {
             self.append_own(state, Payload::Blank, out);
-            Self::end_rest(state);
+            Self::end_idle_pause(state);
             self.replicate_to_all(state, out);
         }
         Some(state.log.last().id.index)

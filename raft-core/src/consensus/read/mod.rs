@@ -30,7 +30,7 @@ use crate::message::{Body, ReadId, Round};
 
 /// The longest time that a read waits for the state machine, in multiples of the time that it waits for the
 /// leader's answer.
-const APPLY_PATIENCE: u32 = 10;
+const APPLY_WAIT_FACTOR: u32 = 10;
 
 impl Reads {
     /// `first_request` must differ from the numbers that this node has used before its last start. Otherwise
@@ -239,12 +239,12 @@ impl NodeState {
     /// Sends the requests for forwarded reads again, because the request or its answer may be lost, or the
     /// leader may have changed. Fails reads that have waited for too long, so that every read ends.
     pub(super) fn retry_reads(&mut self, leader: Option<NodeId>, out: &mut Effects) {
-        let patience = 2 * self.config.election_timeout;
+        let timeout = 2 * self.config.election_timeout;
         let now = self.now;
 
         let mut expired = Vec::new();
         self.reads.forwarded.retain(|_, batch| {
-            let waits = now.since(batch.stage_since) < patience;
+            let waits = now.since(batch.stage_since) < timeout;
             if !waits {
                 expired.push((batch.freshness, std::mem::take(&mut batch.reads)));
             }
@@ -254,7 +254,7 @@ impl NodeState {
         // Confirmed reads wait only for this node's state machine, which may take longer.
         for queue in self.reads.confirmed.values_mut() {
             queue.retain_mut(|batch| {
-                let waits = now.since(batch.stage_since) < APPLY_PATIENCE * patience;
+                let waits = now.since(batch.stage_since) < APPLY_WAIT_FACTOR * timeout;
                 if !waits {
                     expired.push((batch.freshness, std::mem::take(&mut batch.reads)));
                 }

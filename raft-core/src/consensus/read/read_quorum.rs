@@ -17,7 +17,7 @@ use crate::time::Timestamp;
 /// Reads count as frequent once they have needed this many rounds since the last regular heartbeat.
 const FREQUENT_ROUNDS: u32 = 3;
 /// The chosen voters are late after a heartbeat interval divided by this number.
-const PATIENCE_DIVISOR: u32 = 10;
+const LATE_DIVISOR: u32 = 10;
 
 impl Leader {
     /// Begins a round of heartbeats for the reads that wait.
@@ -73,5 +73,5 @@ impl Leader {
 }
 
 fn late_at(state: &NodeState) -> Timestamp {
-    state.now + state.config.heartbeat_interval / PATIENCE_DIVISOR
+    state.now + state.config.heartbeat_interval / LATE_DIVISOR
 }

@@ -73,7 +73,7 @@ impl Raft {
         }
 
         let founding = meta.header.membership.founding();
-        if self.state.drop_other_founding(from, founding, out) {
+        if self.state.drop_other_bootstrap(from, founding, out) {
             return;
         }
         if !self.accept_backed_term(from, term, Some(meta.id().term), out) {

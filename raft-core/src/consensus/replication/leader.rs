@@ -18,11 +18,11 @@ use crate::report::{InvalidMessage, LeadershipReason};
 use crate::time::{ClusterTime, Timestamp};
 
 /// A group is idle if nothing was written for this many election timeouts.
-const REST_AFTER_TIMEOUTS: u32 = 10;
+const IDLE_AFTER_TIMEOUTS: u32 = 10;
 /// The pause between the heartbeats of an idle group, in percent of the heartbeat interval. Two
 /// such pauses end at least one interval before an election timeout, and a leader that is later
 /// than that suspends the check of its quorum.
-const REST_PAUSE_PERCENT: u32 = 250;
+const IDLE_PAUSE_PERCENT: u32 = 250;
 
 impl Leader {
     /// Makes a leader that was elected by these voters, each with its incarnation. `predecessor` is the
@@ -119,7 +119,7 @@ impl Leader {
         if commands.is_empty() {
             return;
         }
-        Self::end_rest(state);
+        Self::end_idle_pause(state);
 
         // The end of a restore has the time of the restored state.
         for time in commands.iter().filter_map(Proposal::not_before) {
@@ -292,17 +292,17 @@ impl Leader {
         let unwritten = self.cluster_time(state).since(state.log.last_time());
         // The steps of a transfer are repeated with each heartbeat, and a stalled disk is noticed then.
         let is_busy = state.transfer.is_some() || state.pending.waiting_since().is_some();
-        let is_at_rest = unwritten >= REST_AFTER_TIMEOUTS * timeout && !is_busy;
+        let is_quiet = unwritten >= IDLE_AFTER_TIMEOUTS * timeout && !is_busy;
         // A leader without answers must notice in time that it has lost its quorum.
         let is_answered = self.answered_round(state) == Some(self.round);
-        match is_at_rest && is_answered && timeout >= 6 * interval {
-            true => interval * REST_PAUSE_PERCENT / 100,
+        match is_quiet && is_answered && timeout >= 6 * interval {
+            true => interval * IDLE_PAUSE_PERCENT / 100,
             false => interval,
         }
     }
 
     /// Makes the next heartbeat come within the usual interval, also if the group was idle.
-    pub(crate) fn end_rest(state: &mut NodeState) {
+    pub(crate) fn end_idle_pause(state: &mut NodeState) {
         let heartbeat = state.now + state.config.heartbeat_interval;
         state.timers.bring_forward(Timer::Heartbeat, heartbeat);
     }

@@ -71,7 +71,7 @@ impl Leader {
             transfer.stage = TransferStage::HandingOver;
         }
         self.append_own(state, Payload::Blank, out);
-        Self::end_rest(state);
+        Self::end_idle_pause(state);
         self.replicate_to_all(state, out);
     }
 

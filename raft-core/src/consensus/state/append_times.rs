@@ -17,12 +17,12 @@ pub(crate) struct AppendTimes {
     latest: Timestamp,
     /// The oldest first. `None` while every member keeps up, so that an idle group has no memory for them.
     #[expect(clippy::box_collection, reason = "most leaders have none")]
-    marks: Option<Box<VecDeque<Mark>>>,
+    marks: Option<Box<VecDeque<TimeMark>>>,
 }
 
 /// The log had all entries through an index at this time.
 #[derive(Clone, Copy, Debug)]
-struct Mark {
+struct TimeMark {
     through: LogIndex,
     at: Timestamp,
 }
@@ -82,7 +82,7 @@ impl AppendTimes {
             if marks.len() >= MARKS_MAX {
                 **marks = marks.iter().copied().step_by(2).collect();
             }
-            marks.push_back(Mark {
+            marks.push_back(TimeMark {
                 through: last,
                 at: self.latest,
             });

@@ -113,7 +113,7 @@ pub(crate) struct NodeState {
     /// The members that have answered that request.
     pub(crate) greeted_by: Vec<NodeId>,
     /// Whether an operator has told this node to bootstrap a group of one.
-    pub(crate) may_found_alone: bool,
+    pub(crate) may_bootstrap_alone: bool,
     /// Set while this node may have to provide the group's first state (`first_state`).
     pub(crate) first_state: Option<Box<OwnFirstState>>,
     /// The entry since which this node no longer belongs to the group, if it knows of one.

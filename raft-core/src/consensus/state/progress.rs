@@ -312,15 +312,15 @@ impl Progress {
     }
 
     /// Whether it is time to ask how many entries have arrived: an append has been in flight for longer
-    /// than `patience`, without an acknowledgement since. The question is repeated after `pause`.
-    pub(crate) fn is_overdue(&self, now: Timestamp, patience: Duration, pause: Duration) -> bool {
+    /// than `timeout`, without an acknowledgement since. The question is repeated after `pause`.
+    pub(crate) fn is_overdue(&self, now: Timestamp, timeout: Duration, pause: Duration) -> bool {
         let Replication::Replicate(in_flight) = &self.state else {
             return false;
         };
         let Some(oldest) = in_flight.messages.front() else {
             return false;
         };
-        now.since(oldest.at.max(self.last_progress)) > patience
+        now.since(oldest.at.max(self.last_progress)) > timeout
             && self.asked_at.is_none_or(|at| now.since(at) >= pause)
     }
 
@@ -472,12 +472,12 @@ mod tests {
 
     #[test]
     fn an_append_that_nothing_follows_is_asked_for_now_and_then() {
-        let (patience, pause) = (Duration::from_millis(100), Duration::from_millis(300));
+        let (timeout, pause) = (Duration::from_millis(100), Duration::from_millis(300));
         let mut progress = Progress::new(index(1), Timestamp::ZERO);
         progress.accepted(index(0));
         progress.sent(index(3), 100, Timestamp::from_millis(10));
         let is_overdue = |progress: &Progress, millis| {
-            progress.is_overdue(Timestamp::from_millis(millis), patience, pause)
+            progress.is_overdue(Timestamp::from_millis(millis), timeout, pause)
         };
         assert!(!is_overdue(&progress, 110));
         assert!(is_overdue(&progress, 111));

@@ -21,12 +21,12 @@ pub(crate) struct SnapshotCost {
     commits: u32,
     /// Whether the snapshot in progress is taken to purge the log.
     is_measuring: bool,
-    pub(crate) room: Room,
+    pub(crate) room: DiskRoom,
 }
 
 /// The facts by which a node decides whether its disk needs a snapshot (`snapshot::room`).
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Room {
+pub(crate) struct DiskRoom {
     /// The free space when entries were last applied. `None` if it is not watched.
     pub(crate) free_bytes: Option<u64>,
     /// Whether the state machine keeps its state on disk.

@@ -18,7 +18,7 @@ use crate::time::Timestamp;
 pub(super) struct CopyIndex {
     pub(super) storage: Arc<Storage>,
     /// By their numbers.
-    pub(super) held: BTreeMap<u64, Held>,
+    pub(super) held: BTreeMap<u64, HeldCopy>,
     pub(super) last_number: u64,
     /// The copies that no work uses, by the time of their expiry.
     pub(super) expiries: BTreeSet<(Timestamp, u64)>,
@@ -30,7 +30,7 @@ pub(super) struct CopyIndex {
     pub(super) returns: BTreeMap<GroupId, Return>,
 }
 
-pub(super) struct Held {
+pub(super) struct HeldCopy {
     pub(super) copy: ReplicaCopy,
     pub(super) expires_at: Timestamp,
     /// Whether it has expired, and stays because its group may need it. `expires_at` is then the time of the next check.
@@ -70,7 +70,7 @@ impl CopyIndex {
         self.last_number = self.last_number.max(copy.number);
         self.held.insert(
             copy.number,
-            Held {
+            HeldCopy {
                 copy,
                 expires_at,
                 is_overdue: false,
@@ -80,7 +80,7 @@ impl CopyIndex {
     }
 
     /// Keeps other work, and the expiry, away from a copy until [`CopyIndex::end_use`].
-    pub(super) fn begin_use(&mut self, name: Name) -> Result<&mut Held, GroupError> {
+    pub(super) fn begin_use(&mut self, name: Name) -> Result<&mut HeldCopy, GroupError> {
         let Name { group, number } = name;
         let held = self
             .held

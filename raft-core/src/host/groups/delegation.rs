@@ -204,7 +204,7 @@ impl<D: Driver> Groups<D> {
             .replica
             .set_contact(peer, self.neighbor(peer).contact());
         hosted.pace.failures = 0;
-        if hosted.pace.is_founder && self.link_state(peer) == LinkState::Up {
+        if hosted.pace.leads_bootstrap && self.link_state(peer) == LinkState::Up {
             self.invite(hosted, peer);
         }
         // The question or its answer may have ended with the link, and the next timeout is far away.

@@ -36,11 +36,11 @@ pub(super) struct ReplicaFacts {
     pub(super) membership: Option<Arc<Membership>>,
     pub(super) membership_at: LogId,
     pub(super) leader: Option<NodeId>,
-    pub(super) contents: Contents,
+    pub(super) contents: ReplicaData,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Contents {
+pub(super) enum ReplicaData {
     /// No more than an initial membership.
     Nothing,
     /// The replica has not started, so it may have anything.
@@ -127,7 +127,9 @@ pub(super) fn decide(replica: &ReplicaFacts, evidence: &Evidence) -> Option<Dele
         Evidence::RivalCreation { is_bootstrapped } => {
             replica.deletion(Cause::Discarded, for_rival(replica, is_bootstrapped)?)
         }
-        Evidence::DestroyRequest => replica.deletion(own_word(replica)?, Disposal::SetAside),
+        Evidence::DestroyRequest => {
+            replica.deletion(unilateral_cause(replica)?, Disposal::SetAside)
+        }
         Evidence::EraseRequest => replica.deletion(Cause::Discarded, Disposal::Erase),
         Evidence::DiscardRequest | Evidence::LeftOut => {
             replica.deletion(Cause::Discarded, Disposal::SetAside)
@@ -153,9 +155,9 @@ fn after_removal(
     }
 
     let disposal = match (source, replica.contents) {
-        (RemovalSource::OwnLog, _) | (_, Contents::Nothing) => Disposal::Erase,
-        (_, Contents::Unread) => return None,
-        (RemovalSource::Member { membership, holds }, Contents::Log(own)) => {
+        (RemovalSource::OwnLog, _) | (_, ReplicaData::Nothing) => Disposal::Erase,
+        (_, ReplicaData::Unread) => return None,
+        (RemovalSource::Member { membership, holds }, ReplicaData::Log(own)) => {
             let is_outdated = membership < own.committed_membership
                 || removal.as_of.index < own.committed.id.index;
             // A log that was lost says nothing about the state that its machine has kept.
@@ -237,9 +239,9 @@ fn after_destruction(
     match replica.contents {
         _ if replica.is_revived && !is_from_leader => None,
         // The membership in its origin may be long outdated.
-        Contents::Unread => is_logged.then_some(Disposal::SetAside),
+        ReplicaData::Unread => is_logged.then_some(Disposal::SetAside),
         _ if tombstone.is_committed_by(membership) => Some(Disposal::Erase),
-        Contents::Nothing | Contents::Log(_) => Some(Disposal::SetAside),
+        ReplicaData::Nothing | ReplicaData::Log(_) => Some(Disposal::SetAside),
     }
 }
 
@@ -261,22 +263,22 @@ fn for_repair(
 fn for_rival(replica: &ReplicaFacts, is_bootstrapped: bool) -> Option<Disposal> {
     match replica.contents {
         _ if replica.founding.is_some() => None,
-        Contents::Nothing => Some(Disposal::Erase),
+        ReplicaData::Nothing => Some(Disposal::Erase),
         // Its log was lost to corruption, but the state machine may still have data.
-        Contents::Log(own) if own.last == ChainLink::ORIGIN => {
+        ReplicaData::Log(own) if own.last == ChainLink::ORIGIN => {
             is_bootstrapped.then_some(Disposal::SetAside)
         }
-        Contents::Log(_) | Contents::Unread => None,
+        ReplicaData::Log(_) | ReplicaData::Unread => None,
     }
 }
 
 /// The cause with which this host destroys the group without a quorum. `None` if no member would
 /// accept it.
-fn own_word(replica: &ReplicaFacts) -> Option<Cause> {
+fn unilateral_cause(replica: &ReplicaFacts) -> Option<Cause> {
     let incarnation = match replica.contents {
-        Contents::Unread => return replica.founding.map(|_| Cause::Destroyed),
-        Contents::Nothing => Incarnation::default(),
-        Contents::Log(own) => own.incarnation,
+        ReplicaData::Unread => return replica.founding.map(|_| Cause::Destroyed),
+        ReplicaData::Nothing => Incarnation::default(),
+        ReplicaData::Log(own) => own.incarnation,
     };
     Some(Cause::DestroyedBy {
         node: replica.node,
@@ -287,7 +289,7 @@ fn own_word(replica: &ReplicaFacts) -> Option<Cause> {
 
 impl ReplicaFacts {
     fn is_empty(&self) -> bool {
-        matches!(self.contents, Contents::Nothing)
+        matches!(self.contents, ReplicaData::Nothing)
     }
 
     /// Whether evidence with this bootstrap ID concerns the replica. An unknown id matches only
@@ -332,7 +334,7 @@ mod tests {
             membership: Some(membership.with_incarnations([(1, 11), (2, 22)]).into()),
             membership_at: log_id(4, 5),
             leader: None,
-            contents: Contents::Log(History {
+            contents: ReplicaData::Log(History {
                 incarnation: Incarnation::new(11),
                 last: link(4, 9, 1),
                 committed: link(4, 8, 1),

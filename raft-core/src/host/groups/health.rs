@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::driver::Driver;
 use super::slots::{Hosted, Slot};
 use super::state::Groups;
-use super::verdicts::Judged;
+use super::verdicts::ReplicaVerdict;
 use crate::consensus::health::verdict::{Evidence, SILENT_MILLIS, commits, serves, spare_voters};
 use crate::entry::Healed;
 use crate::host::health::{Finding, HealthSums};
@@ -29,9 +29,9 @@ impl<D: Driver> Groups<D> {
         &mut self,
         hosted: &mut Hosted<D::Workers>,
         leader: Option<NodeId>,
-    ) -> Judged {
+    ) -> ReplicaVerdict {
         let raft = hosted.replica.raft();
-        let mut judged = Judged::default();
+        let mut judged = ReplicaVerdict::default();
         judged.is_known = true;
         judged.has_the_log = hosted.counted.judged.has_the_log
             || (leader.is_some() && raft.has_the_log(hosted.since));
@@ -99,7 +99,12 @@ impl<D: Driver> Groups<D> {
         judged
     }
 
-    fn judge_members(&mut self, hosted: &Hosted<D::Workers>, own: Evidence, judged: &mut Judged) {
+    fn judge_members(
+        &mut self,
+        hosted: &Hosted<D::Workers>,
+        own: Evidence,
+        judged: &mut ReplicaVerdict,
+    ) {
         let raft = hosted.replica.raft();
         let mut faulty = Vec::new();
         if own.fault().is_some() {
@@ -159,7 +164,7 @@ impl<D: Driver> Groups<D> {
     }
 
     /// Tells an election that takes a moment from one that needs an operator.
-    fn judge_election(&self, hosted: &Hosted<D::Workers>, judged: &mut Judged) {
+    fn judge_election(&self, hosted: &Hosted<D::Workers>, judged: &mut ReplicaVerdict) {
         let raft = hosted.replica.raft();
         let membership = raft.membership_in_force().1;
         let absent = self.verdicts.absent.get(&hosted.group);

@@ -81,8 +81,8 @@ impl<D: Driver> Groups<D> {
     }
 
     /// Requests the first election of a group that was created here, as soon as every initial voter has its replica.
-    pub(super) fn campaign_as_founder(&mut self, hosted: &mut Hosted<D::Workers>) {
-        if !hosted.pace.is_founder || hosted.pace.has_campaigned {
+    pub(super) fn campaign_to_bootstrap(&mut self, hosted: &mut Hosted<D::Workers>) {
+        if !hosted.pace.leads_bootstrap || hosted.pace.has_campaigned {
             return;
         }
         let raft = hosted.replica.raft();
@@ -112,8 +112,9 @@ impl<D: Driver> Groups<D> {
 
         let (raft, pace) = (hosted.replica.raft(), &mut hosted.pace);
         let (now, is_held) = (raft.leadership(), raft.is_election_held());
-        if pace.is_founder && now.leader.is_some() && raft.term_and_commit().1 > INITIAL.index {
-            pace.is_founder = false;
+        if pace.leads_bootstrap && now.leader.is_some() && raft.term_and_commit().1 > INITIAL.index
+        {
+            pace.leads_bootstrap = false;
             self.driver.publish(HostEvent::Created(hosted.group));
         }
         if now.leader.is_some() && !is_held {
@@ -121,7 +122,7 @@ impl<D: Driver> Groups<D> {
         }
 
         let campaigns = matches!(now.role, RoleName::PreCandidate | RoleName::Candidate);
-        if !(campaigns || pace.is_founder || raft.hands_over()) {
+        if !(campaigns || pace.leads_bootstrap || raft.hands_over()) {
             self.pacing
                 .campaigns
                 .give_back(hosted.key, &mut pace.permit, self.now);

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::deletion::{Disposal, ReplicaFacts};
-use super::verdicts::Judged;
+use super::verdicts::ReplicaVerdict;
 use crate::host::catalog::{INITIAL, Origin, Tombstone};
 use crate::host::machines::GroupInfo;
 use crate::host::status::{GroupCounts, GroupState};
@@ -56,7 +56,7 @@ pub(super) struct Slot<W> {
     /// Whether the store may have data of this replica. A new one has only its record until its machine has opened.
     pub(super) is_stored: bool,
     /// Whether the group was created on this host since it started.
-    pub(super) is_founder: bool,
+    pub(super) leads_bootstrap: bool,
     /// Whether the host's start waits for this replica.
     pub(super) is_awaited: bool,
     /// Whether the replica starts again when it has stopped.
@@ -109,7 +109,7 @@ pub(super) struct Hosted<W> {
     /// One for each other member.
     pub(super) peer_states: Vec<PeerState>,
     /// The replicas whose label is being compared with this one's, or differs from it. Usually none.
-    pub(super) meetings: Vec<Meeting>,
+    pub(super) identity_checks: Vec<IdentityCheck>,
     /// On a leader: one for each corrupt member that waits for its repair.
     pub(super) quorum_checks: Vec<QuorumCheck>,
     pub(super) has_new_members: bool,
@@ -132,15 +132,15 @@ pub(super) struct Hosted<W> {
 
 /// A check that a different host's replica belongs to the same group as this one
 /// (`lifecycle/identity.rs`).
-pub(super) struct Meeting {
+pub(super) struct IdentityCheck {
     pub(super) peer: NodeId,
-    pub(super) outcome: Match,
+    pub(super) outcome: IdentityMatch,
     /// The peer's messages that wait for the outcome.
     pub(super) held: Vec<(RecoveryEpoch, Message)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Match {
+pub(super) enum IdentityMatch {
     Unknown,
     /// This incarnation of the peer's replica belongs to the same group.
     Same(Incarnation),
@@ -150,7 +150,7 @@ pub(super) enum Match {
     Foreign,
 }
 
-impl Match {
+impl IdentityMatch {
     pub(super) fn differs(self) -> bool {
         matches!(self, Self::Different | Self::Foreign)
     }
@@ -207,7 +207,7 @@ pub(super) struct Pace {
     /// Whether a caller has found no leader since the last election timeout.
     pub(super) has_caller: bool,
     /// Whether this replica leads the bootstrap of its group, and has requested the election for it.
-    pub(super) is_founder: bool,
+    pub(super) leads_bootstrap: bool,
     pub(super) has_campaigned: bool,
     /// The transfers that the replica may still try, for a drain or a rebalance.
     pub(super) handovers: u8,
@@ -225,7 +225,7 @@ pub(super) struct Counted {
     pub(super) is_writing: bool,
     pub(super) hands_over: bool,
     pub(super) is_behind: bool,
-    pub(super) judged: Judged,
+    pub(super) judged: ReplicaVerdict,
     /// Proposals accepted and rejected, entries applied, changes of the leader, and failed snapshots.
     pub(super) counters: [u64; 5],
 }
@@ -282,7 +282,7 @@ impl<W> Slots<W> {
             failed_starts: 0,
             started_at: Timestamp::ZERO,
             is_stored: false,
-            is_founder: false,
+            leads_bootstrap: false,
             is_awaited: false,
             restarts: false,
             awaits_sweep: false,
@@ -439,10 +439,13 @@ impl<W> Hosted<W> {
             let now = self.replica.raft().leadership();
             now.role == RoleName::Leader || now.leader.is_none_or(|it| it == peer)
         };
-        let differs = |check: &&Meeting| {
+        let differs = |check: &&IdentityCheck| {
             check.outcome.differs() && is_member(check.peer) && is_in_contact(check.peer)
         };
-        self.meetings.iter().find(differs).map(|check| check.peer)
+        self.identity_checks
+            .iter()
+            .find(differs)
+            .map(|check| check.peer)
     }
 
     pub(super) fn peer_state(&mut self, peer: NodeId) -> Option<&mut PeerState> {

@@ -85,8 +85,8 @@ pub struct Groups<D: Driver> {
     pub(super) host_change: u64,
     pub(super) sweep: Sweep,
     pub(super) pacing: Pacing,
-    pub(super) disk: Disk,
-    pub(super) space: Space,
+    pub(super) disk: DiskState,
+    pub(super) space: SpaceChecks,
     pub(super) sums: Sums,
     pub(super) verdicts: Verdicts,
     /// `None` unless a layer above the host follows its changes.
@@ -189,7 +189,7 @@ pub(super) enum Queue {
 
 /// The state of the host's disk.
 #[derive(Debug, Default)]
-pub(super) struct Disk {
+pub(super) struct DiskState {
     pub(super) is_full: bool,
     pub(super) free: u64,
     pub(super) is_stalled: bool,
@@ -205,7 +205,7 @@ pub(super) struct Disk {
 
 /// The checks of the space that the logs take.
 #[derive(Debug, Default)]
-pub(super) struct Space {
+pub(super) struct SpaceChecks {
     pub(super) checked_at: Timestamp,
     /// The number of times that the pause after a check has doubled.
     pub(super) doublings: u32,
@@ -220,8 +220,8 @@ pub(super) struct Space {
 /// Sums over the running replicas.
 #[derive(Debug, Default)]
 pub(super) struct Sums {
-    pub(super) unapplied: Shared,
-    pub(super) cached: Shared,
+    pub(super) unapplied: SharedBytes,
+    pub(super) cached: SharedBytes,
     pub(super) log_bytes: u64,
     pub(super) writing: usize,
     pub(super) handing_over: usize,
@@ -231,7 +231,7 @@ pub(super) struct Sums {
 
 /// A byte limit that all replicas share, with its current use.
 #[derive(Debug, Default)]
-pub(super) struct Shared {
+pub(super) struct SharedBytes {
     pub(super) bytes: usize,
     /// The number of replicas that have any.
     pub(super) users: usize,
@@ -298,10 +298,10 @@ impl<D: Driver> Groups<D> {
                 rounds: Permits::new(campaigns_max, timeout),
                 next_slow: now,
             },
-            disk: Disk::default(),
-            space: Space {
+            disk: DiskState::default(),
+            space: SpaceChecks {
                 checked_at: now,
-                ..Space::default()
+                ..SpaceChecks::default()
             },
             sums: Sums::default(),
             verdicts: Verdicts::default(),
@@ -342,7 +342,7 @@ impl Pacing {
     }
 }
 
-impl Shared {
+impl SharedBytes {
     /// A replica that had `former` bytes has `bytes` now.
     pub(super) fn change(&mut self, former: usize, bytes: usize) {
         self.bytes = self.bytes - former + bytes;

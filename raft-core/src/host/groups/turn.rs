@@ -303,7 +303,7 @@ impl<D: Driver> Groups<D> {
             self.tell_overload(hosted);
             self.tell_broken_connections(hosted);
             self.hold_election(hosted);
-            self.campaign_as_founder(hosted);
+            self.campaign_to_bootstrap(hosted);
         }
 
         if !std::mem::replace(&mut hosted.has_begun, true) {

@@ -9,7 +9,7 @@ use crate::id::{GroupId, NodeId};
 
 /// The part of a verdict that every running replica has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Judged {
+pub(super) struct ReplicaVerdict {
     /// `false` until the end of the turn in which the replica has started.
     pub(super) is_known: bool,
     /// A bit for each [`Finding`].
@@ -46,7 +46,7 @@ pub(super) struct Verdicts {
     pub(super) disk_is_stalled: bool,
 }
 
-impl Judged {
+impl ReplicaVerdict {
     pub(super) fn has(self, finding: Finding) -> bool {
         self.findings & (1 << finding as u32) != 0
     }
@@ -65,7 +65,7 @@ impl Judged {
 
 impl Verdicts {
     /// Replaces a replica's share of the sums. A replica that stops has the default verdict.
-    pub(super) fn replace(&mut self, group: GroupId, former: Judged, now: Judged) {
+    pub(super) fn replace(&mut self, group: GroupId, former: ReplicaVerdict, now: ReplicaVerdict) {
         self.known = self.known + usize::from(now.is_known) - usize::from(former.is_known);
         self.serving = self.serving + usize::from(now.can_serve) - usize::from(former.can_serve);
         recount(&mut self.findings, former.findings(), now.findings());
@@ -111,7 +111,7 @@ impl Verdicts {
         }
     }
 
-    pub(super) fn of_group(&self, group: GroupId, judged: Judged) -> GroupHealth {
+    pub(super) fn of_group(&self, group: GroupId, judged: ReplicaVerdict) -> GroupHealth {
         GroupHealth {
             findings: judged.findings().collect(),
             tolerance: judged.tolerance.map(u64::from),
@@ -171,11 +171,11 @@ mod tests {
     fn a_replica_without_a_verdict_is_not_ready() {
         let mut verdicts = Verdicts::default();
         assert_eq!(verdicts.sums(1).findings[&Finding::CatchingUp], 1);
-        let healthy = Judged {
+        let healthy = ReplicaVerdict {
             is_known: true,
-            ..Judged::default()
+            ..ReplicaVerdict::default()
         };
-        verdicts.replace(GroupId::new(7), Judged::default(), healthy);
+        verdicts.replace(GroupId::new(7), ReplicaVerdict::default(), healthy);
         assert_eq!(verdicts.sums(1).findings, BTreeMap::new());
         assert_eq!(verdicts.sums(3).findings[&Finding::Unready], 2);
     }

@@ -26,11 +26,11 @@ pub(in crate::host) struct Description {
     pub(super) cause: String,
     /// The time of the copy, in seconds since 1970. `None` in memory.
     pub(super) made_at: Option<u64>,
-    pub(super) contents: Contents,
+    pub(super) contents: CopyContents,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Contents {
+pub(super) struct CopyContents {
     /// The stable records, by the names of their keys.
     pub(super) records: BTreeMap<String, Vec<u8>>,
     pub(super) snapshot: Option<SnapshotMeta>,
@@ -78,7 +78,7 @@ impl Description {
     }
 }
 
-impl Contents {
+impl CopyContents {
     pub(super) fn stable_records(&self) -> BTreeMap<StableKey, Vec<u8>> {
         let stored = |key: StableKey| Some((key, self.records.get(key.name())?.clone()));
         StableKey::ALL.into_iter().filter_map(stored).collect()
@@ -113,7 +113,7 @@ mod tests {
             record: Bytes::from_static(b"record"),
             cause: "discarded".into(),
             made_at: Some(1),
-            contents: Contents::default(),
+            contents: CopyContents::default(),
         };
         let stored = description.encode().unwrap();
         let decode = |bytes: &[u8]| Description::decode("test", bytes);

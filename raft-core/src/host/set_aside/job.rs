@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::description::{Contents, Description, without_advice};
+use super::description::{CopyContents, Description, without_advice};
 use super::listing::ReplicaCopy;
 use super::read;
 use super::save::Saver;
@@ -62,12 +62,12 @@ pub(in crate::host) struct Fill {
 #[derive(Debug)]
 pub struct CopyDone {
     pub(in crate::host) name: Name,
-    pub(in crate::host) outcome: Outcome,
+    pub(in crate::host) outcome: CopyOutcome,
 }
 
 /// The result of each [`Step`]. The errors are human-readable text.
 #[derive(Debug)]
-pub(in crate::host) enum Outcome {
+pub(in crate::host) enum CopyOutcome {
     /// `None` if the replica is empty.
     Saved(Result<Option<ReplicaCopy>, String>),
     Kept(Result<(), String>),
@@ -91,14 +91,16 @@ impl CopyJob {
         } = self;
         let outcome = match step {
             Step::Save(save) => {
-                Outcome::Saved(attempt(|| save.perform(&storage, name, machines, config)))
+                CopyOutcome::Saved(attempt(|| save.perform(&storage, name, machines, config)))
             }
-            Step::Keep => Outcome::Kept(attempt(|| {
+            Step::Keep => CopyOutcome::Kept(attempt(|| {
                 storage.advance(name, Phase::Pending, Phase::Kept)
             })),
-            Step::Fill(fill) => Outcome::Filled(attempt(|| fill.perform(&storage, name, config))),
-            Step::Retire => Outcome::Retired(attempt(|| storage.remove(name, Phase::Pending))),
-            Step::Drop => Outcome::Dropped(attempt(|| storage.remove(name, Phase::Kept))),
+            Step::Fill(fill) => {
+                CopyOutcome::Filled(attempt(|| fill.perform(&storage, name, config)))
+            }
+            Step::Retire => CopyOutcome::Retired(attempt(|| storage.remove(name, Phase::Pending))),
+            Step::Drop => CopyOutcome::Dropped(attempt(|| storage.remove(name, Phase::Kept))),
         };
         CopyDone { name, outcome }
     }
@@ -241,7 +243,7 @@ fn origin_in(record: &Record, owner: HostIdentity) -> Result<Bytes, String> {
     origin.encode().map_err(|error| error.to_string())
 }
 
-fn check_usable(contents: &Contents) -> Result<(), String> {
+fn check_usable(contents: &CopyContents) -> Result<(), String> {
     let has = |key: StableKey| contents.records.contains_key(key.name());
     let is_usable = contents.has_base() && has(StableKey::Identity) && has(StableKey::HardState);
     match &contents.loss {

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::description::{Contents, DESCRIPTION_BYTES_MAX, Description};
+use super::description::{CopyContents, DESCRIPTION_BYTES_MAX, Description};
 use super::storage::{DESCRIPTION, LOG, SNAPSHOT, STATE, Source};
 use crate::checkpoint::stub::store_error;
 use crate::entry::{Entry, HEADER_BYTES};
@@ -54,7 +54,7 @@ pub(super) fn description(source: &Source) -> Result<Description, StoreError> {
     Description::decode(&place, &stored)
 }
 
-pub(super) fn stores(source: Source, contents: &Contents) -> ReadOnlyStores {
+pub(super) fn stores(source: Source, contents: &CopyContents) -> ReadOnlyStores {
     let bounds = LogBounds {
         purged: contents.purged,
         last: contents.last,
@@ -76,7 +76,7 @@ pub(super) fn stores(source: Source, contents: &Contents) -> ReadOnlyStores {
 }
 
 /// Verifies the part that the stores do not show.
-pub(super) fn verify_state(source: &Source, contents: &Contents) -> Result<(), StoreError> {
+pub(super) fn verify_state(source: &Source, contents: &CopyContents) -> Result<(), StoreError> {
     let Some((_, digest)) = contents.state else {
         return Ok(());
     };

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::description::{Contents, without_advice};
+use super::description::{CopyContents, without_advice};
 use super::storage::{Draft, FILES, LOG, SNAPSHOT, STATE, failed, write_failed};
 use crate::checkpoint::store::NodeSnapshots;
 use crate::checkpoint::stub::{Spooled, Stub, store_error};
@@ -30,7 +30,7 @@ const MACHINE: &str = "the state machine";
 
 pub(super) struct Saver<'a> {
     draft: Draft<'a>,
-    pub(super) contents: Contents,
+    pub(super) contents: CopyContents,
     info: Option<&'a GroupInfo>,
     machines: &'a dyn StateMachines,
     /// It is opened only if the stores may lack a part of the state.
@@ -48,7 +48,7 @@ impl<'a> Saver<'a> {
     ) -> Self {
         Self {
             draft,
-            contents: Contents::default(),
+            contents: CopyContents::default(),
             info,
             machines,
             machine: None,
@@ -58,7 +58,7 @@ impl<'a> Saver<'a> {
     }
 
     /// Drops the machine, which may panic, before the copy is finished.
-    pub(super) fn close(self) -> (Draft<'a>, Contents) {
+    pub(super) fn close(self) -> (Draft<'a>, CopyContents) {
         drop(self.machine);
         (self.draft, self.contents)
     }
@@ -325,7 +325,7 @@ impl<'a> Saver<'a> {
     }
 }
 
-impl Contents {
+impl CopyContents {
     /// `None` for corrupt data, which is noted as lost.
     fn unless_corrupt<T>(&mut self, read: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
         match read {
@@ -359,7 +359,7 @@ fn stable_record(stores: &Stores, key: StableKey) -> Result<Option<Vec<u8>>, Sto
 /// Writes every intact entry after `contents.purged`, also those after a corrupt one.
 fn copy_log(
     reader: &mut dyn LogReader,
-    contents: &mut Contents,
+    contents: &mut CopyContents,
     out: &mut dyn Write,
 ) -> Result<(), StoreError> {
     let first = contents.purged.id.index.next();

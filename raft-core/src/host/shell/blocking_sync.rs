@@ -32,7 +32,7 @@ pub(super) struct SharedRuntime {
     /// `None` after the shutdown.
     runtime: RwLock<Option<Runtime>>,
     clock: Clock,
-    state: Mutex<State>,
+    state: Mutex<LoanState>,
     /// Tells the node's thread to stand by.
     lent: Notify,
     /// Wakes the node's thread while it stands by.
@@ -40,7 +40,7 @@ pub(super) struct SharedRuntime {
 }
 
 #[derive(Default)]
-struct State {
+struct LoanState {
     /// Whether it is the log thread's turn to run the runtime.
     is_lent: bool,
     is_writing: bool,
@@ -237,7 +237,7 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
     /// Runs a node's thread, and calls `log_thread` on this one.
     fn beside_a_node(timeout: Duration, log_thread: impl FnOnce(RuntimeLoan, &Handle)) {
@@ -246,7 +246,7 @@ mod tests {
         let shared = SharedRuntime::new(runtime);
         let (running, ended) = oneshot::channel::<()>();
         thread::scope(|scope| {
-            scope.spawn(|| shared.run(ended, PATIENCE));
+            scope.spawn(|| shared.run(ended, TEST_TIMEOUT));
             assert_tasks_run(&handle);
             log_thread(shared.loan(timeout), &handle);
             drop(running);
@@ -269,7 +269,7 @@ mod tests {
     fn assert_tasks_run(runtime: &Handle) {
         let (sender, has_run) = mpsc::channel();
         runtime.spawn(async move { sender.send(()) });
-        assert_eq!(has_run.recv_timeout(PATIENCE), Ok(()));
+        assert_eq!(has_run.recv_timeout(TEST_TIMEOUT), Ok(()));
     }
 
     const SOLITARY: Commit = Commit {
@@ -341,7 +341,7 @@ mod tests {
             let rest = || async {
                 while matches!(
                     *loan.shared.state.lock(),
-                    State {
+                    LoanState {
                         is_lent: true,
                         is_asleep: false,
                         ..
@@ -359,7 +359,7 @@ mod tests {
     /// Timers and sockets are looked at in the same step of the runtime.
     #[test]
     fn timers_fire_between_writes_that_follow_each_other_at_once() {
-        beside_a_node(2 * PATIENCE, |loan, runtime| {
+        beside_a_node(2 * TEST_TIMEOUT, |loan, runtime| {
             write_until_lent(&loan);
             let never = std::future::pending::<()>();
             let timer = async { tokio::time::timeout(Duration::from_millis(1), never).await };
@@ -371,7 +371,7 @@ mod tests {
 
     #[test]
     fn tasks_run_as_soon_as_the_log_thread_has_ended() {
-        beside_a_node(2 * PATIENCE, |loan, runtime| {
+        beside_a_node(2 * TEST_TIMEOUT, |loan, runtime| {
             write_until_lent(&loan);
             drop(loan);
             assert_tasks_run(runtime);

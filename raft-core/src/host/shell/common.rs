@@ -14,7 +14,7 @@ use crate::node::StopReason;
 use crate::node::handle::{HostShared, ReplicaShared};
 use crate::replica::api::events::Signals;
 
-pub(in crate::host) struct Common {
+pub(in crate::host) struct HandleState {
     pub(in crate::host) settings: Settings,
     pub(in crate::host) surroundings: Arc<HostShared>,
     /// The directory of the store.
@@ -29,7 +29,7 @@ pub(in crate::host) struct Common {
 /// Selects replicas by their group and their bootstrap ID.
 type ReplicaFilter = Box<dyn Fn(GroupId, FoundingId) -> bool + Send + Sync>;
 
-impl Common {
+impl HandleState {
     /// Whether the program must not get this replica.
     pub(in crate::host) fn hides(&self, replica: &ReplicaShared) -> bool {
         // A program may take the id from a client, whose commands must not reach the cluster's directory.

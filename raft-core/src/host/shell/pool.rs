@@ -25,7 +25,7 @@ pub(super) trait Task: Send + Sync {
 
 /// The threads end when this is dropped, and the queue is empty.
 pub(super) struct Pool {
-    shared: Arc<Shared>,
+    shared: Arc<TaskQueue>,
     /// The tasks of the current turn of the event loop.
     collected: Vec<Arc<dyn Task>>,
 }
@@ -39,16 +39,16 @@ pub(super) struct PoolSize {
     max: usize,
 }
 
-struct Shared {
+struct TaskQueue {
     name: &'static str,
     size: PoolSize,
     threads: Threads,
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct State {
+struct QueueState {
     queue: VecDeque<Arc<dyn Task>>,
     /// The number of tasks that were taken from the queue.
     taken: u64,
@@ -88,7 +88,7 @@ impl PoolSize {
 impl Pool {
     /// Starts the first thread.
     pub(super) fn start(name: &'static str, size: PoolSize, threads: &Threads) -> io::Result<Self> {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(TaskQueue {
             name,
             size,
             threads: threads.clone(),
@@ -132,8 +132,8 @@ impl Drop for Pool {
     }
 }
 
-impl Shared {
-    fn start_thread(self: &Arc<Self>, state: &mut State) -> io::Result<()> {
+impl TaskQueue {
+    fn start_thread(self: &Arc<Self>, state: &mut QueueState) -> io::Result<()> {
         let shared = Arc::clone(self);
         self.threads.start(self.name, move |_| shared.work())?;
         state.threads += 1;
@@ -142,7 +142,7 @@ impl Shared {
     }
 
     /// Makes sure that a thread takes the waiting tasks, or stands by.
-    fn summon(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
+    fn summon(self: &Arc<Self>, mut state: MutexGuard<'_, QueueState>) {
         if state.queue.is_empty() || (state.active > 0 && state.has_standby) {
             return;
         }
@@ -181,7 +181,10 @@ impl Shared {
     }
 
     /// `None` if this thread is no longer needed.
-    fn await_task<'a>(&self, mut state: MutexGuard<'a, State>) -> Option<MutexGuard<'a, State>> {
+    fn await_task<'a>(
+        &self,
+        mut state: MutexGuard<'a, QueueState>,
+    ) -> Option<MutexGuard<'a, QueueState>> {
         let mut has_timed_out = false;
         state.idle += 1;
         if state.threads > self.size.usual {
@@ -199,9 +202,9 @@ impl Shared {
 
     fn run<'a>(
         self: &'a Arc<Self>,
-        mut state: MutexGuard<'a, State>,
+        mut state: MutexGuard<'a, QueueState>,
         task: Arc<dyn Task>,
-    ) -> MutexGuard<'a, State> {
+    ) -> MutexGuard<'a, QueueState> {
         state.taken += 1;
         state.active += 1;
         state.running += 1;
@@ -215,7 +218,7 @@ impl Shared {
         state
     }
 
-    fn stand_by<'a>(&self, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
+    fn stand_by<'a>(&self, mut state: MutexGuard<'a, QueueState>) -> MutexGuard<'a, QueueState> {
         let is_busy = state.running >= self.size.usual;
         let expected = if is_busy { 1 } else { state.queue.len() as u64 };
         let due = state.taken + expected;
@@ -246,7 +249,7 @@ mod tests {
         }
     }
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
     fn threads() -> Threads {
         Threads::new(NodeId::new(1), tracing::Span::none()).0
@@ -263,7 +266,7 @@ mod tests {
         }
         pool.hand_off();
         for _ in 0..16 {
-            ended.recv_timeout(PATIENCE).unwrap();
+            ended.recv_timeout(TEST_TIMEOUT).unwrap();
         }
         assert_eq!(pool.shared.state.lock().threads, 8);
         drop(pool);
@@ -281,7 +284,7 @@ mod tests {
             let done = done.clone();
             pool.push(Arc::new(move || done.send(()).unwrap()));
             pool.hand_off();
-            ended.recv_timeout(PATIENCE).unwrap();
+            ended.recv_timeout(TEST_TIMEOUT).unwrap();
         }
         hangs.wait();
         drop(pool);
@@ -312,7 +315,7 @@ mod tests {
         }
         pool.hand_off();
         for _ in 0..6 {
-            ended.recv_timeout(PATIENCE).unwrap();
+            ended.recv_timeout(TEST_TIMEOUT).unwrap();
         }
         assert_eq!(pool.shared.state.lock().threads, 2);
         drop(pool);

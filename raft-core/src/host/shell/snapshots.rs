@@ -183,7 +183,7 @@ impl SnapshotWorker {
         let data = Box::new(Watched {
             data,
             unreadable,
-            goes_on: false,
+            resumes: false,
         });
         self.transmit(&delivery, OutboundSnapshot { term, meta, data }, context);
     }
@@ -212,13 +212,13 @@ struct Watched<F> {
     unreadable: F,
     /// Whether the receiver has the first part. If the rest does not fit, the receiver's part may be wrong,
     /// and the snapshot is read again.
-    goes_on: bool,
+    resumes: bool,
 }
 
 impl<F: Fn(String)> io::Read for Watched<F> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         self.data.read(bytes).inspect_err(|error| {
-            let may_be_theirs = self.goes_on && error.kind() == io::ErrorKind::InvalidData;
+            let may_be_theirs = self.resumes && error.kind() == io::ErrorKind::InvalidData;
             if error.kind() != io::ErrorKind::Interrupted && !may_be_theirs {
                 (self.unreadable)(error.to_string());
             }
@@ -230,7 +230,7 @@ impl<F: Fn(String) + Send> SnapshotRead for Watched<F> {
     fn start_after(&mut self, kept: ContentDigest) -> io::Result<bool> {
         let moved = self.data.start_after(kept)?;
         if moved {
-            self.goes_on = kept.size > 0;
+            self.resumes = kept.size > 0;
         }
         Ok(moved)
     }

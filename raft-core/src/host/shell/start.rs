@@ -16,7 +16,7 @@ use tokio::task::AbortHandle;
 use tracing::Instrument;
 
 use super::blocking_sync::{RuntimeLoan, SharedRuntime};
-use super::common::Common;
+use super::common::HandleState;
 use super::disk_space::{DiskSpace, host_snapshot_room};
 use super::event_loop::{Calls, EventLoop};
 use super::executor::{Executor, RUNTIME_END_MAX};
@@ -62,7 +62,7 @@ pub(in crate::host) struct Launch {
     pub(in crate::host) transport: Arc<dyn Transport>,
     /// `Some` if the transport is started already.
     pub(in crate::host) reception: Option<Reception>,
-    pub(in crate::host) contents: Contents,
+    pub(in crate::host) contents: LoadedStores,
 }
 
 /// Both ends of the transport's inbox.
@@ -94,7 +94,7 @@ impl Reception {
     }
 }
 
-pub(in crate::host) enum Contents {
+pub(in crate::host) enum LoadedStores {
     Lone {
         recovered: Box<Recovered>,
         /// The addresses in the initial membership, which may be newer than the stored ones.
@@ -111,7 +111,7 @@ pub(in crate::host) enum Contents {
     },
 }
 
-/// The part of the [`Contents`] that the replicas start from.
+/// The part of the [`LoadedStores`] that the replicas start from.
 enum Stored {
     Lone {
         recovered: Box<Recovered>,
@@ -125,7 +125,7 @@ enum Stored {
 
 /// The first handles.
 pub(in crate::host) struct Started {
-    pub(in crate::host) common: Arc<Common>,
+    pub(in crate::host) common: Arc<HandleState>,
     pub(in crate::host) requests: Requests,
     pub(in crate::host) calls: Calls,
     pub(in crate::host) lone: Option<Node>,
@@ -185,14 +185,14 @@ fn run(
         Ok(executor) => executor,
         Err(error) => {
             drop(load);
-            return refuse(caller, error);
+            return fail_start(caller, error);
         }
     };
     match load(&executor) {
         Ok(launch) => run_on(executor, launch, caller),
         Err(error) => {
             executor.shut_down();
-            refuse(caller, error);
+            fail_start(caller, error);
         }
     }
 }
@@ -224,10 +224,10 @@ async fn serve(
 ) -> Ended {
     let (node, transport) = (launch.identity.node, Arc::clone(&launch.transport));
     let span = match &launch.contents {
-        Contents::Lone { recovered, .. } => {
+        LoadedStores::Lone { recovered, .. } => {
             tracing::info_span!("raft", %node, group = %recovered.identity.group)
         }
-        Contents::Host { .. } => tracing::info_span!("raft", %node),
+        LoadedStores::Host { .. } => tracing::info_span!("raft", %node),
     };
     let (threads, reports) = Threads::new(node, span.clone());
 
@@ -283,7 +283,7 @@ fn assemble(
         start_threads(&launch.contents, &launch.config, threads).map_err(StartError::Thread)?;
 
     let (log, machines, session_meter, stored) = match launch.contents {
-        Contents::Lone {
+        LoadedStores::Lone {
             recovered,
             configured,
             session_meter,
@@ -296,7 +296,7 @@ fn assemble(
                 configured,
             },
         ),
-        Contents::Host {
+        LoadedStores::Host {
             catalog,
             copies,
             store,
@@ -383,7 +383,7 @@ fn assemble(
 fn start_transport(launch: &Launch) -> Result<Reception, StartError> {
     let transport = &launch.transport;
     let reception = match &launch.contents {
-        Contents::Lone { recovered, .. } => {
+        LoadedStores::Lone { recovered, .. } => {
             let reception = Reception::lone(&launch.config, Arc::clone(&recovered.snapshots) as _);
             // A snapshot may arrive before the first turn.
             if let Some(founding) = recovered.recovery.founding() {
@@ -391,12 +391,12 @@ fn start_transport(launch: &Launch) -> Result<Reception, StartError> {
             }
             reception
         }
-        Contents::Host { .. } => Reception::of_host(&launch.config),
+        LoadedStores::Host { .. } => Reception::of_host(&launch.config),
     };
     let inbox = reception.inbox.clone();
     let started = match &launch.contents {
-        Contents::Lone { recovered, .. } => transport.start(recovered.identity, inbox),
-        Contents::Host { .. } => transport.start_host(launch.identity, inbox),
+        LoadedStores::Lone { recovered, .. } => transport.start(recovered.identity, inbox),
+        LoadedStores::Host { .. } => transport.start_host(launch.identity, inbox),
     };
     started.map_err(|source| StartError::Transport {
         address: transport.local_address(),
@@ -405,11 +405,11 @@ fn start_transport(launch: &Launch) -> Result<Reception, StartError> {
     Ok(reception)
 }
 
-fn common(launch: &Launch, reception: &Reception) -> Arc<Common> {
+fn common(launch: &Launch, reception: &Reception) -> Arc<HandleState> {
     let transport = &launch.transport;
     let (limits, directory, ledger) = match &launch.contents {
-        Contents::Lone { .. } => (HostLimits::default(), None, None),
-        Contents::Host {
+        LoadedStores::Lone { .. } => (HostLimits::default(), None, None),
+        LoadedStores::Host {
             store,
             limits,
             ledger,
@@ -418,7 +418,7 @@ fn common(launch: &Launch, reception: &Reception) -> Arc<Common> {
     };
     let hooks = HookSlot::default();
 
-    Arc::new(Common {
+    Arc::new(HandleState {
         is_hidden: OnceLock::new(),
         settings: Settings {
             hooks: hooks.clone(),
@@ -445,20 +445,20 @@ fn common(launch: &Launch, reception: &Reception) -> Arc<Common> {
 
 /// Starts the threads for the work that may block, except that of the log.
 fn start_threads(
-    contents: &Contents,
+    contents: &LoadedStores,
     config: &Config,
     threads: &Threads,
 ) -> io::Result<(Pools, Option<DiskSpace>)> {
     let reserve = config.disk_reserve;
     let (disk, [store_blocks, machine_blocks, lifecycle_blocks]) = match contents {
-        Contents::Lone { recovered, .. } => {
+        LoadedStores::Lone { recovered, .. } => {
             let snapshots = Arc::clone(&recovered.snapshots);
             let data = snapshots.data_directory();
             let disk = DiskSpace::watch(move || snapshots.free_bytes(), data, reserve, threads)?;
             let store_blocks = recovered.log.may_block() || recovered.stable.may_block();
             (disk, [store_blocks, recovered.applier.may_block(), false])
         }
-        Contents::Host {
+        LoadedStores::Host {
             store, machines, ..
         } => {
             let directory = store.directory();
@@ -480,7 +480,7 @@ fn start_threads(
         }
     };
 
-    let is_lone = matches!(contents, Contents::Lone { .. });
+    let is_lone = matches!(contents, LoadedStores::Lone { .. });
     let pool = |name, size| {
         let size = if is_lone { PoolSize::fixed(1) } else { size };
         Pool::start(name, size, threads)
@@ -500,7 +500,7 @@ fn start_threads(
 
 /// Returns an error to the caller of [`start`]. The stores and the transport must be dropped before, because the caller may
 /// open and bind them again at once.
-fn refuse(caller: Caller, error: StartError) {
+fn fail_start(caller: Caller, error: StartError) {
     tracing::error!(%error, "node not started");
     // Fails if the caller has gone.
     let _ = caller.send(Err(error));
@@ -519,13 +519,13 @@ impl Ended {
         self.threads.join();
         match self.outcome {
             Ok((notifier, reason)) => notifier.0.announce_end(&reason),
-            Err((caller, error)) => refuse(caller, error),
+            Err((caller, error)) => fail_start(caller, error),
         }
     }
 }
 
 /// Reports that the host has stopped if its runtime ends first.
-struct StopNotifier(Arc<Common>);
+struct StopNotifier(Arc<HandleState>);
 
 impl Drop for StopNotifier {
     fn drop(&mut self) {

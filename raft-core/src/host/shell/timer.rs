@@ -162,17 +162,17 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
     #[tokio::test]
     async fn a_timer_that_is_brought_forward_fires_each_time_at_its_deadline() {
         let clock = Clock::start();
         for mut timer in [Timer::of_runtime(), Timer::of_system()] {
             for micros in [0, 2_000, 1, 0, 3_000] {
-                timer.arm(&clock, clock.now(), Some(clock.now() + 2 * PATIENCE));
+                timer.arm(&clock, clock.now(), Some(clock.now() + 2 * TEST_TIMEOUT));
                 let due = clock.now() + Duration::from_micros(micros);
                 timer.arm(&clock, clock.now(), Some(due));
-                timeout(PATIENCE, poll_fn(|context| timer.poll(context)))
+                timeout(TEST_TIMEOUT, poll_fn(|context| timer.poll(context)))
                     .await
                     .unwrap();
                 assert!(clock.now() >= due);

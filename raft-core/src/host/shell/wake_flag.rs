@@ -7,11 +7,11 @@ use std::task::{Context, Poll, Wake, Waker};
 
 /// The waker of one source. A source is polled until it is pending, and again after it has woken the task.
 pub(super) struct WakeFlag {
-    shared: Arc<Shared>,
+    shared: Arc<FlagWaker>,
     waker: Waker,
 }
 
-struct Shared {
+struct FlagWaker {
     is_raised: AtomicBool,
     task: Waker,
 }
@@ -19,7 +19,7 @@ struct Shared {
 impl WakeFlag {
     /// A raised flag that wakes `task`.
     pub(super) fn new(task: &Waker) -> Self {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(FlagWaker {
             is_raised: AtomicBool::new(true),
             task: task.clone(),
         });
@@ -52,7 +52,7 @@ impl WakeFlag {
     }
 }
 
-impl Wake for Shared {
+impl Wake for FlagWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }

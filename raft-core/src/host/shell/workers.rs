@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::common::{Common, announce_end};
+use super::common::{HandleState, announce_end};
 use super::disk_space::DiskSpace;
 use super::log_thread::Log;
 use super::mailbox::{Context, Mailbox};
@@ -42,7 +42,7 @@ use crate::transport::{Envelope, Inbox, Transport};
 
 /// The driver of a real host.
 pub(in crate::host) struct Shell {
-    pub(super) common: Arc<Common>,
+    pub(super) common: Arc<HandleState>,
     pub(super) clock: Clock,
     pub(super) transport: Arc<dyn Transport>,
     /// Keeps the lanes open after the transport has dropped its own handle.
@@ -88,13 +88,13 @@ pub(in crate::host) struct Workers {
     reads: Vec<ReadJob>,
     applier: Arc<Mailbox<Applier>>,
     jobs: Vec<Job>,
-    machine: Place,
+    machine: MachineThread,
     snapshots: Arc<Mailbox<SnapshotWorker>>,
 }
 
 /// Where a replica's state machine runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum MachineThread {
     Pool,
     EventLoop,
     /// It belongs to the event loop, and a snapshot thread does one job that needs the stores. Later jobs wait.
@@ -158,8 +158,8 @@ impl Driver for Shell {
             reader: Mailbox::new(parts.reader, &context),
             reads: Vec::new(),
             machine: match parts.applier.may_block() {
-                true => Place::Pool,
-                false => Place::EventLoop,
+                true => MachineThread::Pool,
+                false => MachineThread::EventLoop,
             },
             applier: Mailbox::new(parts.applier, &context),
             jobs: Vec::new(),
@@ -235,8 +235,8 @@ impl Driver for Shell {
     }
 
     fn applied(&mut self, workers: &mut Workers) {
-        if workers.machine == Place::Lent {
-            workers.machine = Place::EventLoop;
+        if workers.machine == MachineThread::Lent {
+            workers.machine = MachineThread::EventLoop;
         }
     }
 
@@ -271,7 +271,7 @@ impl Driver for Shell {
                 .post(std::mem::take(&mut workers.reads), pool);
         }
 
-        if workers.machine == Place::Pool
+        if workers.machine == MachineThread::Pool
             && let Some(pool) = self
                 .pools
                 .appliers
@@ -298,7 +298,7 @@ impl Driver for Shell {
         let appliers = pools
             .appliers
             .as_mut()
-            .filter(|_| workers.machine == Place::Pool);
+            .filter(|_| workers.machine == MachineThread::Pool);
         workers
             .applier
             .close(appliers.unwrap_or(&mut pools.snapshots));
@@ -447,7 +447,7 @@ impl Shell {
 
     /// Does the jobs before the next one that needs the stores. For that one, the machine goes to a snapshot thread.
     fn apply_in_place(&mut self, workers: &mut Workers) -> Option<Completion> {
-        if workers.machine != Place::EventLoop || workers.jobs.is_empty() {
+        if workers.machine != MachineThread::EventLoop || workers.jobs.is_empty() {
             return None;
         }
 
@@ -457,7 +457,7 @@ impl Shell {
             .take_while(|job| !job.may_block())
             .count();
         if count == 0 {
-            workers.machine = Place::Lent;
+            workers.machine = MachineThread::Lent;
             workers
                 .applier
                 .post(vec![workers.jobs.remove(0)], &mut self.pools.snapshots);

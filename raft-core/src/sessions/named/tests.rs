@@ -12,7 +12,7 @@ use crate::node::{Applied, ProposeError, SessionUsage};
 use crate::sessions::origin::Origin;
 use crate::sessions::reply::Reply;
 use crate::sessions::request::{Once, Request, USAGE};
-use crate::sessions::room::Room;
+use crate::sessions::room::TableLimit;
 use crate::sessions::tests::{meta, replies};
 use crate::sessions::*;
 use crate::snapshot::SnapshotMeta;
@@ -188,7 +188,7 @@ async fn the_number_of_sessions_does_not_limit_named_requests() {
 #[test]
 fn the_defaults_have_room_for_a_thousand_requests_a_second() {
     let defaults = NamedLimits::default();
-    let first = u64::from(Room::Named(defaults).first_limit());
+    let first = u64::from(TableLimit::Named(defaults).first_limit());
     assert!(first > 1_000 * defaults.lifetime.as_secs());
     let of_sessions = NamedLimits {
         response_bytes_max: SessionLimits::default().response_bytes_max,
@@ -203,7 +203,10 @@ fn the_defaults_have_room_for_a_thousand_requests_a_second() {
             named_requests,
             named_bytes: named_requests * (200 + response_bytes),
         };
-        assert!(Room::Named(limits).limit(usage).is_some(), "{usage:?}");
+        assert!(
+            TableLimit::Named(limits).limit(usage).is_some(),
+            "{usage:?}"
+        );
     }
 }
 

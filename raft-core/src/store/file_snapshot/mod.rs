@@ -105,7 +105,7 @@ impl FileSnapshotStore {
     }
 
     /// The files of finished snapshots whose descriptions are corrupt.
-    pub(super) fn damaged_files(&self) -> Result<Vec<PathBuf>, StoreError> {
+    pub(super) fn corrupt_files(&self) -> Result<Vec<PathBuf>, StoreError> {
         let mut damaged = Vec::new();
         for name in self.directory.files.names()? {
             if name.ends_with(FINISHED) {

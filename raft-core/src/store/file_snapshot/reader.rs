@@ -41,7 +41,7 @@ impl FileReader {
         })
     }
 
-    fn damaged(&self, detail: &str) -> io::Error {
+    fn corrupt(&self, detail: &str) -> io::Error {
         let error = StoreError::damaged(&self.place, &self.id, &detail);
         io::Error::new(ErrorKind::InvalidData, error)
     }
@@ -50,7 +50,7 @@ impl FileReader {
 impl SnapshotRead for FileReader {
     fn start_after(&mut self, kept: ContentDigest) -> io::Result<bool> {
         let Some(left) = self.size.checked_sub(kept.size) else {
-            return Err(self.damaged("the receiver has kept more bytes than the snapshot has"));
+            return Err(self.corrupt("the receiver has kept more bytes than the snapshot has"));
         };
         self.file.seek(SeekFrom::Start(self.data_at + kept.size))?;
         self.left = left;
@@ -67,18 +67,18 @@ impl Read for FileReader {
             return Ok(0);
         }
         let count = match self.file.read(out) {
-            Err(error) if is_unreadable(&error) => return Err(self.damaged(&error.to_string())),
+            Err(error) if is_unreadable(&error) => return Err(self.corrupt(&error.to_string())),
             read => read?,
         };
         if count == 0 && self.left > 0 {
-            return Err(self.damaged("the file is truncated"));
+            return Err(self.corrupt("the file is truncated"));
         }
         let got = out.get(..count).unwrap_or_default();
         self.checksum = crc32c::crc32c_append(self.checksum, got);
         self.left -= count as u64;
         if self.left == 0 && self.checksum != self.expected {
             let (found, expected) = (self.checksum, self.expected);
-            return Err(self.damaged(&format!(
+            return Err(self.corrupt(&format!(
                 "checksum {found:08x} over the data, expected {expected:08x}"
             )));
         }

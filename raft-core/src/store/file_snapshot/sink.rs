@@ -19,11 +19,11 @@ pub(super) struct FileSink {
     header: SnapshotHeader,
     head_check: u32,
     written: ContentDigest,
-    state: State,
+    state: SinkState,
 }
 
 #[derive(PartialEq)]
-enum State {
+enum SinkState {
     Writing,
     /// A write failed, so the file may lack bytes that its checksum would not miss.
     Failed,
@@ -47,7 +47,7 @@ impl FileSink {
             header: header.clone(),
             head_check,
             written: ContentDigest::NOTHING,
-            state: State::Writing,
+            state: SinkState::Writing,
         };
         sink.file
             .write_all(&head)
@@ -57,7 +57,7 @@ impl FileSink {
 
     fn complete(&mut self) -> Result<SnapshotMeta, StoreError> {
         let place = self.path.display().to_string();
-        if self.state != State::Writing {
+        if self.state != SinkState::Writing {
             let source = io::Error::other("an earlier write failed");
             return Err(StoreError::io(place, "finish")(source));
         }
@@ -68,7 +68,7 @@ impl FileSink {
             .and_then(|()| self.file.flush())
             .map_err(StoreError::io(&place, "write"))?;
         self.directory.publish(&self.path, self.header.last.id)?;
-        self.state = State::Finished;
+        self.state = SinkState::Finished;
         Ok(SnapshotMeta {
             header: self.header.clone(),
             size,
@@ -81,7 +81,7 @@ impl Write for FileSink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.file.write(bytes).inspect_err(|error| {
             if error.kind() != io::ErrorKind::Interrupted {
-                self.state = State::Failed;
+                self.state = SinkState::Failed;
             }
         })?;
         let taken = bytes.get(..written).unwrap_or_default();
@@ -92,7 +92,7 @@ impl Write for FileSink {
     fn flush(&mut self) -> io::Result<()> {
         self.file
             .flush()
-            .inspect_err(|_| self.state = State::Failed)
+            .inspect_err(|_| self.state = SinkState::Failed)
     }
 }
 
@@ -106,7 +106,7 @@ impl SnapshotSink for FileSink {
 
 impl Drop for FileSink {
     fn drop(&mut self) {
-        if self.state != State::Finished {
+        if self.state != SinkState::Finished {
             // If this fails, the next open removes the file.
             let _ = fs::remove_file(&self.path);
         }

@@ -145,8 +145,8 @@ fn a_snapshot_under_another_name_is_damage() {
 fn one_damaged_description_hides_no_other_snapshot() {
     let (_directory, store) = empty_store();
     let metas = [3, 7, 9].map(|index| write(&store, index, b"state"));
-    let [old, damaged, new] = &metas;
-    let path = store.file_of(damaged);
+    let [old, corrupt, new] = &metas;
+    let path = store.file_of(corrupt);
     let mut whole = fs::read(&path).unwrap();
     whole[20] ^= 1;
     fs::write(&path, whole).unwrap();

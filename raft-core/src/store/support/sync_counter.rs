@@ -24,7 +24,7 @@ pub struct SyncCounter {
     place: String,
     commits: u64,
     last: ChainLink,
-    floor: Watermark,
+    watermark: Watermark,
     /// The file that shows whether the store is still in its place.
     watched: OpenFile,
     failed: bool,
@@ -47,18 +47,18 @@ impl SyncCounter {
     /// [`StoreError::Damaged`] if commits are missing, [`StoreError::Io`].
     pub fn open(
         place: &str,
-        mut floor: Watermark,
+        mut watermark: Watermark,
         found: WatermarkRecord,
     ) -> Result<Self, StoreError> {
-        floor.mark().check(place, found)?;
-        floor.raise(found)?;
-        floor.sync()?;
+        watermark.mark().check(place, found)?;
+        watermark.raise(found)?;
+        watermark.sync()?;
         Ok(Self {
             place: place.to_owned(),
             commits: found.commits,
             last: found.last,
-            watched: OpenFile::at(floor.path())?,
-            floor,
+            watched: OpenFile::at(watermark.path())?,
+            watermark,
             failed: false,
         })
     }
@@ -94,7 +94,7 @@ impl SyncCounter {
         let written = write(commits);
         if written.as_ref().is_err_and(StoreError::is_disk_full) {
             // The next start then has room, and knows that the disk is full.
-            release(self.floor.directory(), WriteSize::Small);
+            release(self.watermark.directory(), WriteSize::Small);
         }
         // A missing file explains a failed write, too.
         self.watched.check().and(written)?;
@@ -104,9 +104,9 @@ impl SyncCounter {
         self.commits = commits;
         self.last = mark.last.unwrap_or(self.last);
         let last = self.last;
-        self.floor.raise(WatermarkRecord { commits, last })?;
+        self.watermark.raise(WatermarkRecord { commits, last })?;
         if mark.sync_floor {
-            self.floor.sync()?;
+            self.watermark.sync()?;
         }
 
         self.failed = false;
@@ -141,7 +141,7 @@ impl SyncCounter {
 
 impl Drop for SyncCounter {
     fn drop(&mut self) {
-        if let (false, Err(error)) = (self.failed, self.floor.sync()) {
+        if let (false, Err(error)) = (self.failed, self.watermark.sync()) {
             warn!(place = self.place, %error, "the watermark is not durable");
         }
     }
@@ -162,7 +162,7 @@ mod commits_tests {
         WatermarkRecord { commits, last }
     }
 
-    fn floor() -> (TempDir, PathBuf) {
+    fn watermark() -> (TempDir, PathBuf) {
         let directory = TempDir::new().unwrap();
         let lock = DirectoryLock::acquire(directory.path()).unwrap();
         let path = directory.path().join("floor");
@@ -174,9 +174,9 @@ mod commits_tests {
     fn a_commit_and_the_fsync_of_its_watermark_each_show_progress() {
         let directory = TempDir::new().unwrap();
         let lock = DirectoryLock::acquire(directory.path()).unwrap();
-        let floor = Watermark::create(&directory.path().join("floor"), &lock).unwrap();
-        let found = floor.mark();
-        let mut counter = SyncCounter::open("database", floor, found).unwrap();
+        let watermark = Watermark::create(&directory.path().join("floor"), &lock).unwrap();
+        let found = watermark.mark();
+        let mut counter = SyncCounter::open("database", watermark, found).unwrap();
         let fsyncs = crate::store::support::fsync_count::FsyncCount::default();
         fsyncs.attach();
 
@@ -190,13 +190,13 @@ mod commits_tests {
         }
     }
 
-    fn open(floor: &Path, found: WatermarkRecord) -> Result<SyncCounter, StoreError> {
-        SyncCounter::open("database", Watermark::open(floor).unwrap(), found)
+    fn open(watermark: &Path, found: WatermarkRecord) -> Result<SyncCounter, StoreError> {
+        SyncCounter::open("database", Watermark::open(watermark).unwrap(), found)
     }
 
     #[test]
     fn each_commit_has_its_number_and_raises_the_floor() {
-        let (_directory, path) = floor();
+        let (_directory, path) = watermark();
         let mut commits = open(&path, mark(4)).unwrap();
         for number in 5..8 {
             let change = SyncMark {
@@ -214,7 +214,7 @@ mod commits_tests {
 
     #[test]
     fn a_database_below_its_floor_is_damaged_and_one_above_it_is_not() {
-        let (_directory, path) = floor();
+        let (_directory, path) = watermark();
         let open = |found| open(&path, found);
         drop(open(mark(4)).unwrap());
         assert!(open(mark(3)).unwrap_err().is_damage());
@@ -229,7 +229,7 @@ mod commits_tests {
 
     #[test]
     fn a_commit_that_failed_is_the_last() {
-        let (_directory, path) = floor();
+        let (_directory, path) = watermark();
         let mut commits = open(&path, mark(4)).unwrap();
         let full = || StoreError::io("database", "write")(io::ErrorKind::StorageFull.into());
         let failed = commits.commit("write", SyncMark::default(), |_| Err(full()));
@@ -256,7 +256,7 @@ mod commits_tests {
             },
         ];
         for change in changes {
-            let (_directory, path) = floor();
+            let (_directory, path) = watermark();
             let mut commits = open(&path, mark(4)).unwrap();
             change(&path);
             let failed = commits.commit("write", SyncMark::default(), |_| Ok(()));
@@ -266,7 +266,7 @@ mod commits_tests {
 
     #[test]
     fn a_commit_that_fails_for_lack_of_space_makes_room_for_the_restart() {
-        let (directory, path) = floor();
+        let (directory, path) = watermark();
         let reserved = directory.path().join("reserve/0");
         std::fs::create_dir(reserved.parent().unwrap()).unwrap();
         std::fs::write(&reserved, "").unwrap();
@@ -278,7 +278,7 @@ mod commits_tests {
 
     #[test]
     fn files_that_could_not_be_tidied_end_the_use_of_the_store_too() {
-        let (_directory, path) = floor();
+        let (_directory, path) = watermark();
         let mut commits = open(&path, mark(4)).unwrap();
         commits.tidy("drop", || Ok(())).unwrap();
         let full = || StoreError::io("database", "drop")(io::ErrorKind::StorageFull.into());

@@ -263,7 +263,7 @@ mod tests {
         WatermarkRecord { commits, last }
     }
 
-    fn new_floor() -> (TempDir, PathBuf, Watermark) {
+    fn new_watermark() -> (TempDir, PathBuf, Watermark) {
         let directory = TempDir::new().unwrap();
         let lock = DirectoryLock::acquire(directory.path()).unwrap();
         let path = directory.path().join("floor");
@@ -273,7 +273,7 @@ mod tests {
 
     #[test]
     fn the_floor_is_found_again_and_never_falls() {
-        let (_directory, path, mut watermark) = new_floor();
+        let (_directory, path, mut watermark) = new_watermark();
         assert_eq!(watermark.mark(), WatermarkRecord::default());
         for commits in [1, 2, 3, 2] {
             watermark.raise(mark(commits)).unwrap();
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn a_torn_write_costs_only_the_newest_mark() {
-        let (_directory, path, mut watermark) = new_floor();
+        let (_directory, path, mut watermark) = new_watermark();
         watermark.raise(mark(3)).unwrap();
         watermark.raise(mark(4)).unwrap();
         let before = fs::read(&path).unwrap();
@@ -303,7 +303,7 @@ mod tests {
 
     #[test]
     fn the_only_intact_slot_is_not_written_to() {
-        let (_directory, path, mut watermark) = new_floor();
+        let (_directory, path, mut watermark) = new_watermark();
         watermark.raise(mark(1)).unwrap();
         let mut bytes = fs::read(&path).unwrap();
         bytes[..SLOT_BYTES].fill(0xa5);
@@ -315,7 +315,7 @@ mod tests {
 
     #[test]
     fn two_spoilt_slots_are_damage_and_not_a_floor_of_zero() {
-        let (_directory, path, mut watermark) = new_floor();
+        let (_directory, path, mut watermark) = new_watermark();
         watermark.raise(mark(1)).unwrap();
         let intact = fs::read(&path).unwrap();
         for at in 0..MARK_BYTES {
@@ -333,7 +333,7 @@ mod tests {
 
     #[test]
     fn the_format_is_pinned() {
-        let (_directory, path, mut watermark) = new_floor();
+        let (_directory, path, mut watermark) = new_watermark();
         watermark.raise(mark(3)).unwrap();
         let bytes = fs::read(path).unwrap();
         assert_eq!(bytes.len(), 8192);

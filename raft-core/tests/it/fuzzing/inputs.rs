@@ -11,7 +11,7 @@ pub(crate) type Seeds = Vec<(String, Vec<u8>)>;
 
 const SEED: &str = "seed-";
 /// Some inputs have found endless loops.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs `body` on `seeds` and on the files of `target`. With `REGENERATE=1`, it first writes the seeds.
 ///
@@ -39,7 +39,7 @@ pub(crate) fn replay(target: &str, body: fn(&[u8]) -> bool, seeds: &Seeds) {
         let (sender, receiver) = mpsc::channel();
         let thread = thread::Builder::new().name(format!("{target}/{name}"));
         thread.spawn(move || sender.send(body(&input))).unwrap();
-        let outcome = receiver.recv_timeout(PATIENCE);
+        let outcome = receiver.recv_timeout(TIMEOUT);
         assert!(outcome.is_ok(), "{target}/{name} panics or does not end");
         let is_stale = name.starts_with(SEED) && outcome == Ok(false);
         assert!(!is_stale, "{target}/{name} is invalid: set REGENERATE=1");

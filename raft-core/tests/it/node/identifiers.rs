@@ -16,7 +16,7 @@ use super::staged_backups::FAR;
 const WITHIN: Duration = Duration::from_secs(60);
 
 /// A node that is not bootstrapped yet, with sessions.
-async fn unfounded() -> (Node, Book) {
+async fn not_bootstrapped() -> (Node, Book) {
     let book = Book::new();
     let builder = Cluster::unstarted(1).builder(1, Sessions::new(book.clone()));
     let node = builder.start().await;
@@ -24,7 +24,7 @@ async fn unfounded() -> (Node, Book) {
 }
 
 async fn group_with_session() -> (Node, Book, SessionClient<Node>) {
-    let (node, book) = unfounded().await;
+    let (node, book) = not_bootstrapped().await;
     found_if_new(&node).await;
     let session = SessionClient::open(node.clone(), SessionLimits::default(), WITHIN).await;
     (node, book, session.expect("the node leads"))
@@ -90,7 +90,7 @@ async fn a_flipped_bit_after_a_rewritten_table_is_found() {
     lone = "a host bootstraps a group when it creates it"
 )]
 async fn only_found_bootstraps_a_group_of_one_and_it_then_accepts_changes() {
-    let (node, _) = unfounded().await;
+    let (node, _) = not_bootstrapped().await;
     node.campaign();
     let status = node.status().await.unwrap();
     assert_eq!(status.raft.last.index, LogIndex::FIRST);

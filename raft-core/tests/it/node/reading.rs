@@ -118,14 +118,14 @@ async fn entries_that_are_replaced_before_they_are_read_do_not_stop_the_node() {
 
     node.campaign();
     let read = others.told(2, |body| greeting(&body)).await;
-    for founder in [2, 3] {
-        others.say(founder, 1, Body::ReadIndexReply { read, index: None });
-        others.say(founder, 2, GRANTED);
+    for voter in [2, 3] {
+        others.say(voter, 1, Body::ReadIndexReply { read, index: None });
+        others.say(voter, 2, GRANTED);
     }
     let asks = |body| matches!(body, Body::Vote { .. }).then_some(());
     others.told(2, asks).await;
-    for founder in [2, 3] {
-        others.say(founder, 2, Body::VoteReply { granted: true });
+    for voter in [2, 3] {
+        others.say(voter, 2, Body::VoteReply { granted: true });
     }
     let blank = others.told(3, entries_of).await;
     let matched = LogIndex::new(2);

@@ -43,8 +43,8 @@ async fn a_leader_that_reaches_nobody_stops_within_an_election_timeout() {
     let second = tokio::spawn(async move { again.shutdown().await });
     cluster.stop_node(leader).await;
     soon(second).await.unwrap().unwrap();
-    let patience = cluster.config.election_timeout + cluster.config.heartbeat_interval;
-    assert!(began.elapsed() <= patience, "{:?}", began.elapsed());
+    let timeout = cluster.config.election_timeout + cluster.config.heartbeat_interval;
+    assert!(began.elapsed() <= timeout, "{:?}", began.elapsed());
 }
 
 #[cluster_test(start_paused = true)]

@@ -95,7 +95,7 @@ impl Group {
 
         let leader = group.cluster.leader().await;
         group.ids.sort_by_key(|id| *id != leader);
-        let is_founded = |it: &Status| {
+        let is_bootstrapped = |it: &Status| {
             it.raft.membership.unrecorded().next().is_none()
                 && it.raft.applied == it.raft.last.index
                 && it
@@ -104,7 +104,7 @@ impl Group {
                     .iter()
                     .all(|peer| peer.matched == it.raft.applied)
         };
-        succeeds(group.node(0).wait_for(is_founded)).await;
+        succeeds(group.node(0).wait_for(is_bootstrapped)).await;
         group
     }
 

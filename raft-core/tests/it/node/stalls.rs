@@ -137,10 +137,10 @@ async fn hang_the_disk_of_the_leader(blocking_sync_timeout: Option<Duration>) {
     let status = succeeds(cluster.node(old).status()).await;
     assert_ne!(status.raft.leadership.role, RoleName::Leader);
     // The status tells how long the disk has not responded, and that the leadership was lost because of it.
-    let patience = Config::default().election_timeout;
+    let timeout = Config::default().election_timeout;
     let reason = status.raft.leadership.reason;
-    assert_matches!(reason, LeadershipReason::DiskStalled(time) if time >= patience);
-    assert!(status.raft.disk_waits >= patience);
+    assert_matches!(reason, LeadershipReason::DiskStalled(time) if time >= timeout);
+    assert!(status.raft.disk_waits >= timeout);
     disks[&old].gate.open();
     let written = soon(hanging).await.unwrap();
     let lines = cluster.book(new).lines();

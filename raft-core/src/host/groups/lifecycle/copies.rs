@@ -25,7 +25,7 @@ use crate::host::groups::slots::Hosted;
 use crate::host::groups::state::Groups;
 use crate::host::health::{CopySums, Finding};
 use crate::host::machines::GroupInfo;
-use crate::host::set_aside::job::{CopyDone, CopyJob, Fill, Outcome, Step};
+use crate::host::set_aside::job::{CopyDone, CopyJob, CopyOutcome, Fill, Step};
 use crate::host::set_aside::listing::{ReplicaCopy, StoredCopies};
 use crate::host::set_aside::storage::Name;
 use crate::host::status::HostEvent;
@@ -169,11 +169,11 @@ impl<D: Driver> Groups<D> {
         let CopyDone { name, outcome } = done;
         match outcome {
             _ if self.stop.is_some() => {}
-            Outcome::Saved(saved) => self.on_saved(key, saved),
-            Outcome::Kept(kept) => self.on_kept(key, name, kept),
-            Outcome::Filled(filled) => self.on_filled(key, name, filled),
-            Outcome::Retired(retired) => self.on_retired(key, name, retired),
-            Outcome::Dropped(dropped) => self.on_dropped(name, dropped),
+            CopyOutcome::Saved(saved) => self.on_saved(key, saved),
+            CopyOutcome::Kept(kept) => self.on_kept(key, name, kept),
+            CopyOutcome::Filled(filled) => self.on_filled(key, name, filled),
+            CopyOutcome::Retired(retired) => self.on_retired(key, name, retired),
+            CopyOutcome::Dropped(dropped) => self.on_dropped(name, dropped),
         }
     }
 

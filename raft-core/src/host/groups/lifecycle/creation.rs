@@ -71,7 +71,7 @@ impl<D: Driver> Groups<D> {
 
         let slot = self.slots.insert(info, encoded);
         slot.decoded_origin = Some(Box::new(origin));
-        slot.is_founder = true;
+        slot.leads_bootstrap = true;
         self.pacing.queue(Queue::Creations).push_back(slot.key);
         Ok(())
     }

@@ -3,7 +3,7 @@
 
 use crate::host::catalog::{Cause, Origin};
 use crate::host::error::GroupError;
-use crate::host::groups::deletion::{Contents, Deletion, Evidence, ReplicaFacts, decide};
+use crate::host::groups::deletion::{Deletion, Evidence, ReplicaData, ReplicaFacts, decide};
 use crate::host::groups::driver::Driver;
 use crate::host::groups::lifecycle::identity::is_foreign;
 use crate::host::groups::slots::{Hosted, Slot};
@@ -88,8 +88,8 @@ impl<D: Driver> Groups<D> {
             membership: origin.membership,
             leader: None,
             contents: match slot.is_stored {
-                true => Contents::Unread,
-                false => Contents::Nothing,
+                true => ReplicaData::Unread,
+                false => ReplicaData::Nothing,
             },
         })
     }
@@ -120,8 +120,8 @@ impl<D: Driver> Groups<D> {
             membership,
             leader: raft.leadership().leader,
             contents: match is_empty {
-                true => Contents::Nothing,
-                false => Contents::Log(raft.history()),
+                true => ReplicaData::Nothing,
+                false => ReplicaData::Log(raft.history()),
             },
         }
     }

@@ -15,7 +15,7 @@ use crate::host::catalog::{INITIAL, Origin};
 use crate::host::error::GroupError;
 use crate::host::groups::deletion::Evidence;
 use crate::host::groups::driver::Driver;
-use crate::host::groups::slots::{Hosted, Match, Meeting, Stage};
+use crate::host::groups::slots::{Hosted, IdentityCheck, IdentityMatch, Stage};
 use crate::host::groups::state::{Groups, MEMBERS_MAX};
 use crate::host::link::notice::{Introduction, Notice};
 use crate::host::machines::GroupInfo;
@@ -39,7 +39,7 @@ impl<D: Driver> Groups<D> {
         message: Message,
     ) -> Option<Message> {
         let own = hosted.replica.raft().founding();
-        match hosted.meetings.is_empty() && own.is_some() && own == message.founding {
+        match hosted.identity_checks.is_empty() && own.is_some() && own == message.founding {
             true => Some(message),
             false => self.screen_stranger(hosted, epoch, message),
         }
@@ -64,28 +64,31 @@ impl<D: Driver> Groups<D> {
 
         forget_foreign(hosted, from);
         let raft = hosted.replica.raft();
-        let known = hosted.meetings.iter().find(|check| check.peer == from);
-        let outcome = known.map_or(Match::Unknown, |check| check.outcome);
+        let known = hosted
+            .identity_checks
+            .iter()
+            .find(|check| check.peer == from);
+        let outcome = known.map_or(IdentityMatch::Unknown, |check| check.outcome);
         let is_identified = raft.founding().is_some()
             || (hosted.founding.is_some() && hosted.founding == message.founding);
         // An invitation with the bootstrap entry itself may be from a bootstrap that has failed.
         let is_final = hosted.since.index > INITIAL.index.next() || raft.has_lost_its_log();
 
         if !is_identified && hosted.founding.is_some() && is_final {
-            meeting(hosted, from)?.outcome = Match::Different;
+            identity_check(hosted, from)?.outcome = IdentityMatch::Different;
             return None;
         }
 
         let agrees = match outcome {
-            Match::Unknown | Match::Foreign => is_identified,
-            Match::Same(incarnation) => is_identified || incarnation == message.incarnation,
-            Match::Different => false,
+            IdentityMatch::Unknown | IdentityMatch::Foreign => is_identified,
+            IdentityMatch::Same(incarnation) => is_identified || incarnation == message.incarnation,
+            IdentityMatch::Different => false,
         };
         if agrees {
             return Some(message);
         }
 
-        let held = &mut meeting(hosted, from)?.held;
+        let held = &mut identity_check(hosted, from)?.held;
         if held.len() == HELD_MAX {
             held.remove(0);
         }
@@ -184,19 +187,19 @@ impl<D: Driver> Groups<D> {
         let released = self.visit(key, |groups, hosted| {
             let own = groups.current_origin(hosted);
             let is_foreign = is_foreign(hosted, theirs.founding());
-            let meeting = meeting(hosted, from)?;
-            let held = std::mem::take(&mut meeting.held);
+            let identity_check = identity_check(hosted, from)?;
+            let held = std::mem::take(&mut identity_check.held);
 
             if own.agrees_with(&theirs) {
-                meeting.outcome = match is_foreign {
-                    true => Match::Foreign,
-                    false => Match::Same(introduction.incarnation),
+                identity_check.outcome = match is_foreign {
+                    true => IdentityMatch::Foreign,
+                    false => IdentityMatch::Same(introduction.incarnation),
                 };
                 return Some(held);
             }
 
-            let former = std::mem::replace(&mut meeting.outcome, Match::Different);
-            if !groups.give_way(hosted, from, &own, &theirs) && former != Match::Different {
+            let former = std::mem::replace(&mut identity_check.outcome, IdentityMatch::Different);
+            if !groups.give_way(hosted, from, &own, &theirs) && former != IdentityMatch::Different {
                 tracing::warn!(
                     %group,
                     peer = %from,
@@ -234,7 +237,7 @@ impl<D: Driver> Groups<D> {
             && theirs.names(self.id())
             && theirs.precedes(own)
             && self.delete_running_on(hosted, &Evidence::RivalCreation { is_bootstrapped });
-        if gives_way && std::mem::take(&mut hosted.pace.is_founder) {
+        if gives_way && std::mem::take(&mut hosted.pace.leads_bootstrap) {
             let group = hosted.group;
             let error = GroupError::Exists(group);
             self.driver.publish(HostEvent::Failed { group, error });
@@ -249,11 +252,11 @@ impl<D: Driver> Groups<D> {
         let Some(founding) = raft.founding() else {
             return;
         };
-        if !hosted.meetings.is_empty() {
+        if !hosted.identity_checks.is_empty() {
             hosted
-                .meetings
+                .identity_checks
                 .retain(|check| check.outcome.differs() || !check.held.is_empty());
-            hosted.meetings.shrink_to_fit();
+            hosted.identity_checks.shrink_to_fit();
         }
         if hosted.founding == Some(founding) {
             return;
@@ -352,7 +355,7 @@ impl<D: Driver> Groups<D> {
         }
         slot.info = GroupInfo::new(group, &origin.label);
         slot.decoded_origin = None;
-        slot.is_founder = false;
+        slot.leads_bootstrap = false;
         let record = origin.record(&slot.origin, group, self.settings.identity);
         self.driver.log(LogJob::Update(group, record));
     }
@@ -367,19 +370,20 @@ pub(super) fn is_foreign<W>(hosted: &Hosted<W>, theirs: Option<FoundingId>) -> b
 /// `peer` no longer runs a replica with a different bootstrap ID.
 pub(super) fn forget_foreign<W>(hosted: &mut Hosted<W>, peer: NodeId) {
     hosted
-        .meetings
-        .retain(|check| check.peer != peer || check.outcome != Match::Foreign);
+        .identity_checks
+        .retain(|check| check.peer != peer || check.outcome != IdentityMatch::Foreign);
 }
 
 /// The identity check with `peer`, which begins if there is none. `None` if there are too many.
-fn meeting<W>(hosted: &mut Hosted<W>, peer: NodeId) -> Option<&mut Meeting> {
-    let meetings = &mut hosted.meetings;
-    if meetings.len() < MEMBERS_MAX && meetings.iter().all(|check| check.peer != peer) {
-        meetings.push(Meeting {
+fn identity_check<W>(hosted: &mut Hosted<W>, peer: NodeId) -> Option<&mut IdentityCheck> {
+    let identity_checks = &mut hosted.identity_checks;
+    if identity_checks.len() < MEMBERS_MAX && identity_checks.iter().all(|check| check.peer != peer)
+    {
+        identity_checks.push(IdentityCheck {
             peer,
-            outcome: Match::Unknown,
+            outcome: IdentityMatch::Unknown,
             held: Vec::new(),
         });
     }
-    meetings.iter_mut().find(|check| check.peer == peer)
+    identity_checks.iter_mut().find(|check| check.peer == peer)
 }

@@ -109,7 +109,7 @@ impl<D: Driver> Groups<D> {
     /// Plans the next start of a stored replica, with exponential backoff, if the error may be
     /// transient.
     pub(super) fn plan_retry(&mut self, key: ReplicaKey, error: &StartError) {
-        if may_pass(error) {
+        if is_transient(error) {
             self.plan_start(key);
         }
     }
@@ -123,7 +123,7 @@ impl<D: Driver> Groups<D> {
             slot.failed_starts = 0;
         }
 
-        if self.stop.is_none() && stop_may_pass(reason) {
+        if self.stop.is_none() && is_transient_stop(reason) {
             self.plan_start(key);
         }
     }
@@ -178,7 +178,7 @@ impl<D: Driver> Groups<D> {
 }
 
 /// Whether the same start may succeed later. Corrupt or foreign data stays as it is.
-fn may_pass(error: &StartError) -> bool {
+fn is_transient(error: &StartError) -> bool {
     match error {
         StartError::MachineNotOpened(_)
         | StartError::StateMachine(_)
@@ -189,7 +189,7 @@ fn may_pass(error: &StartError) -> bool {
 }
 
 /// Whether a replica may get further after a restart. The error of a state machine does not tell, so it is tried.
-fn stop_may_pass(reason: &StopReason) -> bool {
+fn is_transient_stop(reason: &StopReason) -> bool {
     match reason {
         StopReason::StateMachine(error) => !error.is_corruption(),
         StopReason::Store(error) => matches!(**error, StoreError::Io { .. }),

@@ -206,7 +206,7 @@ impl<D: Driver> Groups<D> {
         let is_internal = slot.info.is_internal();
         slot.facts = None;
         slot.started_at = self.now;
-        let (is_founder, permit) = (slot.is_founder, slot.permit.take());
+        let (leads_bootstrap, permit) = (slot.leads_bootstrap, slot.permit.take());
         let (identity, tombstone) = (recovered.identity, slot.tombstone.as_deref().copied());
 
         let setup = recovered.setup(&self.settings.config, self.rng.next_u64());
@@ -264,7 +264,8 @@ impl<D: Driver> Groups<D> {
         ));
 
         let pace = Pace {
-            is_founder: (is_founder || origin.may_bootstrap_alone) && replica.raft().bootstraps(),
+            leads_bootstrap: (leads_bootstrap || origin.may_bootstrap_alone)
+                && replica.raft().bootstraps(),
             permit,
             ..Pace::default()
         };
@@ -283,7 +284,7 @@ impl<D: Driver> Groups<D> {
                 .map(peers_of)
                 .unwrap_or_default(),
             peer_states: Vec::new(),
-            meetings: Vec::new(),
+            identity_checks: Vec::new(),
             quorum_checks: Vec::new(),
             has_new_members: true,
             is_member: false,
@@ -317,7 +318,7 @@ impl<D: Driver> Groups<D> {
             for peer_state in hosted
                 .peer_states
                 .iter()
-                .filter(|_| !hosted.pace.is_founder)
+                .filter(|_| !hosted.pace.leads_bootstrap)
             {
                 self.notify(peer_state.peer, hosted.group, Notice::Present);
             }

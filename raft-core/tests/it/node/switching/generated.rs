@@ -21,7 +21,7 @@ struct Run {
     /// Whether the group has to begin. `None` after a step that may have changed the answer.
     must_begin: Option<bool>,
     /// The seed and the steps, for a failure's message.
-    story: Vec<String>,
+    history: Vec<String>,
 }
 
 struct Dice {
@@ -96,7 +96,7 @@ impl Run {
         site.bootstrap().await;
 
         Self {
-            story: vec![format!(
+            history: vec![format!(
                 "seed {seed}: {program:?} on {known:?}; slow: {is_slow}"
             )],
             existed: databases.into_iter().flatten().collect(),
@@ -132,7 +132,7 @@ impl Run {
             6 => self.switch_again().await,
             _ => self.end_exports(),
         };
-        self.story.push(step);
+        self.history.push(step);
     }
 
     async fn insert(&mut self) -> String {
@@ -211,7 +211,11 @@ impl Run {
                 BEGINS_WITHIN,
                 until(async || site.served(1).await, Option::is_some),
             );
-            assert!(served.await.is_ok(), "it does not begin: {:#?}", self.story);
+            assert!(
+                served.await.is_ok(),
+                "it does not begin: {:#?}",
+                self.history
+            );
         }
 
         let served =
@@ -220,7 +224,7 @@ impl Run {
 
         let kept = site.kept_rows();
         let lost = Vec::from_iter(self.existed.difference(&kept));
-        assert!(lost.is_empty(), "{lost:?} are lost: {:#?}", self.story);
+        assert!(lost.is_empty(), "{lost:?} are lost: {:#?}", self.history);
 
         // An insert that has timed out may be applied between two reads.
         let known = |rows: &Rows| Rows::from_iter(rows.intersection(&self.existed).copied());
@@ -228,12 +232,12 @@ impl Run {
         assert!(
             states.len() <= 1,
             "the members serve {served:?}: {:#?}",
-            self.story
+            self.history
         );
 
         let has_begun = !served.is_empty();
         let is_wrong = has_begun && self.must_begin == Some(false);
-        assert!(!is_wrong, "it began by a guess: {:#?}", self.story);
+        assert!(!is_wrong, "it began by a guess: {:#?}", self.history);
         has_begun
     }
 }
