@@ -491,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_that_make_no_sense_are_refused_by_name() {
+    fn changes_that_make_no_sense_are_rejected_by_name() {
         let node = NodeId::new;
         let new = MembershipChange::new;
         for (change, error) in [

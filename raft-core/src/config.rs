@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interval_without_a_pause_between_snapshots_is_refused() {
+    fn an_interval_without_a_pause_between_snapshots_is_rejected() {
         let mut config = Config {
             snapshot_interval: Some(Duration::ZERO),
             ..Config::default()
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_timeout_near_the_heartbeat_is_refused() {
+    fn an_election_timeout_near_the_heartbeat_is_rejected() {
         let config = Config {
             election_timeout: Duration::from_millis(100),
             ..Config::default()

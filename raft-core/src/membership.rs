@@ -649,7 +649,7 @@ mod tests {
     }
 
     #[test]
-    fn a_membership_that_cannot_be_is_refused_by_name() {
+    fn a_membership_that_cannot_be_is_rejected_by_name() {
         let nobody: [(u64, &str); 0] = [];
         assert_eq!(
             Membership::of_voters(nobody),

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_part_are_refused() {
+    fn bytes_that_are_no_part_are_rejected() {
         for part in parts() {
             let bytes = part.encode();
             let head = bytes.len() - part.data().len();

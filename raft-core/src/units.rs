@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quantity_without_a_unit_or_beyond_64_bits_is_refused_with_an_example() {
+    fn a_quantity_without_a_unit_or_beyond_64_bits_is_rejected_with_an_example() {
         for text in ["", "150", "ms", "-1s", "9 parsecs", "99999999999999999999h"] {
             let error = text.parse::<HumanDuration>().unwrap_err().to_string();
             assert!(error.contains("for example \"150ms\""), "{error}");

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_during_a_repair_forgets_no_earlier_incarnation() {
+    fn corruption_during_a_repair_forgets_no_earlier_incarnation() {
         let first = FormerIncarnations::new(Some(identity(1)), None, "");
         let second = FormerIncarnations::new(Some(identity(2)), Some(first.clone()), "");
         assert_eq!((over(&first), over(&second)), (vec![1], vec![1, 2]));
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn whose_the_stores_are_is_not_forgotten_by_damage_before_they_say_so_again() {
+    fn whose_the_stores_are_is_not_forgotten_by_corruption_before_they_say_so_again() {
         let first = FormerIncarnations::new(Some(identity(1)), None, "");
         let second = FormerIncarnations::new(None, Some(first), "");
         assert_eq!((second.identity, second.unknown), (Some(identity(1)), true));

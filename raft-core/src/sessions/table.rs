@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_table_refuses_and_pushes_nobody_out() {
+    fn a_full_table_rejects_and_pushes_nobody_out() {
         let mut table = table();
         assert!(!table.open(id(3), limits(), at(1)));
         assert!(table.close(id(1)));

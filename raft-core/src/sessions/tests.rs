@@ -371,7 +371,7 @@ fn the_format_of_the_saved_table_is_pinned() {
 }
 
 #[test]
-fn a_machine_that_keeps_its_state_alone_is_refused() {
+fn a_machine_that_keeps_its_state_alone_is_rejected() {
     let mut machine = Sessions::new(Counter {
         kept: Some(log_id(1, 1)),
         ..Counter::default()

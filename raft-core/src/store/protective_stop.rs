@@ -70,7 +70,7 @@ mod tests {
     use crate::memory::MemoryStores;
 
     #[test]
-    fn stores_are_refused_until_somebody_has_decided() {
+    fn stores_are_rejected_until_somebody_has_decided() {
         let mut stable = MemoryStores::new().open().stable;
         ProtectiveStop::check(stable.as_ref()).unwrap();
         assert_eq!(ProtectiveStop::settle(stable.as_mut()).unwrap(), None);

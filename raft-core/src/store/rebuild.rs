@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_that_rots_is_damage_and_no_absence() {
+    fn a_marker_that_rots_is_corrupt_and_not_absent() {
         let directory = corrupt();
         let path = directory.path();
         begin(path, 0);

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_and_every_cut_is_damage() {
+    fn every_flipped_bit_and_every_cut_is_corruption() {
         let intact = hard_state().to_record().unwrap();
         for bit in 0..intact.len() * 8 {
             let mut record = intact.clone();
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_told_from_absence() {
+    fn corruption_is_told_from_absence() {
         let mut stores = MemoryStores::new().open();
         stores.stable.set(StableKey::HardState, &[]).unwrap();
         let loaded = HardState::load(&*stores.stable);
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_under_another_key_is_damage() {
+    fn a_record_under_another_key_is_corruption() {
         let record = hard_state().to_record().unwrap();
         assert!(Identity::from_record(&record).unwrap_err().is_damage());
     }
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_is_no_damage() {
+    fn a_newer_version_is_not_corruption() {
         let record = hard_state().to_record().unwrap();
         let record = sealed(&[&[2], &record[1..record.len() - 4]]);
         let loaded = HardState::from_record(&record);

@@ -207,7 +207,7 @@ fn a_source_that_was_moved_elsewhere_completes_no_older_copy() {
 }
 
 #[test]
-fn what_is_no_empty_target_is_refused_and_kept() {
+fn what_is_no_empty_target_is_rejected_and_kept() {
     let from = used();
     let other = used();
     identity(2).save(other.open().stable.as_mut()).unwrap();

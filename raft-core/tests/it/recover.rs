@@ -204,7 +204,7 @@ fn a_crash_between_any_two_steps_leaves_nobody_who_decides_and_is_repaired_by_a_
 }
 
 #[test]
-fn a_membership_without_this_node_or_without_voters_is_refused() {
+fn a_membership_without_this_node_or_without_voters_is_rejected() {
     let memory = survivor(1, 2);
     let error = plan(&memory.open(), voters(&[2, 3])).unwrap_err();
     assert_matches!(error, RecoverError::NotAVoter { .. });
@@ -235,7 +235,7 @@ fn a_file_names_members_and_who_votes() {
 }
 
 #[test]
-fn empty_foreign_and_damaged_stores_are_refused() {
+fn empty_foreign_and_corrupt_stores_are_rejected() {
     let empty = MemoryStores::new();
     let error = plan(&empty.open(), voters(&[1])).unwrap_err();
     assert_matches!(error, RecoverError::Empty);
@@ -256,7 +256,7 @@ fn empty_foreign_and_damaged_stores_are_refused() {
 }
 
 #[test]
-fn stores_in_use_are_refused() {
+fn stores_in_use_are_rejected() {
     let memory = survivor(1, 2);
     let mut stale = memory.open();
     let plan_made = plan(&stale, voters(&[1])).unwrap();

@@ -516,7 +516,7 @@ fn a_hello_says_where_its_speaker_is_reached() {
 }
 
 #[test]
-fn a_hello_with_half_an_address_is_refused() {
+fn a_hello_with_half_an_address_is_rejected() {
     let bytes = bytes_of(|out| out.put_hello(&hello().reached_at("a:7000")));
     // One byte follows the address.
     let control = &bytes[FRAME_HEADER_BYTES..bytes.len() - 2];

@@ -95,7 +95,7 @@ fn a_file_aside_is_absent_at_every_length_and_complete_under_its_name() {
 }
 
 #[test]
-fn every_flipped_byte_and_every_cut_is_damage() {
+fn every_flipped_byte_and_every_cut_is_corruption() {
     let (_directory, store) = empty_store();
     let meta = write(&store, 5, b"the state of the machine");
     let path = store.file_of(&meta);
@@ -117,7 +117,7 @@ fn every_flipped_byte_and_every_cut_is_damage() {
 }
 
 #[test]
-fn a_reader_of_exactly_the_size_is_told_of_damage() {
+fn a_reader_of_exactly_the_size_is_told_of_corruption() {
     let (directory, store) = empty_store();
     let meta = write(&store, 5, &[1; 4096]);
     spoil(directory.path(), ".snap", |bytes| bytes[2_000] ^= 1);
@@ -127,7 +127,7 @@ fn a_reader_of_exactly_the_size_is_told_of_damage() {
 }
 
 #[test]
-fn a_snapshot_under_another_name_is_damage() {
+fn a_snapshot_under_another_name_is_corruption() {
     let (directory, store) = empty_store();
     let meta = write(&store, 5, b"x");
     let other = log_id(2, 6);
@@ -142,7 +142,7 @@ fn a_snapshot_under_another_name_is_damage() {
 }
 
 #[test]
-fn one_damaged_description_hides_no_other_snapshot() {
+fn one_corrupt_description_hides_no_other_snapshot() {
     let (_directory, store) = empty_store();
     let metas = [3, 7, 9].map(|index| write(&store, index, b"state"));
     let [old, corrupt, new] = &metas;
@@ -161,7 +161,7 @@ fn one_damaged_description_hides_no_other_snapshot() {
 }
 
 #[test]
-fn a_second_opening_is_refused_until_the_first_is_dropped() {
+fn a_second_opening_is_rejected_until_the_first_is_dropped() {
     let (directory, first) = empty_store();
     let sink = first.create(&header(1)).unwrap();
     drop(first);
@@ -352,7 +352,7 @@ fn an_open_removes_parts_that_are_overtaken_or_too_many() {
 }
 
 #[test]
-fn a_receiver_with_damage_in_its_part_learns_it_from_the_reader() {
+fn a_receiver_with_corruption_in_its_part_learns_it_from_the_reader() {
     let (_directory, store) = empty_store();
     let data = pattern(MIB);
     let meta = write(&store, 3, &data);

@@ -241,7 +241,7 @@ mod records_tests {
     }
 
     #[test]
-    fn bounds_that_no_log_can_have_are_damage() {
+    fn bounds_that_no_log_can_have_are_corruption() {
         let mut other = link(7);
         other.checksum ^= 1;
         let mut greatest = link(7);
@@ -255,7 +255,7 @@ mod records_tests {
     }
 
     #[test]
-    fn a_record_under_another_name_or_with_a_flipped_bit_is_damage() {
+    fn a_record_under_another_name_or_with_a_flipped_bit_is_corruption() {
         let bounds = LogBounds::default();
         let sealed = encode_log(GroupId::new(3), bounds);
         let other = decode_log("file", GroupId::new(4), &sealed);
@@ -273,13 +273,13 @@ mod records_tests {
     }
 
     #[test]
-    fn a_record_that_is_not_there_is_damage() {
+    fn a_record_that_is_not_there_is_corruption() {
         let missing = present::<()>("file", STORE, None);
         assert!(missing.unwrap_err().is_damage());
     }
 
     #[test]
-    fn another_version_is_no_damage() {
+    fn another_version_is_not_corruption() {
         let read = decode_store("file", 1, &encode_store(2, 0));
         assert!(matches!(read, Err(StoreError::Format { .. })));
     }

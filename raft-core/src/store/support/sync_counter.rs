@@ -195,7 +195,7 @@ mod commits_tests {
     }
 
     #[test]
-    fn each_commit_has_its_number_and_raises_the_floor() {
+    fn each_commit_has_its_number_and_raises_the_watermark() {
         let (_directory, path) = watermark();
         let mut commits = open(&path, mark(4)).unwrap();
         for number in 5..8 {
@@ -213,7 +213,7 @@ mod commits_tests {
     }
 
     #[test]
-    fn a_database_below_its_floor_is_damaged_and_one_above_it_is_not() {
+    fn a_database_below_its_watermark_is_corrupt_and_one_above_it_is_not() {
         let (_directory, path) = watermark();
         let open = |found| open(&path, found);
         drop(open(mark(4)).unwrap());

@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn the_floor_is_found_again_and_never_falls() {
+    fn the_watermark_is_found_again_and_never_falls() {
         let (_directory, path, mut watermark) = new_watermark();
         assert_eq!(watermark.mark(), WatermarkRecord::default());
         for commits in [1, 2, 3, 2] {
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn two_spoilt_slots_are_damage_and_not_a_floor_of_zero() {
+    fn two_spoilt_slots_are_corruption_and_not_a_watermark_of_zero() {
         let (_directory, path, mut watermark) = new_watermark();
         watermark.raise(mark(1)).unwrap();
         let intact = fs::read(&path).unwrap();

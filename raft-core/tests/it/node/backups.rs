@@ -83,7 +83,7 @@ async fn a_member_that_joins_later_gets_the_initial_state_as_a_snapshot() {
 }
 
 #[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
-async fn a_state_that_is_not_what_it_should_be_is_refused_and_leaves_the_stores_empty() {
+async fn a_state_that_is_not_what_it_should_be_is_rejected_and_leaves_the_stores_empty() {
     let (meta, bytes) = backup_of(5).await;
     let cluster = Cluster::unstarted(1);
     let mut flipped = bytes.clone();
@@ -223,7 +223,7 @@ impl SnapshotSink for FullSink {
 }
 
 #[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
-async fn founding_members_with_different_states_do_not_go_on_together() {
+async fn initial_members_with_different_states_do_not_go_on_together() {
     let (meta, bytes) = backup_of(5).await;
     let (other_meta, other_bytes) = backup_of(6).await;
     let mut cluster = Cluster::unstarted(2);

@@ -114,7 +114,7 @@ fn forgetful_node() -> Cluster {
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_snapshot_whose_last_bytes_were_refused_is_not_stored() {
+async fn a_snapshot_whose_last_bytes_were_rejected_is_not_stored() {
     let mut cluster = Cluster::unstarted(1);
     let free = Arc::new(AtomicU64::new(u64::MAX / 2));
     let disk = Arc::clone(&free);

@@ -203,7 +203,7 @@ async fn begin_by(
 
 /// Without the check, the state would become a snapshot first, and the node could never start again.
 #[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
-async fn a_group_is_not_founded_with_a_state_that_the_machine_cannot_restore() {
+async fn a_group_is_not_bootstrapped_with_a_state_that_the_machine_cannot_restore() {
     let good = backup_with(&lines(100..120).join("\n")).await;
     let mut text = lines(100..120);
     text[0] = "something else".to_owned();

@@ -77,7 +77,7 @@ async fn with_two_snapshots(directory: &Path) -> Cluster {
 }
 
 #[cluster_test(start_paused = true)]
-async fn damaged_data_of_the_newest_snapshot_give_way_to_an_older_one_that_the_log_continues() {
+async fn corrupt_data_of_the_newest_snapshot_give_way_to_an_older_one_that_the_log_continues() {
     for spoil in [spoil_data, spoil_description] {
         let directory = TempDir::new().unwrap();
         let cluster = with_two_snapshots(directory.path()).await;
@@ -111,7 +111,7 @@ async fn without_any_intact_snapshot_a_purged_log_does_not_start_and_the_file_is
 
 /// An unreadable snapshot is all that is left of this node. It shows that the node had data.
 #[cluster_test(start_paused = true)]
-async fn a_damaged_snapshot_alone_is_no_empty_store() {
+async fn a_corrupt_snapshot_alone_is_no_empty_store() {
     let directory = TempDir::new().unwrap();
     let mut cluster = with_two_snapshots(directory.path()).await;
     for file in files(directory.path()) {

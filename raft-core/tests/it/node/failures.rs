@@ -179,7 +179,7 @@ async fn dropping_the_last_handle_stops_the_node() {
     start_paused = true,
     lone = "hosts get the membership from its creator"
 )]
-async fn a_founder_that_was_given_another_initial_membership_takes_that_of_its_leader() {
+async fn an_initial_member_that_was_given_another_initial_membership_takes_that_of_its_leader() {
     let cluster = Cluster::unstarted(2);
     let mut nodes = Vec::new();
     for id in [1, 2] {

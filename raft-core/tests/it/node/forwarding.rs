@@ -142,7 +142,7 @@ async fn overload_at_the_leader_comes_back_as_overload() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn an_expected_term_of_the_past_refuses_everywhere() {
+async fn an_expected_term_of_the_past_rejects_everywhere() {
     let (cluster, leader, follower) = three(Config::default()).await;
     let term = cluster.node(leader).watch().borrow().term;
     let bound = forward().expected_term(term);

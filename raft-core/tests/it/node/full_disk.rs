@@ -46,7 +46,7 @@ async fn a_leader_without_room_hands_over_and_comes_back() {
 }
 
 #[cluster_test]
-async fn a_leader_that_no_other_can_replace_refuses_commands_and_says_why() {
+async fn a_leader_that_no_other_can_replace_rejects_commands_and_says_why() {
     let cluster = start(1).await;
     let node = cluster.node(1);
     let disk = &cluster.disks[&1];

@@ -7,7 +7,7 @@ use raft_core::node::{Outcome, ProposeError, ProposeOptions};
 use raft_test_support::{Book, Cluster, assert_matches, cluster_test, soon, succeeds};
 
 #[cluster_test(start_paused = true)]
-async fn a_command_over_the_limit_is_refused_with_the_limit() {
+async fn a_command_over_the_limit_is_rejected_with_the_limit() {
     let mut config = Config::default();
     config.entry_bytes_max = 10;
     let cluster = Cluster::start_with(1, config, Book::new).await;

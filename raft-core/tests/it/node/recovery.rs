@@ -172,7 +172,7 @@ async fn followers_wait_for_the_recovered_node() {
 
 /// The configuration of a new node still has the initial membership, and does not mention the recovery.
 #[cluster_test(start_paused = true)]
-async fn a_node_that_joined_a_plan_founds_no_group() {
+async fn a_node_that_joined_a_plan_bootstraps_no_group() {
     let (mut cluster, survivor, _) = stopped().await;
     let plan = recover(&cluster, survivor, &[survivor, 4]);
     let disk = Disk::default();

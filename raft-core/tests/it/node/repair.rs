@@ -41,7 +41,7 @@ async fn is_repaired(node: &Node) {
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_damaged_voter_says_so_abstains_and_is_a_voter_again() {
+async fn a_corrupt_voter_says_so_abstains_and_is_a_voter_again() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let victim = cluster.other_than(leader);
@@ -193,7 +193,7 @@ fn rotting(stores: Stores, rotten: Arc<AtomicBool>) -> Stores {
 /// A leader reads corrupt data when a follower needs an old entry. The others continue, and restore
 /// the data.
 #[cluster_test(start_paused = true)]
-async fn damage_that_a_running_node_reads_stops_it_and_it_comes_back() {
+async fn corruption_that_a_running_node_reads_stops_it_and_it_comes_back() {
     let mut config = Config::default();
     config.cached_bytes_max = 1;
     let mut cluster = Cluster::start_with(3, config, Book::new).await;

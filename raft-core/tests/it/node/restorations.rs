@@ -364,7 +364,7 @@ async fn only_a_leader_restores_and_not_while_it_hands_over() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_restoration_goes_on_after_a_transfer_that_failed() {
+async fn a_restore_goes_on_after_a_transfer_that_failed() {
     let (meta, bytes) = backup_with(100..120).await;
     let (cluster, leader) = group_with(0..0).await;
     let halted = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
@@ -380,7 +380,7 @@ async fn a_restoration_goes_on_after_a_transfer_that_failed() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_snapshot_in_the_middle_is_refused_to_callers_and_delayed_for_the_core() {
+async fn a_snapshot_in_the_middle_is_rejected_to_callers_and_delayed_for_the_core() {
     let (meta, bytes) = backup_with(100..120).await;
     for is_complete in [true, false] {
         let mut config = in_pieces();
@@ -511,7 +511,7 @@ async fn a_member_that_has_missed_a_restore_does_not_estimate_the_former_time() 
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_deadline_ends_a_restoration_that_cannot_go_on() {
+async fn a_deadline_ends_a_restore_that_cannot_go_on() {
     let (meta, bytes) = backup_with(100..120).await;
     let (cluster, leader) = group_with(0..3).await;
     cluster.network.isolate(leader);
@@ -535,7 +535,7 @@ async fn a_deadline_ends_a_restoration_that_cannot_go_on() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn who_waits_no_more_gives_the_restoration_up() {
+async fn who_waits_no_more_gives_the_restore_up() {
     let (meta, bytes) = backup_with(100..120).await;
     let (cluster, leader) = group_with(0..3).await;
     let Halted { outcome, go_on } = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;

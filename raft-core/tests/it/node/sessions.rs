@@ -282,7 +282,7 @@ async fn without_a_leader_the_client_learns_that_nothing_was_applied() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn limits_that_make_no_session_are_refused() {
+async fn limits_that_make_no_session_are_rejected() {
     let (cluster, _) = cluster(1).await;
     let limits = SessionLimits {
         window_max: 0,

@@ -40,7 +40,7 @@ fn with_another(config: &Config, name: &str) -> Config {
 }
 
 #[cluster_test(start_paused = true)]
-async fn every_setting_changes_at_once_or_is_refused_by_name() {
+async fn every_setting_changes_at_once_or_is_rejected_by_name() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let mut events = cluster.node(leader).events();

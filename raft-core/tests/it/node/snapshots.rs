@@ -141,7 +141,7 @@ async fn a_snapshot_that_overtook_the_log_is_where_the_log_goes_on() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_damaged_snapshot_gives_way_to_the_log_that_still_has_everything() {
+async fn a_corrupt_snapshot_gives_way_to_the_log_that_still_has_everything() {
     let (mut cluster, _) = Cluster::with_lines(1, 0..5).await;
     let meta = succeeds(cluster.node(1).snapshot()).await;
     cluster.stop_node(1).await;
@@ -151,7 +151,7 @@ async fn a_damaged_snapshot_gives_way_to_the_log_that_still_has_everything() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_damaged_snapshot_without_which_the_log_is_no_history_is_named() {
+async fn a_corrupt_snapshot_without_which_the_log_is_no_history_is_named() {
     let mut cluster = Cluster::start_with(1, often(), Book::new).await;
     cluster.write_at_leader(0..40).await;
     succeeds(cluster.node(1).snapshot()).await;

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::fixtures::commands;
 
 #[cluster_test(start_paused = true)]
-async fn stores_of_another_node_or_cluster_are_refused() {
+async fn stores_of_another_node_or_cluster_are_rejected() {
     let mut cluster = Cluster::stopped(3).await;
     let other_node = cluster.builder(2, Book::new()).disk(&cluster.disks[&1]);
     let error = other_node.start().await.unwrap_err();
@@ -64,7 +64,7 @@ async fn a_transport_that_cannot_start_is_named() {
 }
 
 #[cluster_test]
-async fn data_without_an_identity_is_refused() {
+async fn data_without_an_identity_is_rejected() {
     let disk = Disk::default();
     let entries = commands(ChainLink::ORIGIN, 1, 1);
     assert_eq!(entries[0].index(), LogIndex::FIRST);
@@ -108,7 +108,7 @@ async fn an_initial_membership_counts_only_on_empty_stores() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_machine_that_keeps_its_state_goes_on_where_it_was_or_is_refused() {
+async fn a_machine_that_keeps_its_state_goes_on_where_it_was_or_is_rejected() {
     let mut cluster = Cluster::start(1).await;
     cluster.leader().await;
     let applied = cluster.node(1).propose("a").await.unwrap();
@@ -153,7 +153,7 @@ async fn a_long_log_is_replayed_in_pieces() {
 }
 
 #[cluster_test]
-async fn entries_that_the_transport_cannot_carry_are_refused_at_the_start() {
+async fn entries_that_the_transport_cannot_carry_are_rejected_at_the_start() {
     let start = |entry_bytes_max, append_bytes_max| {
         let mut config = Config::default();
         config.entry_bytes_max = entry_bytes_max;
@@ -177,7 +177,7 @@ async fn entries_that_the_transport_cannot_carry_are_refused_at_the_start() {
     start_paused = true,
     lone = "a host has no replica before it is invited"
 )]
-async fn stores_have_a_state_once_a_node_was_founded_or_has_joined() {
+async fn stores_have_a_state_once_a_node_was_bootstrapped_or_has_joined() {
     let cluster = Cluster::unstarted(2);
     for id in 1..=2 {
         assert!(!cluster.disks[&id].open_replica().has_state().unwrap());

@@ -156,7 +156,7 @@ async fn a_typed_machine_in_sessions_takes_commands_with_and_without_one() {
 
 /// A node is started without sessions, although the group has used them.
 #[cluster_test(start_paused = true)]
-async fn a_typed_machine_without_sessions_refuses_theirs_and_names_the_remedy() {
+async fn a_typed_machine_without_sessions_rejects_theirs_and_names_the_remedy() {
     for has_snapshot in [false, true] {
         let cluster = Cluster::stopped(1).await;
         let node = start(&cluster, Sessions::new(TypedAdapter(Accounts::default()))).await;

@@ -25,7 +25,7 @@ async fn start(cluster: &Cluster, id: u64, knows: u16) -> (Node, Book) {
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_new_command_is_refused_until_the_last_member_knows_it() {
+async fn a_new_command_is_rejected_until_the_last_member_knows_it() {
     let cluster = Cluster::stopped(3).await;
     let (first, book) = start(&cluster, 1, 1).await;
     let (_second, _) = start(&cluster, 2, 1).await;
